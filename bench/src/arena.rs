@@ -191,6 +191,11 @@ impl Arena {
         Ok((name, true))
     }
 
+    /// Has a topic deleted after the run that a client makes for itself, if it does.
+    pub(crate) fn expect_topic(&mut self, subject: Subject, name: String) {
+        self.topics.push((subject.program(), name));
+    }
+
     /// Deletes what the rounds of a case shared.
     pub(crate) fn end_case(&mut self) -> anyhow::Result<()> {
         for ((subject, _), name) in std::mem::take(&mut self.kept) {
@@ -377,6 +382,9 @@ pub(crate) fn derive(figures: &mut Figures) {
             put(figures, "mb_s", bytes / 1e6 / seconds);
         }
     }
+    if let Some(records) = get(figures, "records") {
+        put(figures, "client_us_record", client * 1e6 / records);
+    }
     for (count, rate, cost) in [
         ("records", "records_s", "cpu_us_record"),
         ("requests", "requests_s", "cpu_us_request"),
@@ -413,6 +421,7 @@ mod tests {
         assert_eq!(figures["cpu_s_gb"], 2.0);
         assert_eq!(figures["user_s_gb"], 0.5);
         assert_eq!(figures["client_s_gb"], 0.75);
+        assert_eq!(figures["client_us_record"], 1.5);
         assert_eq!(figures["records_s"], 250_000.0);
         assert_eq!(figures["cpu_us_record"], 4.0);
         assert!(!figures.contains_key("requests_s"));

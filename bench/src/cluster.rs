@@ -35,7 +35,11 @@ impl Cluster {
     ) -> anyhow::Result<Self> {
         // What throws records away has nothing to replicate.
         let nodes = if program == Program::Ceiling { 1 } else { nodes };
-        let nodes = Seat::of_cluster(nodes)?
+        let mut seats = Seat::of_cluster(nodes)?;
+        if let [alone] = &mut *seats {
+            alone.protect(&tools.certificates()?)?;
+        }
+        let nodes = seats
             .into_iter()
             .map(|seat| Server::prepare_in(seat, program, tools, options))
             .collect::<anyhow::Result<_>>()?;

@@ -1,4 +1,4 @@
-//! A connection to the schema registry that is kept, with one request under way.
+//! A connection over HTTP that is kept, with one request under way.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -58,9 +58,9 @@ impl Connection {
     }
 }
 
-/// A request without a body.
-pub(crate) fn get(path: &str) -> Vec<u8> {
-    format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n").into_bytes()
+/// A request without a body. `head` has further lines, each with its end.
+pub(crate) fn get(path: &str, head: &str) -> Vec<u8> {
+    format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{head}\r\n").into_bytes()
 }
 
 /// A request with JSON.

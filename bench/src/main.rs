@@ -7,6 +7,7 @@ mod admin;
 mod arena;
 mod ceiling;
 mod cluster;
+mod console;
 mod environment;
 mod estimate;
 mod http;
@@ -25,6 +26,7 @@ mod scenarios;
 mod seat;
 mod server;
 mod stats;
+mod streams;
 mod subject;
 mod summary;
 mod sync_methods;
@@ -73,6 +75,12 @@ enum Verb {
     },
     /// Prepared requests on plain sockets, as a process of their own
     Raw(raw::Arguments),
+    /// An application of keld-streams
+    Streams(streams::Arguments),
+    /// Records for such an application
+    StreamsFill(streams::FillArguments),
+    /// The pages of the console of a node with many topics and groups
+    Console(console::Arguments),
     /// Where the broker's processor time goes, as flame graphs
     Profile(profile::Arguments),
     /// Ways to make appends to many files durable, on the volume of a directory
@@ -147,6 +155,9 @@ fn main() -> ExitCode {
         Verb::Ceiling { address } => ceiling::serve(address),
         Verb::Report { out } => report::write(&out),
         Verb::Raw(arguments) => raw::run(arguments),
+        Verb::Streams(arguments) => streams::run(&arguments),
+        Verb::StreamsFill(arguments) => streams::fill(&arguments),
+        Verb::Console(arguments) => console::run(&arguments),
         Verb::Profile(arguments) => {
             let out = arguments.out().to_owned();
             session()

@@ -53,7 +53,7 @@ enum RequestKind {
     /// Every partition from its first offset to its end.
     Fetch(Fetch),
     /// Records sent at a rate and read by long polling: time from when due until read.
-    EndToEnd(Produce),
+    EndToEnd(EndToEndArguments),
     /// Records with keys at random, lz4, every batch different.
     Keyed(keyed::Keyed),
     /// Metadata of the topics NAME0 to NAMEn.
@@ -124,6 +124,15 @@ struct Produce {
 }
 
 #[derive(Clone, Debug, Args)]
+struct EndToEndArguments {
+    #[command(flatten)]
+    produce: Produce,
+    /// Where the records are read: a broker, HOST:PORT, that has a mirror of the topic.
+    #[arg(long)]
+    mirror: Option<String>,
+}
+
+#[derive(Clone, Debug, Args)]
 struct Fetch {
     #[command(flatten)]
     common: Common,
@@ -182,7 +191,7 @@ pub(crate) fn line(arguments: Arguments) -> anyhow::Result<Map<String, Value>> {
     Ok(match arguments.kind {
         RequestKind::Produce(produce) => produce.run()?,
         RequestKind::Fetch(fetch) => fetch.run()?,
-        RequestKind::EndToEnd(produce) => produce.end_to_end()?,
+        RequestKind::EndToEnd(load) => load.run()?,
         RequestKind::Keyed(keyed) => keyed.run()?,
         RequestKind::Metadata(metadata) => metadata.run()?,
         RequestKind::ApiVersions(common) => {
@@ -297,33 +306,41 @@ impl Produce {
         line.insert("bytes".to_owned(), json!(bytes));
         Ok(line)
     }
+}
 
-    fn end_to_end(&self) -> anyhow::Result<Map<String, Value>> {
-        let (Some(rate), Some(seconds)) = (self.common.rate, self.common.seconds) else {
+impl EndToEndArguments {
+    fn run(&self) -> anyhow::Result<Map<String, Value>> {
+        let Produce { common, topic, acks, record_size, .. } = &self.produce;
+        let (Some(rate), Some(seconds)) = (common.rate, common.seconds) else {
             bail!("end-to-end needs --rate and --seconds");
         };
-        let plan = Plan { connections: 2, ..self.common.plan()? };
-        let batch = self.batch(1)?;
-        let produce = requests::produce(&self.topic, 0, self.acks, &batch)?;
+        let plan = Plan { connections: 2, ..common.plan()? };
+        let batch = self.produce.batch(1)?;
+        let produce = requests::produce(topic, 0, *acks, &batch)?;
         let (error, offset) = Client::connect(plan.address)?.produce(&produce)?;
         if error != 0 {
-            bail!("{} refused a record with error {error}", self.topic);
+            bail!("{topic} refused a record with error {error}");
+        }
+        let mirror = self.mirror.as_deref().map(resolve).transpose()?;
+        if let Some(mirror) = mirror {
+            Client::connect(mirror)?.wait_for_end(topic, offset + 1, Duration::from_mins(2))?;
         }
         let limits = FetchLimits { partition_bytes_max: 1 << 20, wait_ms_max: 500 };
         let mut load = EndToEnd::new(EndToEndParts {
             produce,
-            fetch: requests::fetch(&self.topic, 0, limits)?,
+            fetch: requests::fetch(topic, 0, limits)?,
             first_offset: offset + 1,
             // All that can be due, so that the list never grows while records run.
             records: (rate * seconds) as usize + 1024,
             warm_until: now() + plan.warm,
+            mirror,
         });
         let mut outcome = engine::run(plan, &mut load)?;
         outcome.latencies = load.latencies;
         let records = outcome.answered;
-        let mut line = self.common.describe(outcome);
+        let mut line = common.describe(outcome);
         line.insert("records".to_owned(), json!(records));
-        line.insert("bytes".to_owned(), json!(records * self.record_size as u64));
+        line.insert("bytes".to_owned(), json!(records * *record_size as u64));
         Ok(line)
     }
 }

@@ -188,6 +188,12 @@ impl Case {
         self
     }
 
+    /// Says that nobody else has what is measured: only this subject is run.
+    pub(crate) fn only(mut self, subject: Subject) -> Self {
+        self.subjects = vec![subject];
+        self
+    }
+
     /// At most so many rounds, because one takes minutes.
     pub(crate) fn rounds_at_most(mut self, rounds: u32) -> Self {
         self.rounds_max = rounds;

@@ -1,11 +1,15 @@
 //! All scenarios, in the order in which they are run.
 
+mod console;
+mod events;
 mod groups;
+mod links;
 mod p1;
 mod p10;
 mod p10c;
 mod p11;
 mod p12;
+mod p13;
 mod p14;
 mod p15;
 mod p16;
@@ -22,6 +26,7 @@ mod p8;
 mod p9;
 mod produce;
 mod schemas;
+mod streams;
 mod support;
 mod transactions;
 mod writer;
@@ -42,10 +47,12 @@ pub(crate) fn all() -> Vec<Scenario> {
         p6::P6,
         p7::P7,
         p8::P8,
+        p13::P13,
         p14::P14,
         p15::P15,
         transactions::TRANSACTIONS,
         groups::GROUPS,
+        streams::STREAMS,
         p1t::P1T,
         p2::P2,
         p11::P11,
@@ -55,6 +62,9 @@ pub(crate) fn all() -> Vec<Scenario> {
         p2m::P2M,
         p12::P12,
         schemas::SCHEMAS,
+        console::CONSOLE,
+        links::LINKS,
+        events::EVENTS,
         p16::P16,
     ]
 }

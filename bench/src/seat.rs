@@ -4,14 +4,18 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
 use keld_env::os::free_port;
 
 use crate::subject::Program;
 
 /// Replicas of a topic where there are nodes enough for them.
 const REPLICAS: usize = 3;
+
+/// A cluster id; any valid one serves.
+const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// Heap of a Kafka that has the machine, and of each of several that share it.
 const HEAP: &str = "1g";
@@ -28,6 +32,9 @@ pub(crate) struct Seat {
     voters: String,
     /// How many nodes the cluster began with.
     nodes: usize,
+    /// A second listener for clients, by TLS, and the folder of its certificates.
+    protected: Option<(u16, PathBuf)>,
+    cluster_id: &'static str,
 }
 
 impl Seat {
@@ -47,17 +54,43 @@ impl Seat {
             controller_port: Some(*controller_port),
             voters: voters.clone(),
             nodes,
+            protected: None,
+            cluster_id: CLUSTER_ID,
         };
         Ok(ids.zip(&ports).zip(ports.iter().skip(nodes)).map(seat).collect())
     }
 
     /// The seat of a broker that comes to this seat's cluster later, and does not vote.
     pub(crate) fn of_newcomer(&self, id: i32) -> anyhow::Result<Self> {
-        Ok(Self { id, port: free_port()?, controller_port: None, ..self.clone() })
+        let port = free_port()?;
+        Ok(Self { id, port, controller_port: None, protected: None, ..self.clone() })
+    }
+
+    /// Has the node listen by TLS besides, with the certificates of a folder.
+    pub(crate) fn protect(&mut self, certificates: &Path) -> anyhow::Result<()> {
+        self.protected = Some((free_port()?, certificates.to_owned()));
+        Ok(())
+    }
+
+    /// Where clients find it by TLS, and the authority that they have to trust.
+    pub(crate) fn protected(&self) -> Option<(SocketAddr, PathBuf)> {
+        let (port, certificates) = self.protected.as_ref()?;
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
+        Some((address, certificates.join("ca.pem")))
+    }
+
+    /// The seat of a node alone, in a cluster that can tell itself from all others.
+    pub(crate) fn of_another_cluster() -> anyhow::Result<Self> {
+        let seat = Self::of_cluster(1)?.pop().context("one seat was asked for")?;
+        Ok(Self { cluster_id: "b3RoZXItb3RoZXItb3RoZQ", ..seat })
     }
 
     pub(crate) fn id(&self) -> i32 {
         self.id
+    }
+
+    pub(crate) fn cluster_id(&self) -> &'static str {
+        self.cluster_id
     }
 
     /// Where clients find it.
@@ -77,14 +110,23 @@ impl Seat {
             Some(port) => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{port}")),
             None => ("broker", String::new()),
         };
+        let (mut protected, mut certificates) = (String::new(), String::new());
+        if let Some((port, folder)) = &self.protected {
+            let folder = folder.display();
+            protected = format!(",PROTECTED://127.0.0.1:{port}");
+            certificates = format!(
+                "ssl.keystore.type=PEM\nssl.keystore.location={folder}/node.pem\n\
+                 ssl.enabled.protocols=TLSv1.3\n"
+            );
+        }
         let replicas = (*nodes).min(REPLICAS);
         let least = replicas.div_ceil(2);
         let mut text = format!(
             "process.roles={roles}\nnode.id={id}\ncontroller.quorum.voters={voters}\n\
-             listeners=PLAINTEXT://127.0.0.1:{port}{controller}\n\
-             advertised.listeners=PLAINTEXT://127.0.0.1:{port}\ninter.broker.listener.name=PLAINTEXT\n\
+             listeners=PLAINTEXT://127.0.0.1:{port}{controller}{protected}\n\
+             advertised.listeners=PLAINTEXT://127.0.0.1:{port}{protected}\n{certificates}inter.broker.listener.name=PLAINTEXT\n\
              controller.listener.names=CONTROLLER\n\
-             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
+             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PROTECTED:SSL\n\
              num.network.threads=3\nnum.io.threads=8\nsocket.send.buffer.bytes=102400\n\
              socket.receive.buffer.bytes=102400\nsocket.request.max.bytes=104857600\nnum.partitions=1\n\
              offsets.topic.replication.factor={replicas}\n\

@@ -16,9 +16,6 @@ use crate::seat::Seat;
 use crate::subject::Program;
 use crate::tools::Tools;
 
-/// A cluster id; any valid one serves.
-pub(crate) const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
-
 /// ApiVersions v0, correlation id 7, no client id: the smallest request every broker answers.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
@@ -78,7 +75,7 @@ impl Server {
         fs::write(directory.path().join("server.properties"), text)?;
         let server =
             Self { program, tools: tools.clone(), directory, seat, child: None, started: now() };
-        if let Some(format) = tools.format(program, &server.properties_file()) {
+        if let Some(format) = tools.format(program, &server.properties_file(), &server.seat) {
             complete(format)?;
         }
         Ok(server)

@@ -48,10 +48,20 @@ pub(crate) enum Subject {
     KafkaFlush,
     /// Kafka's defaults with two network and two I/O threads.
     KafkaTuned,
+    /// An application of `keld-streams` on a node of Keld.
+    KeldStreams,
+    /// An application of Kafka Streams on the same node.
+    KafkaStreams,
+    /// Kafka's MirrorMaker 2, which writes to Keld.
+    MirrorMaker,
+    /// Debezium in Kafka Connect, which writes to Keld.
+    Debezium,
+    /// rsyslog's Kafka output, which writes to Keld.
+    Rsyslog,
 }
 
 impl Subject {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Ceiling,
         Self::KeldFsync,
         Self::KeldReplicated,
@@ -59,6 +69,11 @@ impl Subject {
         Self::Kafka,
         Self::KafkaFlush,
         Self::KafkaTuned,
+        Self::KeldStreams,
+        Self::KafkaStreams,
+        Self::MirrorMaker,
+        Self::Debezium,
+        Self::Rsyslog,
     ];
 
     /// The name in raw lines and tables.
@@ -71,6 +86,11 @@ impl Subject {
             Self::Kafka => "kafka",
             Self::KafkaFlush => "kafka flush",
             Self::KafkaTuned => "kafka tuned",
+            Self::KeldStreams => "keld-streams",
+            Self::KafkaStreams => "kafka streams",
+            Self::MirrorMaker => "mirrormaker",
+            Self::Debezium => "debezium",
+            Self::Rsyslog => "rsyslog",
         }
     }
 
@@ -82,7 +102,14 @@ impl Subject {
     pub(crate) fn program(self) -> Program {
         match self {
             Self::Ceiling => Program::Ceiling,
-            Self::KeldFsync | Self::KeldReplicated | Self::KeldMemory => Program::Keld,
+            Self::KeldFsync
+            | Self::KeldReplicated
+            | Self::KeldMemory
+            | Self::KeldStreams
+            | Self::MirrorMaker
+            | Self::Debezium
+            | Self::Rsyslog
+            | Self::KafkaStreams => Program::Keld,
             Self::Kafka | Self::KafkaFlush => Program::Kafka,
             Self::KafkaTuned => Program::KafkaTuned,
         }
@@ -91,8 +118,15 @@ impl Subject {
     /// The options by which a topic gets this durability.
     pub(crate) fn topic_options(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Self::Ceiling | Self::Kafka | Self::KafkaTuned => &[],
-            Self::KeldFsync => &[("keld.durability", "fsync")],
+            Self::Ceiling
+            | Self::Kafka
+            | Self::KafkaTuned
+            | Self::MirrorMaker
+            | Self::Debezium
+            | Self::Rsyslog => &[],
+            Self::KeldFsync | Self::KeldStreams | Self::KafkaStreams => {
+                &[("keld.durability", "fsync")]
+            }
             Self::KeldReplicated => &[("keld.durability", "replicated")],
             Self::KeldMemory => &[("keld.durability", "memory")],
             Self::KafkaFlush => &[("flush.messages", "1")],

@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use anyhow::ensure;
+
 use crate::seat::Seat;
-use crate::subject::Program;
+use crate::subject::{Program, Subject};
 
 /// Paths of what was built and fetched before.
 #[derive(Clone, Debug)]
@@ -38,8 +40,24 @@ const JVM: [&str; 7] = [
 ];
 
 impl Tools {
+    /// A folder with a certificate for this machine, made at its first use.
+    pub(crate) fn certificates(&self) -> anyhow::Result<PathBuf> {
+        let folder = self.scratch.join("certificates");
+        if !folder.join("node.pem").exists() {
+            let mut command = Command::new(&self.keld);
+            command.args(["cert", "--host", "127.0.0.1", "--dir"]).arg(&folder);
+            crate::process::complete(command)?;
+        }
+        Ok(folder)
+    }
+
     /// The command that formats the directories of `properties`.
-    pub(crate) fn format(&self, program: Program, properties: &Path) -> Option<Command> {
+    pub(crate) fn format(
+        &self,
+        program: Program,
+        properties: &Path,
+        seat: &Seat,
+    ) -> Option<Command> {
         let mut command = match program {
             Program::Ceiling => return None,
             Program::Keld => {
@@ -53,7 +71,7 @@ impl Tools {
                 command
             }
         };
-        command.args(["-t", crate::server::CLUSTER_ID, "-c"]).arg(properties);
+        command.args(["-t", seat.cluster_id(), "-c"]).arg(properties);
         Some(command)
     }
 
@@ -93,10 +111,51 @@ impl Tools {
         command
     }
 
+    /// MirrorMaker 2 as Kafka's own script runs it; its settings are still to be named.
+    pub(crate) fn mirror_maker(&self) -> anyhow::Result<Command> {
+        let jars = self.kafka.with_file_name("kafka-connectors");
+        let is_there = jars.join("connect-mirror-4.3.1.jar").is_file();
+        ensure!(is_there, "no MirrorMaker in {}: cargo xtask bench gets it", jars.display());
+        let mut command = Command::new("java");
+        command.args(["-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]);
+        command.args(["-XX:InitiatingHeapOccupancyPercent=35", "-Xms256M", "-Xmx2G", "-cp"]);
+        command.arg(format!("{}/*", jars.display()));
+        command.arg("org.apache.kafka.connect.mirror.MirrorMaker");
+        Ok(command)
+    }
+
+    /// A standalone worker of Kafka Connect with Debezium; its two files are still to be named.
+    pub(crate) fn debezium(&self) -> anyhow::Result<Command> {
+        let [worker, connector] =
+            ["kafka-connectors", "debezium"].map(|name| self.kafka.with_file_name(name));
+        let is_there = worker.is_dir() && connector.is_dir();
+        ensure!(is_there, "no Debezium in {}: cargo xtask bench gets it", connector.display());
+        let mut command = Command::new("java");
+        command.args(["-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]);
+        command.args(["-XX:InitiatingHeapOccupancyPercent=35", "-Xms256M", "-Xmx2G", "-cp"]);
+        command.arg(format!("{}/*:{}/*", worker.display(), connector.display()));
+        command.arg("org.apache.kafka.connect.cli.ConnectStandalone");
+        Ok(command)
+    }
+
     /// This program itself with another verb, as a process of its own.
     pub(crate) fn own(&self, verb: &str) -> anyhow::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg(verb);
+        Ok(command)
+    }
+
+    /// An application under measurement; its arguments are in `streams`. Kafka Streams and the compiled
+    /// program lie beside Kafka's jars.
+    pub(crate) fn streams(&self, subject: Subject) -> anyhow::Result<Command> {
+        if subject == Subject::KeldStreams {
+            return self.own("streams");
+        }
+        let place = |name: &str| self.kafka.with_file_name(name).display().to_string();
+        let jars = [format!("{}/*", self.kafka.display()), place("kafka-programs") + "/*"];
+        let mut command = Command::new("java");
+        command.args(["-Xmx512m", "-cp"]).arg(format!("{}:{}", place("programs"), jars.join(":")));
+        command.arg("StreamsLoad");
         Ok(command)
     }
 

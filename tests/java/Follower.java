@@ -43,6 +43,7 @@ final class Follower extends Thread {
             } catch (RuntimeException failure) {
                 synchronized (this) {
                     error = failure;
+                    notifyAll();
                 }
                 break;
             }
@@ -53,10 +54,11 @@ final class Follower extends Thread {
     private synchronized void note(ConsumerRecord<byte[], byte[]> record) {
         records.add(List.of(record.partition(), record.offset(), new String(record.value(), StandardCharsets.UTF_8)));
         next.put(record.partition(), record.offset() + 1);
+        notifyAll();
     }
 
     /** Why it is not at the ends; null when it is. */
-    private synchronized String missing(JsonNode ends) {
+    private String missing(JsonNode ends) {
         if (error != null) throw error;
         for (Iterator<Map.Entry<String, JsonNode>> each = ends.fields(); each.hasNext(); ) {
             Map.Entry<String, JsonNode> end = each.next();
@@ -67,10 +69,13 @@ final class Follower extends Thread {
 
     List<Object> end(JsonNode ends) throws InterruptedException {
         long deadline = System.currentTimeMillis() + END_MS;
-        String missing;
-        while ((missing = missing(ends)) != null) {
-            if (System.currentTimeMillis() > deadline) throw new IllegalStateException(missing);
-            Thread.sleep(10);
+        synchronized (this) {
+            String missing;
+            while ((missing = missing(ends)) != null) {
+                long left = deadline - System.currentTimeMillis();
+                if (left <= 0) throw new IllegalStateException(missing);
+                wait(left);
+            }
         }
         stopping = true;
         join(10000);

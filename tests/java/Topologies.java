@@ -1,4 +1,5 @@
 import java.io.BufferedReader;
+import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
@@ -14,6 +15,7 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.apache.kafka.common.utils.Bytes;
+import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.KeyValue;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
@@ -47,6 +49,10 @@ import org.apache.kafka.streams.test.TestRecord;
  * What Kafka Streams makes of records, by its own test driver. A line of input names a topology; each
  * after it is a record for it: topic, key, value (~ is null) and time, with tabs between; an empty one ends
  * them. What comes out is written the same way.
+ *
+ * With the address of a cluster and a folder, topologies run there instead, one after the other. A line names an
+ * application and its topology, with a tab between; it runs until the next line comes, and its name is written
+ * when it has ended.
  */
 public final class Topologies {
     private static final Map<String, Consumer<StreamsBuilder>> ALL = new TreeMap<>();
@@ -105,6 +111,12 @@ public final class Topologies {
         return Long.parseLong(number.toString()) % 2 == 0;
     }
 
+    /** One of the keys of the records, or none. */
+    private static String foreign(String value) {
+        int number = value == null ? 5 : Integer.parseInt(value);
+        return number == 5 ? null : List.of("x", "y", "xy").get(number % 3);
+    }
+
     static {
         topology("filter", it -> a(it).filter((key, value) -> value != null && isEven(value)).to("out"));
         topology("map", it -> a(it).map((key, value) -> KeyValue.pair(value, key)).to("out"));
@@ -144,6 +156,16 @@ public final class Topologies {
                 .<String>cogroup((key, next, sum) -> add(sum, next))
                 .cogroup(b(it).groupByKey(), (key, next, sum) -> sum + next)
                 .aggregate(() -> "1")));
+        topology("cogroup tumbling", it -> out(a(it).groupByKey()
+                .<String>cogroup((key, next, sum) -> add(sum, next))
+                .cogroup(b(it).groupByKey(), (key, next, sum) -> subtract(sum, next))
+                .windowedBy(TimeWindows.ofSizeAndGrace(ms(10), ms(7)))
+                .aggregate(() -> "0")));
+        topology("cogroup sessions", it -> out(a(it).groupByKey()
+                .<String>cogroup((key, next, sum) -> add(sum, next))
+                .cogroup(b(it).groupByKey(), (key, next, sum) -> subtract(sum, next))
+                .windowedBy(SessionWindows.ofInactivityGapAndGrace(ms(5), ms(10)))
+                .aggregate(() -> "0", (key, one, other) -> add(one, other))));
         topology("count and map", it -> out(a(it).groupByKey().count().mapValues(count -> "n" + count)));
         topology("count twice", it -> out(a(it).groupByKey().count()
                 .toStream().groupBy((key, count) -> count.toString(), Grouped.with(Serdes.String(), Serdes.Long()))
@@ -237,6 +259,15 @@ public final class Topologies {
                         (value, row) -> value + row)
                 .to("out"));
 
+        topology("join global table", it -> a(it)
+                .join(it.<String, String>globalTable("b", Materialized.as("g")), (key, value) -> foreign(value),
+                        (value, row) -> value + row)
+                .to("out"));
+        topology("left join global table", it -> a(it)
+                .leftJoin(it.<String, String>globalTable("b", Materialized.as("g")), (key, value) -> "x" + value,
+                        (value, row) -> value + row)
+                .to("out"));
+
         topology("table", it -> out(ta(it)));
         topology("table filter", it -> out(ta(it).filter((key, value) -> isEven(value))));
         topology("table map", it -> out(ta(it).mapValues((key, value) -> key + value)));
@@ -251,6 +282,14 @@ public final class Topologies {
             out(one.join(other, (x, y) -> x + y).leftJoin(other.filter((key, value) -> isEven(value)),
                     (x, y) -> x + "," + y));
         });
+        topology("tables join by value", it -> out(ta(it)
+                .join(tb(it), (String value) -> foreign(value), (one, other) -> one + other)));
+        topology("tables left join by value", it -> out(ta(it)
+                .leftJoin(tb(it), (String value) -> foreign(value), (one, other) -> one + other)));
+        topology("tables join by value and count", it -> out(ta(it)
+                .join(tb(it).filter((key, value) -> isEven(value)), (String value) -> foreign(value),
+                        (one, other) -> one + other)
+                .groupBy((key, value) -> KeyValue.pair(value, key)).count()));
         topology("table group count", it -> out(ta(it)
                 .groupBy((key, value) -> KeyValue.pair(value, key)).count()));
         topology("table group reduce", it -> out(ta(it)
@@ -309,8 +348,31 @@ public final class Topologies {
         });
     }
 
+    private static void runOnCluster(String bootstrap, String folder, BufferedReader in) throws IOException {
+        for (String line = in.readLine(); line != null; line = in.readLine()) {
+            String[] parts = line.split("\t");
+            StreamsBuilder builder = new StreamsBuilder();
+            ALL.get(parts[1]).accept(builder);
+            Properties settings = settings();
+            settings.put(StreamsConfig.APPLICATION_ID_CONFIG, parts[0]);
+            settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, bootstrap);
+            settings.put(StreamsConfig.STATE_DIR_CONFIG, folder);
+            settings.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, StreamsConfig.EXACTLY_ONCE_V2);
+            settings.put("auto.offset.reset", "earliest");
+            try (KafkaStreams streams = new KafkaStreams(builder.build(), settings)) {
+                streams.start();
+                in.readLine();
+            }
+            System.out.println(parts[0]);
+        }
+    }
+
     public static void main(String[] arguments) throws Exception {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        if (arguments.length > 0) {
+            runOnCluster(arguments[0], arguments[1], in);
+            return;
+        }
         PrintStream out = new PrintStream(System.out, false, StandardCharsets.UTF_8);
         for (String name = in.readLine(); name != null; name = in.readLine()) {
             List<String[]> records = new ArrayList<>();

@@ -84,26 +84,35 @@ class Follower(threading.Thread):
         # By number: what is looked up is not asked for again when a broker does not know it yet.
         self.consumer.assign([TopicPartition(topic, one, 0) for one in partitions])
         self.records, self.next, self.error = [], {}, None
+        self.heard = threading.Condition()
         self.stopping = threading.Event()
         self.start()
 
     def run(self):
         while not self.stopping.is_set():
-            for message in self.consumer.consume(500, 0.05):
-                if message.error() is None:
-                    value = message.value().decode()
-                    self.records.append((message.partition(), message.offset(), value))
-                    self.next[message.partition()] = message.offset() + 1
-                elif message.error().code() == KafkaError._AUTO_OFFSET_RESET:
-                    self.error = str(message.error())
+            messages = self.consumer.consume(500, 0.05)
+            with self.heard:
+                for message in messages:
+                    self.note(message)
+                self.heard.notify()
         self.consumer.close()
 
+    def note(self, message):
+        if message.error() is None:
+            value = message.value().decode()
+            self.records.append((message.partition(), message.offset(), value))
+            self.next[message.partition()] = message.offset() + 1
+        elif message.error().code() == KafkaError._AUTO_OFFSET_RESET:
+            self.error = str(message.error())
+
     def stop(self, ends):
-        deadline = time.monotonic() + END_SECONDS
-        while any(self.next.get(int(one), 0) < end for one, end in ends.items()):
-            if self.error or time.monotonic() > deadline:
+        def is_there():
+            return all(self.next.get(int(one), 0) >= end for one, end in ends.items())
+
+        with self.heard:
+            self.heard.wait_for(lambda: self.error or is_there(), END_SECONDS)
+            if not is_there():
                 raise RuntimeError(f"{self.error or 'too late'}: {ends} wanted, {self.next} read")
-            time.sleep(0.01)
         self.stopping.set()
         self.join(10)
         if self.error:

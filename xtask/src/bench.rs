@@ -5,12 +5,17 @@
 
 mod tools;
 
-use anyhow::{Context, Result, bail};
+use crate::cargo::{self, cargo, finish};
+use crate::setup;
+use anyhow::{Result, bail};
 use std::path::Path;
 use std::process::Command;
 
 /// Where `keld-test-setup` puts the jars of Kafka's server.
 const JARS: &str = "target/test-deps/kafka-4.4.0";
+
+/// What is built last of all that it gets: the application of Kafka Streams.
+const PROGRAM: &str = "target/test-deps/programs/StreamsLoad.class";
 
 const KELD: &str = "target/release/keld";
 
@@ -47,7 +52,8 @@ Instead of a scenario:
   node           the node by itself: start, idle memory, size
   tools          how fast a topic is saved, loaded and looked through; --gigabytes N of it (5)
 
-Needs java 17 or later, mvn to get Kafka once, and cc, make and python3 or perl for librdkafka.
+Needs a JDK 17 or later, mvn to get Kafka once, and cc, make and OpenSSL (Debian: libssl-dev)
+for librdkafka.
 
 Example:
   cargo xtask bench p1 p6
@@ -81,14 +87,18 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         return bench(&["profile", "--keld", &keld, "--client", &client], &arguments[1..]);
     }
     needed(&[("java", "Debian: apt install openjdk-17-jre-headless")])?;
-    if !Path::new(JARS).exists() {
-        needed(&[("mvn", "it gets Apache Kafka's jars once; Debian: apt install maven")])?;
+    if !Path::new(PROGRAM).exists() {
+        needed(&[
+            ("mvn", "it gets Apache Kafka's jars once; Debian: apt install maven"),
+            ("javac", "Debian: apt install openjdk-17-jdk-headless"),
+        ])?;
     }
     cargo(&["build", "--release", "--package", "keld", "--package", "keld-bench"])?;
     build_client()?;
-    if !Path::new(JARS).exists() {
-        cargo(&["run", "--package", "keld-testkit", "--bin", "keld-test-setup", "--", "kafka"])?;
-    }
+    // Those that have changed are made anew.
+    setup::programs()?;
+    setup::connector_jars()?;
+    setup::debezium_jars()?;
     if first == Some("node") {
         let node = ["node", "--keld", KELD, "--kafka", JARS, "--out", "docs/benchmarks"];
         return bench(&node, &arguments[1..]);
@@ -114,13 +124,13 @@ fn build_client() -> Result<()> {
 
 /// The release binary with what `perf` needs to tell functions and their callers.
 fn build_for_profiles() -> Result<()> {
-    let mut command = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
+    let mut command = cargo::command();
     command
         .args(["build", "--release", "--package", "keld", "--target-dir", PROFILE_TARGET])
         .env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only")
         .env("CARGO_PROFILE_RELEASE_STRIP", "false")
         .env("RUSTFLAGS", "-C force-frame-pointers=yes");
-    finish(command)
+    finish(&mut command)
 }
 
 /// An error that names the first program that is not there, and how to get it.
@@ -137,19 +147,5 @@ fn needed(programs: &[(&str, &str)]) -> Result<()> {
 fn bench(first: &[&str], rest: &[String]) -> Result<()> {
     let mut command = Command::new("target/release/keld-bench");
     command.args(first).args(rest);
-    finish(command)
-}
-
-fn cargo(arguments: &[&str]) -> Result<()> {
-    let mut command = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
-    command.args(arguments);
-    finish(command)
-}
-
-fn finish(mut command: Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("start {command:?}"))?;
-    if !status.success() {
-        bail!("{command:?} ended with {status}");
-    }
-    Ok(())
+    finish(&mut command)
 }

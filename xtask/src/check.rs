@@ -1,10 +1,9 @@
 //! `cargo xtask check`: everything that holds for every commit but the tests themselves.
 
-use std::process::Command;
+use anyhow::bail;
 
-use anyhow::{Context, bail};
-
-use crate::{codegen, docs, layers, rooms, tidy};
+use crate::cargo::cargo;
+use crate::{codegen, docs, layers, rooms, supply, tidy};
 
 /// Runs the verb: all steps, even after one failed, so that one run tells everything.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
@@ -12,10 +11,11 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
         bail!("check takes no arguments, not {arguments:?}");
     }
     let flag = ["--check".to_owned()];
-    let steps: [(&str, &dyn Fn() -> anyhow::Result<()>); 7] = [
+    let steps: [(&str, &dyn Fn() -> anyhow::Result<()>); 8] = [
         ("tidy", &tidy::run),
         ("layers", &layers::run),
         ("rooms", &rooms::run),
+        ("supply", &supply::run),
         ("codegen --check", &|| codegen::run(&flag)),
         ("docs --check", &|| docs::run(&flag)),
         ("rustfmt", &|| cargo(&["fmt", "--all", "--check"])),
@@ -35,15 +35,6 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     }
     if !failed.is_empty() {
         bail!("failed: {}", failed.join(", "));
-    }
-    Ok(())
-}
-
-fn cargo(arguments: &[&str]) -> anyhow::Result<()> {
-    let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(program).args(arguments).status().context("run cargo")?;
-    if !status.success() {
-        bail!("cargo {} failed", arguments.join(" "));
     }
     Ok(())
 }

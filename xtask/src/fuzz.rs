@@ -4,9 +4,9 @@
 //! These are the tests that `cargo xtask test` runs, `hostile` of the protocol and `fuzz` of the rest,
 //! with another seed each pass and more cases. The first failure ends it; its seed and case are told.
 
-use crate::test::{cargo_program, say};
+use crate::cargo;
+use crate::test::say;
 use anyhow::{Context, Result, bail, ensure};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Cases of each kind in one pass.
@@ -24,7 +24,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     loop {
         say(&format!("\n== seed {seed}"));
         for [package, filter] in TESTS {
-            let mut command = Command::new(cargo_program());
+            let mut command = cargo::command();
             command.args(["test", "--quiet", "--package", package, "--test", "it", "--", filter]);
             command.env("KELD_FUZZ_SEED", seed.to_string()).env("KELD_FUZZ_CASES", CASES);
             let status = command.status().context("start cargo test")?;

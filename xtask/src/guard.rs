@@ -74,7 +74,7 @@ fn count() -> Result<Counts> {
 
 /// The program with the steps, optimized as the `bench` profile says.
 fn build() -> Result<PathBuf> {
-    let mut cargo = Command::new(crate::test::cargo_program());
+    let mut cargo = crate::cargo::command();
     cargo.args(["bench", "--quiet", "--package", "keld-guard", "--bench", "guard", "--no-run"]);
     // What is compiled for a next compilation is inlined less.
     cargo.env("CARGO_INCREMENTAL", "0");

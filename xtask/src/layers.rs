@@ -4,15 +4,16 @@
 //! Development dependencies are checked too, but for `keld-testkit`, which tests of any crate may
 //! use.
 
-use std::process::Command;
-
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde_json::Value;
 
+use crate::cargo::packages;
+
 /// Each crate with its layer.
-const LAYERS: [(&str, u8); 27] = [
+const LAYERS: [(&str, u8); 33] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
+    ("keld-events", 0),
     ("keld-record", 1),
     ("keld-wire", 1),
     ("keld-config", 1),
@@ -26,6 +27,9 @@ const LAYERS: [(&str, u8); 27] = [
     ("keld-coordinator", 3),
     ("keld-shares", 3),
     ("keld-links", 1),
+    ("keld-figures", 2),
+    ("keld-pipes", 2),
+    ("keld-tables", 3),
     ("keld-transport", 3),
     ("keld-replication", 4),
     ("keld-client", 4),
@@ -35,16 +39,18 @@ const LAYERS: [(&str, u8); 27] = [
     ("keld-broker", 5),
     ("keld-cli", 5),
     ("keld-registry", 5),
+    ("keld-connect", 5),
     ("keld-streams", 5),
-    ("keld", 6),
-    ("keld-testkit", 7),
+    ("keld-console", 6),
+    ("keld", 7),
+    ("keld-testkit", 8),
 ];
 
 /// Members that stand outside the layers: tools and measurements.
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
 /// Crates that decide and touch nothing: folders below `crates/`.
-pub(crate) const SANS_IO: [&str; 12] = [
+pub(crate) const SANS_IO: [&str; 15] = [
     "types",
     "record",
     "wire",
@@ -57,6 +63,9 @@ pub(crate) const SANS_IO: [&str; 12] = [
     "coordinator",
     "shares",
     "links",
+    "figures",
+    "pipes",
+    "tables",
 ];
 
 /// What sans-IO crates may not depend on.
@@ -65,21 +74,16 @@ const WORLDLY: [&str; 9] =
 
 /// Runs the verb.
 pub(crate) fn run() -> anyhow::Result<()> {
-    let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["metadata", "--no-deps", "--format-version", "1", "--offline"])
-        .output()
-        .context("run cargo metadata")?;
-    ensure!(output.status.success(), "cargo metadata failed");
-    let metadata: Value = serde_json::from_slice(&output.stdout).context("read cargo metadata")?;
-    let problems = check(&metadata);
+    let packages = packages(&["--no-deps", "--offline"])?;
+    let problems = check(&packages);
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())
 }
 
-fn check(metadata: &Value) -> Vec<String> {
+fn check(packages: &[Value]) -> Vec<String> {
     let layer = |name: &str| LAYERS.iter().find(|(known, _)| *known == name).map(|(_, at)| *at);
     let mut problems = Vec::new();
-    for package in metadata["packages"].as_array().into_iter().flatten() {
+    for package in packages {
         let name = package["name"].as_str().unwrap_or_default();
         if OUTSIDE.contains(&name) {
             continue;
@@ -111,10 +115,8 @@ fn check(metadata: &Value) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn package(name: &str, on: &str, kind: Option<&str>) -> Value {
-        serde_json::json!({ "packages": [
-            { "name": name, "dependencies": [{ "name": on, "kind": kind }] }
-        ] })
+    fn package(name: &str, on: &str, kind: Option<&str>) -> [Value; 1] {
+        [serde_json::json!({ "name": name, "dependencies": [{ "name": on, "kind": kind }] })]
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! One verb, one module; this file only chooses between them.
 
 mod bench;
+mod cargo;
 mod check;
 mod codegen;
 mod docs;
@@ -17,6 +18,7 @@ mod schema;
 #[path = "../../crates/testkit/src/setup.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the suites use more of it")]
 mod setup;
+mod supply;
 mod test;
 mod tidy;
 

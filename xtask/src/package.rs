@@ -23,7 +23,8 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::test::{cargo, say};
+use crate::cargo::cargo;
+use crate::test::say;
 
 const BINARY: &str = "target/dist/keld";
 const FOLDER: &str = "target/package";
@@ -37,6 +38,12 @@ struct Content<'a> {
     /// Compressed little: a binary for trying it is large, and goes at once.
     is_quick: bool,
 }
+
+/// Equal functions stand in the binary once, where Rust brings the linker that can do that.
+const LINKED: &[&str] = match cfg!(all(target_arch = "x86_64", target_os = "linux")) {
+    true => &["-C", "link-arg=-Wl,--icf=all"],
+    false => &[],
+};
 
 type Pack = fn(&Content<'_>) -> anyhow::Result<PathBuf>;
 
@@ -61,7 +68,8 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let binary = match binary {
         Some(binary) => binary,
         None => {
-            cargo(&["build", "--profile", "dist", "--package", "keld"])?;
+            let build = ["rustc", "--profile", "dist", "--package", "keld", "--bin", "keld"];
+            cargo(&[&build[..], &["--"], LINKED].concat())?;
             PathBuf::from(BINARY)
         }
     };

@@ -27,7 +27,7 @@ const KNOWN: [(&str, &[&str], &str); 1] = [(
 )];
 
 /// The parts of the broker, from those that know nobody to the node, which knows all.
-const BROKER: [&str; 31] = [
+const BROKER: [&str; 33] = [
     "facts",
     "failure",
     "repeats",
@@ -38,6 +38,7 @@ const BROKER: [&str; 31] = [
     "access",
     "quotas",
     "context",
+    "answered",
     "reply",
     "refusal",
     "view",
@@ -49,6 +50,7 @@ const BROKER: [&str; 31] = [
     "shares",
     "transactions",
     "links",
+    "figures",
     "membership",
     "upkeep",
     "publisher",

@@ -1,17 +1,19 @@
 //! `cargo xtask scenarios [--passes N] [FILTER]...`: the scenarios of many nodes, one pass after the
 //! other; then how often each passed.
 //!
-//! Without a filter these are the tests of `cluster`, `quorum`, `programs` and `security::siege`, the
-//! last two of which do more here than elsewhere. A pass runs to its end whatever fails in it.
+//! Without a filter these are the tests of `cluster`, `quorum`, `programs`, `security::siege` and, of
+//! `keld-streams`, `killed`: the last three do more here than elsewhere. A pass runs to its end whatever
+//! fails in it.
 
-use crate::test::{cargo, cargo_program, say};
+use crate::cargo::{self, cargo};
+use crate::test::say;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 /// What is run without a filter.
-const DEFAULT: [&str; 4] = ["cluster::", "quorum::", "programs::", "security::siege::"];
+const DEFAULT: [&str; 5] = ["cluster::", "quorum::", "programs::", "security::siege::", "killed::"];
 
 /// Runs all passes and shows the summary; fails when anything did.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
@@ -55,9 +57,10 @@ fn parsed(arguments: &[String]) -> Result<(u32, Vec<&str>)> {
 
 /// One pass.
 fn tests(filters: &[&str], tally: &mut Tally) -> Result<()> {
-    let mut command = Command::new(cargo_program());
-    command.args(["test", "-p", "keld-testkit", "--test", "it", "--"]).args(filters);
-    command.arg("--show-output").env("KELD_TEST_ROUNDS", "10");
+    let mut command = cargo::command();
+    command.args(["test", "-p", "keld-testkit", "-p", "keld-streams", "--no-fail-fast"]);
+    command.args(["--test", "it", "--"]).args(filters).arg("--show-output");
+    command.env("KELD_TEST_ROUNDS", "10").env("KELD_TEST_MINUTES", "5");
     let mut child = command.stdout(Stdio::piped()).spawn().context("start cargo test")?;
     let output = child.stdout.take().context("cargo test has no output")?;
     let mut results = 0;

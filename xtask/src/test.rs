@@ -6,9 +6,10 @@
 //! Each step says what it does; the end says how each went. The first step that fails ends the run
 //! with its exit code; tests run to the end, so that one failure does not hide another.
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use crate::cargo::{self, cargo};
+use anyhow::{Context, Result, anyhow, ensure};
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 /// Runs all steps; `arguments` after the verb go to `cargo test` (a filter, for example).
@@ -69,7 +70,7 @@ struct Counts {
 
 /// Runs `cargo test --workspace`, passing its output on and adding its results up.
 fn tests(arguments: &[String]) -> Result<Counts> {
-    let mut command = Command::new(cargo_program());
+    let mut command = cargo::command();
     command.args(["test", "--workspace", "--no-fail-fast"]).args(arguments);
     if std::env::var_os("RUST_TEST_THREADS").is_none() {
         // The long ones wait for processes, time-outs and sessions more than they compute.
@@ -104,22 +105,6 @@ fn number_before(text: &str, word: &str) -> u64 {
         .and_then(|before| before.rsplit([' ', ';']).next())
         .and_then(|digits| digits.parse().ok())
         .unwrap_or(0)
-}
-
-pub(crate) fn cargo(arguments: &[&str]) -> Result<()> {
-    checked(Command::new(cargo_program()).args(arguments))
-}
-
-fn checked(command: &mut Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("start {command:?}"))?;
-    if !status.success() {
-        bail!("{command:?} ended with {status}");
-    }
-    Ok(())
-}
-
-pub(crate) fn cargo_program() -> String {
-    std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
 }
 
 pub(crate) fn say(line: &str) {

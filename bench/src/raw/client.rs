@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use keld_types::ErrorCode;
 use keld_wire::messages::MetadataResponse;
+use keld_wire::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use keld_wire::{Response, Rpc, parse_response};
 
 use super::replies;
@@ -178,14 +179,9 @@ impl Client {
     ) -> anyhow::Result<()> {
         let began = now();
         loop {
-            let request = requests::list_offsets(topic, partitions);
-            let answer = match self.call(request, requests::LIST_OFFSETS_VERSION)? {
-                Response::ListOffsets(answer) => answer,
-                other => bail!("not an answer to ListOffsets: {other:?}"),
-            };
-            let all = || answer.topics.iter().flat_map(|topic| &topic.partitions);
-            let refused = Refused::of(all().map(|one| one.error_code));
-            if refused.count == 0 && all().count() == partitions.len() {
+            let found = self.list_offsets(topic, partitions)?;
+            let refused = Refused::of(found.iter().map(|one| one.error_code));
+            if refused.count == 0 && found.len() == partitions.len() {
                 return Ok(());
             }
             if began.elapsed() > patience {
@@ -193,6 +189,50 @@ impl Client {
             }
             pause(Duration::from_millis(5));
         }
+    }
+
+    fn list_offsets(
+        &mut self,
+        topic: &str,
+        partitions: &[i32],
+    ) -> anyhow::Result<Vec<ListOffsetsPartitionResponse>> {
+        let request = requests::list_offsets(topic, partitions);
+        match self.call(request, requests::LIST_OFFSETS_VERSION)? {
+            Response::ListOffsets(answer) => {
+                Ok(answer.topics.into_iter().flat_map(|topic| topic.partitions).collect())
+            }
+            other => bail!("not an answer to ListOffsets: {other:?}"),
+        }
+    }
+
+    /// Where partitions end; `None` while one of them is not served.
+    pub(crate) fn ends(
+        &mut self,
+        topic: &str,
+        partitions: i32,
+    ) -> anyhow::Result<Option<Vec<i64>>> {
+        let all: Vec<i32> = (0..partitions).collect();
+        let found = self.list_offsets(topic, &all)?.into_iter();
+        let ends: Vec<i64> =
+            found.filter(|one| one.error_code.is_none()).map(|one| one.offset).collect();
+        Ok((ends.len() == all.len()).then_some(ends))
+    }
+
+    /// Waits until the first partition of a topic has so many records.
+    pub(crate) fn wait_for_end(
+        &mut self,
+        topic: &str,
+        end: i64,
+        patience: Duration,
+    ) -> anyhow::Result<()> {
+        let began = now();
+        while self.ends(topic, 1)?.is_none_or(|ends| ends.iter().any(|found| *found < end)) {
+            if began.elapsed() > patience {
+                bail!("{topic} has less than {end} records after {patience:?}");
+            }
+            pause(Duration::from_millis(1));
+        }
+        Ok(())
     }
 
     /// Asks for a coordinator until there is one, which makes the topic that it keeps its state in.

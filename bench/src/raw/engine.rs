@@ -37,6 +37,11 @@ pub(super) trait Load {
     /// Takes the body of an answer; `due` is when its request was due. The error code in it.
     fn answer(&mut self, connection: usize, body: &[u8], due: Instant) -> anyhow::Result<i16>;
 
+    /// The server that a connection is to, where that is not the plan's.
+    fn place(&self, _connection: usize) -> Option<SocketAddr> {
+        None
+    }
+
     /// Whether the connection sends whenever it can, beside the plan's requests and its rate.
     fn is_aside(&self, _connection: usize) -> bool {
         false
@@ -115,8 +120,9 @@ pub(super) fn run<L: Load>(plan: Plan, load: &mut L) -> anyhow::Result<Outcome> 
     let began = now();
     let mut connections = Vec::with_capacity(plan.connections);
     for index in 0..plan.connections {
-        let stream = TcpStream::connect(plan.address)
-            .with_context(|| format!("cannot connect to {}", plan.address))?;
+        let address = load.place(index).unwrap_or(plan.address);
+        let stream =
+            TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
         epoll::add(&epoll, &stream, data(index), EventFlags::IN)?;

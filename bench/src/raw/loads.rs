@@ -1,6 +1,7 @@
 //! The loads: what each kind of request sends next and makes of an answer.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Instant;
 
 use anyhow::Context;
@@ -183,6 +184,8 @@ pub(super) struct EndToEnd {
     /// When the records were due, by offset from the first.
     due: Vec<Instant>,
     warm_until: Instant,
+    /// Where the records are read, if not where they are written.
+    mirror: Option<SocketAddr>,
     pub(super) latencies: Latencies,
 }
 
@@ -194,6 +197,7 @@ pub(super) struct EndToEndParts {
     pub(super) first_offset: i64,
     pub(super) records: usize,
     pub(super) warm_until: Instant,
+    pub(super) mirror: Option<SocketAddr>,
 }
 
 impl EndToEnd {
@@ -206,6 +210,7 @@ impl EndToEnd {
             fetching: false,
             due: Vec::with_capacity(parts.records),
             warm_until: parts.warm_until,
+            mirror: parts.mirror,
             latencies: Latencies::new(),
         }
     }
@@ -250,6 +255,10 @@ impl Load for EndToEnd {
             }
         }
         Ok(fetched.error)
+    }
+
+    fn place(&self, connection: usize) -> Option<SocketAddr> {
+        self.mirror.filter(|_| connection == READER)
     }
 
     fn is_aside(&self, connection: usize) -> bool {
@@ -322,6 +331,7 @@ mod tests {
             first_offset: 0,
             records: 2,
             warm_until: began,
+            mirror: None,
         });
         assert!(load.is_aside(1) && !load.is_aside(0));
         load.next(0, began);

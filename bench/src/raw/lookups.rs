@@ -34,7 +34,7 @@ impl Lookups {
     pub(super) fn run(&self) -> anyhow::Result<Map<String, Value>> {
         let address = super::resolve(&self.bootstrap)?;
         let requests: Vec<_> =
-            (1..=self.schemas).map(|id| get(&format!("/schemas/ids/{id}"))).collect();
+            (1..=self.schemas).map(|id| get(&format!("/schemas/ids/{id}"), "")).collect();
         let mut requests = requests.iter().cycle();
         let mut idle = Vec::new();
         for _ in 0..self.connections {

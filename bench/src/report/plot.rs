@@ -92,12 +92,14 @@ pub(super) fn write(directory: &Path, all: &[Results]) -> anyhow::Result<Vec<Plo
 fn colour(subject: Subject) -> RGBColor {
     match subject {
         Subject::Ceiling => RGBColor(150, 150, 150),
-        Subject::KeldFsync => RGBColor(0, 90, 160),
+        Subject::KeldFsync | Subject::KeldStreams => RGBColor(0, 90, 160),
         Subject::KeldReplicated => RGBColor(0, 150, 110),
         Subject::KeldMemory => RGBColor(90, 180, 230),
-        Subject::Kafka => RGBColor(210, 80, 30),
+        Subject::Kafka | Subject::KafkaStreams => RGBColor(210, 80, 30),
         Subject::KafkaTuned => RGBColor(240, 160, 60),
-        Subject::KafkaFlush => RGBColor(150, 20, 60),
+        Subject::KafkaFlush | Subject::MirrorMaker | Subject::Debezium | Subject::Rsyslog => {
+            RGBColor(150, 20, 60)
+        }
     }
 }
 

@@ -50,10 +50,10 @@ fn cases(plan: Plan) -> Vec<Case> {
     let alone = [Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka }];
     let minutes = plan.minutes;
     let run = move |arena: &mut Arena, subject| soak(arena, subject, minutes);
-    let mut case = case("half of the top rate", false, &alone, METRICS, run);
-    case.subjects = vec![Subject::KeldFsync];
     vec![
-        case.limit("p999_drift_percent", 10.0)
+        case("half of the top rate", false, &alone, METRICS, run)
+            .only(Subject::KeldFsync)
+            .limit("p999_drift_percent", 10.0)
             .limit("rss_drift_percent", 10.0)
             .limit("descriptors_spread", DESCRIPTORS)
             .rounds_at_most(1)

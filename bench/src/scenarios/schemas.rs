@@ -85,9 +85,7 @@ fn alone(
     run: impl Fn(&mut Arena, Subject) -> anyhow::Result<Figures> + 'static,
 ) -> Case {
     let comparison = Comparison { ours: subject, theirs: Subject::Kafka };
-    let mut case = case(name, false, &[comparison], metrics, run);
-    case.subjects = vec![subject];
-    case.with_own_servers()
+    case(name, false, &[comparison], metrics, run).only(subject).with_own_servers()
 }
 
 /// A node that serves the registry, and where.
@@ -192,7 +190,7 @@ fn wait_until_ready(server: &Server, registry: SocketAddr) -> anyhow::Result<()>
 /// The status of an answer, over a connection of its own.
 fn ask(registry: SocketAddr, path: &str) -> anyhow::Result<u16> {
     let mut connection = Connection::open(registry)?;
-    connection.send(&get(path))?;
+    connection.send(&get(path, ""))?;
     Ok(connection.answer()?.status)
 }
 

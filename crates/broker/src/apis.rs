@@ -245,5 +245,5 @@ fn serve_enclosed(apis: &Apis, outer: RequestContext, request: Bytes) -> Result<
         ..outer
     };
     let reply = (api.serve)(apis, &context, &mut input);
-    Ok(reply.map_err(|_| ErrorCode::UNSUPPORTED_VERSION)?.into_answer(context))
+    Ok(reply.map_err(|_| ErrorCode::UNSUPPORTED_VERSION)?.into_answer(context, None))
 }

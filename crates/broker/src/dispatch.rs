@@ -8,6 +8,7 @@ mod advice;
 mod metered;
 
 use crate::access::Authorizer;
+use crate::answered::{Answered, Answering};
 use crate::apis::admin::delegation_tokens;
 use crate::apis::cluster::api_versions;
 use crate::apis::records::produce;
@@ -19,7 +20,6 @@ use crate::controller::{ControllerClient, is_forwarded};
 use crate::facts::Facts;
 use crate::guards::records::may_produce;
 use crate::membership::liveness::Liveness;
-use crate::metrics::Metrics;
 use crate::quotas::Quotas;
 use crate::repeats::Repeats;
 use crate::reply::Reply;
@@ -48,21 +48,6 @@ pub(crate) struct Dispatch {
     pub(crate) answered: Arc<Answered>,
     /// What was logged of requests that cannot be answered: clients try again at once.
     pub(crate) unanswered: Repeats,
-}
-
-/// Counts answers.
-#[derive(Debug)]
-pub(crate) struct Answered {
-    pub(crate) facts: Arc<Facts>,
-    pub(crate) metrics: Arc<Metrics>,
-}
-
-impl Answered {
-    /// A request that came then is answered.
-    fn note(&self, api: ApiKey, began: Monotonic) {
-        let took = self.facts.env.clock.monotonic().saturating_sub(began);
-        self.metrics.answered(api, took);
-    }
 }
 
 /// A request that cannot be answered, and whose it is.
@@ -115,6 +100,10 @@ impl RequestHandler for Dispatch {
 
     fn pause_of(&self, peer: IpAddr) -> Duration {
         self.quotas.connect(peer)
+    }
+
+    fn sent(&self, session: &Session, took: Duration) {
+        self.answered.sent(session.connection_id, took);
     }
 
     fn closed(&self, session: &Session) {
@@ -321,20 +310,6 @@ impl Dispatch {
 
     /// The reply as `net` sends it, counted when it is there.
     fn answer(&self, context: RequestContext, reply: Reply, began: Monotonic) -> Answer {
-        let api = context.api_key;
-        match reply.into_answer(context) {
-            Answer::Now(outcome) => {
-                self.answered.note(api, began);
-                Answer::Now(outcome)
-            }
-            Answer::Later(future) => {
-                let answered = Arc::clone(&self.answered);
-                Answer::Later(Box::pin(async move {
-                    let outcome = future.await;
-                    answered.note(api, began);
-                    outcome
-                }))
-            }
-        }
+        reply.into_answer(context, Some(Answering { answered: &self.answered, began }))
     }
 }

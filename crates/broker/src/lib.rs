@@ -5,6 +5,7 @@
 //! wait is a future that the connection polls.
 
 mod access;
+mod answered;
 mod apis;
 mod audit;
 mod brokers;
@@ -14,6 +15,7 @@ mod coordination;
 mod dispatch;
 mod facts;
 mod failure;
+mod figures;
 mod gates;
 mod guards;
 mod links;

@@ -5,15 +5,17 @@
 //! What a link and a mirror are stands in options of the metadata, so that all nodes hear of a change in
 //! the order in which it was made, and before they may lead by it.
 
+mod digest;
 mod fetcher;
 mod groups;
 mod link;
+mod rights;
 mod run;
 mod shared;
 mod source;
 mod topics;
 
-pub(crate) use link::MirrorFigures;
+pub(crate) use link::{FailoverFigures, MirrorFigures};
 
 use crate::brokers::Brokers;
 use crate::controller::{ControllerClient, NewTopics};
@@ -21,12 +23,13 @@ use crate::coordination::Groups;
 use crate::facts::Facts;
 use crate::replicas::partitions::PartitionTable;
 use keld_config::{LinkConfig, links_of};
-use keld_links::Report;
+use keld_env::Monotonic;
+use keld_links::{DigestQuery, MIRROR_LINK, Marks, Report, has_epochs_of_mirrors, own_epochs};
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType, LoadedDelta};
 use keld_replication::{LeftOpen, Partition, TransactionMarker};
-use keld_types::{LeaderEpoch, TopicName};
+use keld_types::{LeaderEpoch, TopicName, TopicPartition};
 use link::Link;
-use shared::{Marks, Shared};
+use shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -44,8 +47,17 @@ pub(crate) struct Links {
 #[derive(Debug, Default)]
 struct State {
     links: BTreeMap<String, Arc<Link>>,
-    /// Topics that were mirrors, with the least epoch of this cluster's own records.
-    former: BTreeMap<TopicName, LeaderEpoch>,
+    /// Topics that became ones of this cluster since this process runs, by link and name.
+    failovers: BTreeMap<(String, TopicName), Failover>,
+}
+
+/// How a topic was taken from its source.
+#[derive(Clone, Copy, Debug)]
+struct Failover {
+    /// Since when clients may write.
+    at: Monotonic,
+    /// How long before that the source was last heard of.
+    took: Duration,
 }
 
 impl Links {
@@ -68,41 +80,49 @@ impl Links {
 
     /// Follows the metadata: links and mirrors that came, changed or went.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
-        let LoadedDelta { after, delta, .. } = loaded;
+        let LoadedDelta { before, after, delta } = loaded;
         let mut state = self.state();
         if delta.changed_configs.contains(&ConfigResource::broker_default()) {
             self.take_links(&mut state, after);
         }
-        let mut ended = BTreeSet::new();
+        let mut own = BTreeSet::new();
         for resource in &delta.changed_configs {
             if resource.resource_type != ConfigResourceType::Topic {
                 continue;
             }
+            let link = |image: &ClusterImage| {
+                Marks::of(image.config(resource).map(|options| &**options)).link
+            };
             let name = TopicName::new(resource.name.as_str());
-            let marks = Marks::of(after.config(resource).map(|options| &**options));
-            if marks.link.is_none() && marks.epoch_min > LeaderEpoch::new(0) {
-                state.former.insert(name.clone(), marks.epoch_min);
-                ended.insert(name);
-            } else {
-                state.former.remove(&name);
+            match (link(before), link(after)) {
+                (Some(link), None) => {
+                    self.note_failover(&mut state, link, &name);
+                    own.insert(name);
+                }
+                (_, Some(link)) => {
+                    state.failovers.remove(&(link, name));
+                }
+                (None, None) => {}
             }
-        }
-        if !state.former.is_empty() {
-            let changed = delta.changed_partitions.iter();
-            let topics = changed.filter_map(|partition| after.topic_by_id(partition.topic_id));
-            let names = topics.map(|topic| &topic.name);
-            ended.extend(names.filter(|name| state.former.contains_key(*name)).cloned());
         }
         if !state.links.is_empty() && concerns_mirrors(loaded) {
             state.links.values().for_each(|link| link.changed.notify_one());
         }
-        let epochs: Vec<_> = ended
-            .into_iter()
-            .filter_map(|name| Some((state.former.get(&name).copied()?, name)))
-            .collect();
         drop(state);
-        for (epoch_min, name) in epochs {
-            self.end_left_open(&name, epoch_min);
+        let former = delta.changed_partitions.iter().filter_map(|changed| {
+            let topic = after.topic_by_id(changed.topic_id)?;
+            let known = topic.partition(changed.partition)?;
+            has_epochs_of_mirrors(known.leader_epoch).then(|| topic.name.clone())
+        });
+        own.extend(former);
+        own.iter().for_each(|name| self.end_left_open(name));
+    }
+
+    fn note_failover(&self, state: &mut State, link: String, name: &TopicName) {
+        let now = self.shared.facts.env.clock.monotonic();
+        let silence = state.links.get(&link).and_then(|link| link.silence(name, now));
+        if let Some(took) = silence {
+            state.failovers.insert((link, name.clone()), Failover { at: now, took });
         }
     }
 
@@ -121,6 +141,7 @@ impl Links {
             }
             stays
         });
+        state.failovers.retain(|(link, _), _| wanted.contains_key(link));
         for (name, options) in wanted {
             if state.links.contains_key(&name) {
                 continue;
@@ -141,9 +162,12 @@ impl Links {
 
     /// Transactions that were open when a topic was taken from its source would hold back readers for
     /// ever: whoever leads a partition aborts them there.
-    fn end_left_open(&self, name: &TopicName, epoch_min: LeaderEpoch) {
+    fn end_left_open(&self, name: &TopicName) {
         let Some(topic) = self.shared.partitions.topic(name.as_str()) else { return };
+        let cluster = self.shared.facts.cluster_id.to_string();
         for partition in topic.partitions.values() {
+            let (_, epoch) = partition.leader_and_epoch();
+            let Some(epoch_min) = own_epochs(epoch, &cluster) else { continue };
             if partition.left_open(epoch_min).is_empty() {
                 continue;
             }
@@ -155,8 +179,39 @@ impl Links {
 
     /// What this node knows of a link; `None` if there is none.
     pub(crate) fn report(&self, link: &str) -> Option<Vec<Report>> {
-        let link = self.state().links.get(link).cloned()?;
-        Some(link.report(self.shared.facts.env.clock.monotonic()))
+        let now = self.shared.facts.env.clock.monotonic();
+        let state = self.state();
+        let mut report = state.links.get(link)?.report(now);
+        let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        let own = state.failovers.iter().filter(|((name, _), _)| name == link);
+        report.extend(own.map(|((_, topic), failover)| Report::Failover {
+            topic: topic.to_string(),
+            ago_ms: ms(now.saturating_sub(failover.at)),
+            took_ms: ms(failover.took),
+        }));
+        Some(report)
+    }
+
+    /// What this node's replica of a partition adds up to; nothing where it has none.
+    pub(crate) async fn digest(&self, query: DigestQuery) -> Vec<String> {
+        let TopicPartition { topic, partition } = &query.partition;
+        let Some(held) = self.shared.partitions.partition(topic.as_str(), *partition) else {
+            return Vec::new();
+        };
+        let work = move || digest::digest(&held, &query);
+        let digest = self.shared.facts.env.block("digest", work).await;
+        digest.map_or_else(Vec::new, |digest| digest.lines())
+    }
+
+    /// Topics that were taken from their sources since this process runs.
+    pub(crate) fn failovers(&self) -> Vec<FailoverFigures> {
+        let state = self.state();
+        let failovers = state.failovers.iter().map(|((link, topic), failover)| FailoverFigures {
+            link: link.clone(),
+            topic: topic.to_string(),
+            took: failover.took,
+        });
+        failovers.collect()
     }
 
     /// The mirrors that this node leads, by topic.
@@ -171,7 +226,7 @@ impl Links {
 fn concerns_mirrors(loaded: &LoadedDelta) -> bool {
     let LoadedDelta { before, after, delta } = loaded;
     let is_mirror = |image: &ClusterImage, topic: &ConfigResource| {
-        image.config(topic).is_some_and(|options| options.contains_key(shared::LINK))
+        image.config(topic).is_some_and(|options| options.contains_key(MIRROR_LINK))
     };
     let mut topics =
         delta.changed_partitions.iter().filter_map(|it| after.topic_by_id(it.topic_id));

@@ -3,17 +3,17 @@
 //! Counters that are hit per request are handles taken once at start; figures that somebody else
 //! already keeps (connections, partitions, disks) are read when somebody asks.
 
-mod latency;
+mod kafka;
 mod mirrors;
 mod plain;
 mod quotas;
 
-use crate::links::MirrorFigures;
+use crate::answered::{ApiLabel, PerApi, Times};
+use crate::links::{FailoverFigures, MirrorFigures};
 use crate::quotas::QuotaFigure;
 use crate::replicas::cleaner::CleanerMetrics;
 use crate::replicas::throttles::ThrottleFigures;
-use keld_wire::ApiKey;
-use latency::Latency;
+pub(crate) use kafka::{KafkaFigures, RaftFigures, ReplicaFigures};
 use mirrors::MirrorMetrics;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -23,14 +23,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use quotas::QuotaGauges;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-
-#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
-struct ApiLabel {
-    api: &'static str,
-}
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct DirectoryLabel {
@@ -56,12 +51,6 @@ struct StateLabel {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct PlaceLabel {
     place: &'static str,
-}
-
-#[derive(Debug)]
-struct PerApi {
-    requests: Counter,
-    seconds: Latency,
 }
 
 /// Figures read when somebody asks.
@@ -97,6 +86,7 @@ pub(crate) struct Snapshot {
     pub(crate) transactions: BTreeMap<&'static str, usize>,
     /// Mirrors whose partitions are led here.
     pub(crate) mirrors: Vec<MirrorFigures>,
+    pub(crate) failovers: Vec<FailoverFigures>,
     /// Of each place of the audit log: events told, and those that it lacks.
     pub(crate) audit: Vec<(&'static str, u64, u64)>,
     /// Those who are nearest to their quotas.
@@ -107,11 +97,11 @@ pub(crate) struct Snapshot {
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    /// By API key.
-    apis: Vec<Option<PerApi>>,
+    times: Arc<Times>,
     gauges: Gauges,
     counters: Counters,
     mirrors: MirrorMetrics,
+    kafka: Mutex<kafka::Seen>,
     pub(crate) cleaner: Arc<CleanerMetrics>,
 }
 
@@ -151,65 +141,42 @@ struct Counters {
     pushes: Counter,
     push_bytes: Counter,
     unclean_truncations: Counter,
+    requests: Family<ApiLabel, Counter>,
     throttled_bytes: Family<ThrottleLabel, Counter>,
     audit_events: Family<PlaceLabel, Counter>,
     audit_dropped: Family<PlaceLabel, Counter>,
 }
 
 impl Metrics {
-    /// Declares everything, for these APIs.
-    pub(crate) fn new(apis: impl IntoIterator<Item = ApiKey>) -> Self {
+    /// Declares everything.
+    pub(crate) fn new(times: Arc<Times>) -> Self {
         let mut registry = Registry::with_prefix("keld");
-        let requests = Family::<ApiLabel, Counter>::default();
-        let seconds = Family::<ApiLabel, Latency>::default();
-        registry.register("requests", "Requests answered, by API", requests.clone());
+        let (gauges, counters) = (Gauges::default(), Counters::default());
+        let requests = counters.requests.clone();
+        registry.register("requests", "Requests answered, by API", requests);
         registry.register_with_unit(
             "request",
             "Time from a request's last byte to its answer, waiting included, by API",
             Unit::Seconds,
-            seconds.clone(),
+            times.seconds.clone(),
         );
-        let per_api = |key: ApiKey| {
-            let label = ApiLabel { api: key.name() };
-            let handles = PerApi {
-                requests: requests.get_or_create(&label).clone(),
-                seconds: seconds.get_or_create(&label).clone(),
-            };
-            (usize::try_from(key.code()).unwrap_or_default(), handles)
-        };
-        let mut by_key = Vec::new();
-        for (key, handles) in apis.into_iter().map(per_api) {
-            by_key.resize_with(by_key.len().max(key + 1), || None);
-            if let Some(slot) = by_key.get_mut(key) {
-                *slot = Some(handles);
-            }
-        }
-        let apis = by_key;
-        let (gauges, counters) = (Gauges::default(), Counters::default());
         gauges.register(&mut registry);
         counters.register(&mut registry);
         let cleaner = Arc::new(CleanerMetrics::register(&mut registry));
         let mirrors = MirrorMetrics::register(&mut registry);
-        Self { registry, apis, gauges, counters, mirrors, cleaner }
-    }
-
-    fn api(&self, api: ApiKey) -> Option<&PerApi> {
-        self.apis.get(usize::try_from(api.code()).ok()?)?.as_ref()
-    }
-
-    /// A request was answered.
-    pub(crate) fn answered(&self, api: ApiKey, took: Duration) {
-        if let Some(handles) = self.api(api) {
-            handles.requests.inc();
-            handles.seconds.observe(took);
-        }
+        let kafka = Mutex::default();
+        Self { registry, times, gauges, counters, mirrors, kafka, cleaner }
     }
 
     /// Everything as text.
     pub(crate) fn render(&self, snapshot: &Snapshot, format: MetricsFormat) -> String {
         self.gauges.set(snapshot);
         self.counters.set(snapshot);
-        self.mirrors.set(&snapshot.mirrors);
+        for api in self.times.apis() {
+            let requests = self.counters.requests.get_or_create(&ApiLabel { api: api.name() });
+            raise(&requests, api.total.count());
+        }
+        self.mirrors.set(&snapshot.mirrors, &snapshot.failovers);
         let mut text = String::new();
         // Writing to a string does not fail.
         encode(&mut text, &self.registry).ok();
@@ -217,6 +184,13 @@ impl Metrics {
             MetricsFormat::OpenMetrics => text,
             MetricsFormat::Plain => plain::plain(&text),
         }
+    }
+
+    /// The same node under Kafka's names, in the plain format.
+    pub(crate) fn render_for_kafka(&self, figures: &KafkaFigures) -> String {
+        let mut seen = self.kafka.lock().unwrap_or_else(PoisonError::into_inner);
+        let apis: Vec<&PerApi> = self.times.apis().filter(|api| api.total.count() > 0).collect();
+        kafka::render(&mut seen, figures, &apis)
     }
 }
 
@@ -395,9 +369,6 @@ impl Counters {
     }
 
     fn set(&self, snapshot: &Snapshot) {
-        let raise = |counter: &Counter, value: u64| {
-            counter.inc_by(value.saturating_sub(counter.get()));
-        };
         raise(&self.accepted, snapshot.accepted_connections);
         raise(&self.refused, snapshot.refused_connections);
         raise(&self.refused_handshakes, snapshot.refused_handshakes);
@@ -420,15 +391,22 @@ impl Counters {
     }
 }
 
+/// Brings a counter up to what is counted elsewhere.
+fn raise(counter: &Counter, value: u64) {
+    counter.inc_by(value.saturating_sub(counter.get()));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use keld_wire::ApiKey;
 
     #[test]
     fn everything_is_rendered_once() {
-        let metrics = Metrics::new([ApiKey::Produce, ApiKey::Fetch]);
-        metrics.answered(ApiKey::Produce, Duration::from_millis(3));
-        metrics.answered(ApiKey::Heartbeat, Duration::from_millis(3));
+        let times = Times::new([ApiKey::Produce, ApiKey::Fetch]);
+        let metrics = Metrics::new(Arc::clone(&times));
+        times.of(ApiKey::Produce).unwrap().total.observe(Duration::from_millis(3));
+        assert!(times.of(ApiKey::Heartbeat).is_none());
         let snapshot = Snapshot {
             connections: 2,
             sent_bytes: 40,
@@ -471,7 +449,7 @@ mod tests {
 
     #[test]
     fn every_series_has_its_help_and_type_in_the_plain_format() {
-        let metrics = Metrics::new([ApiKey::Produce]);
+        let metrics = Metrics::new(Times::new([ApiKey::Produce]));
         let open = metrics.render(&Snapshot::default(), MetricsFormat::OpenMetrics);
         let text = metrics.render(&Snapshot::default(), MetricsFormat::Plain);
         let series = |text: &str| -> Vec<String> {

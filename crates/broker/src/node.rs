@@ -1,6 +1,7 @@
 //! A running node: its parts put together, its start and its stop.
 
 use crate::access::Authorizer;
+use crate::answered::{Answered, Times};
 use crate::apis::admin::AdminApi;
 use crate::apis::cluster::{ClusterApi, EncodedTopics, Telemetry};
 use crate::apis::groups::GroupsApi;
@@ -13,9 +14,10 @@ use crate::audit::AuditLog;
 use crate::brokers::Brokers;
 use crate::controller::{ControllerClient, NewTopics, ProducerIds};
 use crate::coordination::Groups;
-use crate::dispatch::{Answered, Dispatch};
+use crate::dispatch::Dispatch;
 use crate::facts::{Facts, FactsWriter, Others};
 use crate::failure::Failure;
+use crate::figures::{FigureParts, Figures};
 use crate::links::Links;
 use crate::listeners::Listeners;
 use crate::membership::departures::Departures;
@@ -99,6 +101,7 @@ pub struct Node {
     share_states: Arc<ShareStates>,
     shares: Arc<Shares>,
     pub(crate) links: Arc<Links>,
+    figures: Arc<Figures>,
     lifecycle: Arc<Lifecycle>,
     pub(crate) lease: Arc<LeaseKeeper>,
     liveness: Arc<Liveness>,
@@ -154,7 +157,9 @@ impl Node {
         let failure = Arc::new(Failure::default());
         let audit = AuditLog::new(&facts);
         let listeners = Arc::new(Listeners::new(Arc::clone(&facts), audit.clone()));
-        let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
+        let times = Times::new(APIS.iter().map(|api| api.key));
+        let answered = Answered::new(Arc::clone(&facts), Arc::clone(&times));
+        let metrics = Arc::new(Metrics::new(times));
         let controller = Arc::new(ControllerClient::new(Arc::clone(&facts), quorum.clone()));
         let topics = Arc::new(NewTopics::new(Arc::clone(&facts), Arc::clone(&controller)));
         let lease = Arc::new(LeaseKeeper::new(Arc::clone(&facts), quorum.clone()));
@@ -238,13 +243,23 @@ impl Node {
         let schemas = Arc::new(SchemaRules::default());
         let authorizer = Authorizer::new(&facts, audit.clone());
         let quotas = Quotas::new(&facts);
+        let committers = Committers::new(facts.env.clone());
+        let figures = Arc::new(Figures::new(FigureParts {
+            facts: Arc::clone(&facts),
+            partitions: Arc::clone(&partitions),
+            groups: Arc::clone(&groups),
+            quotas: Arc::clone(&quotas),
+            listeners: Arc::clone(&listeners),
+            committers: Arc::clone(&committers),
+            answered: Arc::clone(&answered),
+        }));
         let publisher = Arc::new(Publisher::new(PublisherParts {
             writer: writer.clone(),
             throttles: Arc::clone(&throttles),
             listeners: Arc::clone(&listeners),
             logs: Arc::clone(&logs),
             partitions: Arc::clone(&partitions),
-            committers: Committers::new(facts.env.clone()),
+            committers,
             tails: Tails::new(usize::try_from(config.limits.tail_bytes_max).unwrap_or(0)),
             touched,
             fetchers: Arc::clone(&fetchers),
@@ -260,6 +275,7 @@ impl Node {
             authorizer: authorizer.clone(),
             quotas: Arc::clone(&quotas),
             links: Arc::clone(&links),
+            answered: Arc::clone(&answered),
         }));
 
         let telemetry = Arc::new(Telemetry::default());
@@ -312,6 +328,7 @@ impl Node {
                 moves: Arc::clone(&moves),
                 quotas: Arc::clone(&quotas),
                 links: Arc::clone(&links),
+                figures: Arc::clone(&figures),
             }),
             quorum: Arc::new(QuorumApi {
                 facts: Arc::clone(&facts),
@@ -328,10 +345,7 @@ impl Node {
             authorizer,
             audit,
             quotas,
-            answered: Arc::new(Answered {
-                facts: Arc::clone(&facts),
-                metrics: Arc::clone(&metrics),
-            }),
+            answered,
             unanswered: Repeats::default(),
         });
         Self {
@@ -352,6 +366,7 @@ impl Node {
             share_states,
             shares,
             links,
+            figures,
             lifecycle,
             lease,
             liveness,
@@ -399,6 +414,7 @@ impl Node {
         spawn.spawn("listeners", Box::pin(open));
         if roles.broker {
             spawn.spawn("lease", Box::pin(Arc::clone(&self.lease).run()));
+            spawn.spawn("figures", Box::pin(Arc::clone(&self.figures).run()));
         }
         spawn.spawn("lifecycle", Box::pin(Arc::clone(&self.lifecycle).run()));
         if roles.controller {

@@ -1,14 +1,85 @@
-//! What can be seen of a node from outside of the protocol: metrics and readiness.
+//! What can be seen of a node from outside of the protocol: metrics, readiness, and spans of requests.
 
-use crate::metrics::{MetricsFormat, Snapshot};
+use crate::answered::Place;
+use crate::metrics::{KafkaFigures, MetricsFormat, RaftFigures, ReplicaFigures, Snapshot};
 use crate::node::Node;
-use keld_replication::{Partition, Role};
-use keld_types::{TopicPartition, Uuid};
+use keld_figures::Request;
+use keld_figures::otlp::{Span, SpanId};
+use keld_record::batches;
+use keld_replication::{Partition, ReadFrom, ReadRequest, Role, Waiting};
+use keld_types::{BrokerId, Offset, TopicId, TopicIdPartition, TopicPartition, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// Records of a batch that are asked for a trace, and traces that one request is linked to.
+const RECORDS_MAX: usize = 500;
+const PARENTS_MAX: usize = 16;
+
+/// The header in which clients name their span.
+const TRACE_PARENT: &[u8] = b"traceparent";
+
 impl Node {
+    /// Has this part of all requests kept as spans from now on, and those that are slow.
+    pub fn trace(&self, ratio: f64) {
+        self.dispatch.answered.trace(ratio);
+    }
+
+    /// Completes when so many spans wait that they should be taken.
+    pub async fn many_spans(&self) {
+        self.dispatch.answered.traces.many().await;
+    }
+
+    /// Takes the oldest spans, `most` of them. Looks at their records: may block.
+    pub fn take_spans(&self, most: usize) -> Vec<Span> {
+        let random = &self.facts.env.random;
+        let taken = self.dispatch.answered.traces.take(most).into_iter();
+        let span = |(request, place): (Request, Option<Place>)| {
+            let id =
+                SpanId { trace: random.bytes16(), span: random.next_u64().max(1).to_be_bytes() };
+            let parents = place.and_then(|place| self.parents(&place)).unwrap_or_default();
+            Span { request, id, parents }
+        };
+        taken.map(span).collect()
+    }
+
+    /// Spans that were not kept because nobody took the others in time.
+    pub fn dropped_spans(&self) -> u64 {
+        self.dispatch.answered.traces.dropped()
+    }
+
+    /// Spans of clients that the records of a batch name.
+    fn parents(&self, (name, id, index, offset): &Place) -> Option<Vec<SpanId>> {
+        let partition = match *id {
+            Uuid::ZERO => self.partitions.partition(name, *index),
+            id => {
+                let id = TopicIdPartition { topic_id: TopicId::new(id), partition: *index };
+                self.partitions.partition_by_id(id)
+            }
+        }?;
+        let request = ReadRequest {
+            offset: *offset,
+            bytes_max: 0,
+            min_one_batch: true,
+            from: ReadFrom::Replica,
+            current_leader_epoch: None,
+            last_fetched_epoch: None,
+        };
+        let data = partition.read_anywhere(&request, Waiting::Allowed).ok()?.data?;
+        let batch = batches(data.read_all().ok()?).next()?.ok()?;
+        let mut parents = Vec::new();
+        for record in batch.records().ok()?.take(RECORDS_MAX) {
+            let headers = record.ok()?.headers;
+            let header = headers.iter().find(|header| header.key == TRACE_PARENT);
+            let parent = header.and_then(|it| SpanId::parse(it.value.as_deref()?));
+            parents.extend(parent.filter(|parent| !parents.contains(parent)));
+            if parents.len() >= PARENTS_MAX {
+                break;
+            }
+        }
+        Some(parents)
+    }
+
     /// Every metric, as OpenMetrics text.
     pub fn metrics_text(&self) -> String {
         self.metrics_in(MetricsFormat::OpenMetrics)
@@ -17,6 +88,72 @@ impl Node {
     /// Every metric, as text.
     pub fn metrics_in(&self, format: MetricsFormat) -> String {
         self.metrics.render(&self.snapshot(), format)
+    }
+
+    /// What Kafka's JMX exporter would tell of this node, in Prometheus' text format; of each
+    /// partition only if `has_partitions`. Counters start at the first call.
+    pub fn kafka_metrics(&self, has_partitions: bool) -> String {
+        let text = self.metrics.render_for_kafka(&self.kafka_figures(has_partitions));
+        // For the next call.
+        self.dispatch.answered.sample();
+        text
+    }
+
+    fn kafka_figures(&self, has_partitions: bool) -> KafkaFigures {
+        let replica = |partition: &Arc<Partition>| {
+            let led = match partition.role() {
+                Role::Leader(leadership) => Some((leadership.isr.len(), leadership.replicas)),
+                Role::Follower { .. } => None,
+            };
+            let log = partition.with_log(|log| {
+                let ends = (log.log_start_offset().get(), log.log_end_offset().get());
+                (ends, log.size_bytes(), log.segment_count())
+            });
+            let ((start, end), bytes, segments) = log.unwrap_or_default();
+            ReplicaFigures {
+                name: partition.topic_partition().clone(),
+                led,
+                min_isr: partition.settings().min_insync_replicas,
+                is_online: partition.is_online(),
+                start,
+                end,
+                bytes,
+                segments,
+            }
+        };
+        let config = self.facts.config();
+        let status = self.quorum.status();
+        let is_leader = status.as_ref().is_some_and(|status| status.is_leader);
+        let is_controller = config.roles.controller;
+        let raft = status.map(|status| RaftFigures {
+            state: match (is_leader, is_controller) {
+                (true, _) => "leader",
+                (false, true) => "follower",
+                (false, false) => "observer",
+            },
+            leader: status.leader.unwrap_or(BrokerId::NONE).get(),
+            epoch: status.epoch.get(),
+            high_watermark: status.high_watermark.unwrap_or(Offset::NONE).get(),
+            end: status.log_end.get(),
+        });
+        let mut groups = BTreeMap::new();
+        // A coordinator that is still loading counts nothing yet.
+        let seen = self.groups.look_at_all(|shard| {
+            shard.see_groups(|_, state| *groups.entry(state).or_default() += 1);
+        });
+        seen.ok();
+        let connections = self.listeners.stats();
+        KafkaFigures {
+            image: self.facts.image(),
+            node: config.node_id,
+            controller: is_controller.then_some(is_leader),
+            raft,
+            replicas: self.partitions.partitions().iter().map(replica).collect(),
+            groups,
+            connections: connections
+                .map_or(0, |stats| stats.open_connections.load(Ordering::Relaxed)),
+            has_partitions,
+        }
     }
 
     /// Why requests cannot be served now; `None` when they can.
@@ -100,6 +237,7 @@ impl Node {
             groups,
             transactions,
             mirrors: self.links.figures(),
+            failovers: self.links.failovers(),
             quotas: self.dispatch.quotas.figures(),
             audit: self.audit().iter().flat_map(|audit| audit.counts()).collect(),
             ..Snapshot::default()

@@ -5,6 +5,7 @@
 //! that requests see.
 
 use crate::access::Authorizer;
+use crate::answered::Answered;
 use crate::coordination::Groups;
 use crate::facts::{Facts, FactsWriter};
 use crate::links::Links;
@@ -88,6 +89,7 @@ pub(crate) struct PublisherParts {
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) links: Arc<Links>,
+    pub(crate) answered: Arc<Answered>,
 }
 
 /// Makes the node what the metadata says.
@@ -418,6 +420,7 @@ impl Publisher {
                 self.parts.throttles.configure(&config.replication);
                 self.parts.writer.set_config(layers, config);
                 self.parts.listeners.configure();
+                self.parts.answered.configure();
             }
             Err(error) => tracing::warn!(%error, "dynamic broker options not taken"),
         }

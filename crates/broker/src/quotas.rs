@@ -3,14 +3,18 @@
 //!
 //! Whoever took too much is answered at once and told how long; then its connection is not read for
 //! so long. Where no quota is set, nothing is counted, and one look says so.
+//! The same look says whether somebody wants to know what is asked for ([`Watching`]).
 
 mod limits;
 mod topics;
 mod usage;
+mod witnesses;
 
 use crate::facts::Facts;
 use arc_swap::ArcSwap;
 use keld_config::{QuotaConfig, QuotaWindow};
+use keld_env::Monotonic;
+use keld_figures::Subject;
 use keld_metadata::LoadedDelta;
 use keld_types::{TopicId, TopicName, Uuid};
 pub(crate) use limits::{Kind, Who};
@@ -22,7 +26,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use topics::TopicLimits;
+pub(crate) use usage::Pause;
 use usage::{Rate, Tokens};
+pub(crate) use witnesses::Asked;
+use witnesses::{Reasons, Witness};
 
 /// Clients wait for each other only within one of these.
 const SHARDS: usize = 16;
@@ -35,7 +42,9 @@ const SWEEP_MIN: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Quotas {
     facts: Arc<Facts>,
+    /// Whether there is a reason to look at requests, and which there are.
     are_set: AtomicBool,
+    reasons: Reasons,
     limits: ArcSwap<Limits>,
     topics: ArcSwap<TopicLimits>,
     hasher: RandomState,
@@ -89,12 +98,32 @@ pub(crate) struct QuotaFigure {
     pub(crate) used_ratio: f64,
 }
 
+/// Somebody who wants to know what is asked for; when it is dropped, he does no more.
+#[derive(Debug)]
+pub(crate) struct Watching {
+    quotas: Arc<Quotas>,
+    pub(crate) witness: Arc<Witness>,
+}
+
+impl Drop for Watching {
+    fn drop(&mut self) {
+        self.quotas.reasons.remove(&self.witness, &self.quotas.are_set);
+    }
+}
+
 /// A limit at a moment.
 #[derive(Clone, Copy)]
 struct Measure {
+    quota: &'static str,
     limit: f64,
     window: QuotaWindow,
     now_ms: i64,
+}
+
+impl Measure {
+    fn pause(self, wait: Duration) -> Pause {
+        Pause { wait, quota: self.quota, limit: self.limit as u64 }
+    }
 }
 
 impl Quotas {
@@ -102,6 +131,7 @@ impl Quotas {
         Arc::new(Self {
             facts: Arc::clone(facts),
             are_set: AtomicBool::new(false),
+            reasons: Reasons::default(),
             limits: ArcSwap::default(),
             topics: ArcSwap::default(),
             hasher: RandomState::new(),
@@ -121,13 +151,49 @@ impl Quotas {
         if of_clients || of_topics.is_some() {
             of_topics.into_iter().for_each(|topics| self.topics.store(Arc::new(topics)));
             let are_set = !image.client_quotas.is_empty() || !self.topics.load().is_empty();
-            self.are_set.store(are_set, Ordering::Release);
+            self.reasons.limit(are_set, &self.are_set);
         }
     }
 
-    /// Whether there are any.
+    /// Whether there are any, or somebody wants to know what is asked for.
     pub(crate) fn are_set(&self) -> bool {
         self.are_set.load(Ordering::Relaxed)
+    }
+
+    /// Has requests about something noted for as long as this is held.
+    pub(crate) fn watch(self: &Arc<Self>, about: Subject) -> Watching {
+        let now = self.facts.env.clock.monotonic();
+        let witness = self.reasons.add(about, now, &self.are_set);
+        Watching { quotas: Arc::clone(self), witness }
+    }
+
+    /// Whether somebody wants to know what is asked for.
+    pub(crate) fn are_watched(&self) -> bool {
+        self.reasons.are_watched()
+    }
+
+    /// Tells of a request that is answered: those who want to know, and those who will want to while
+    /// its sender waits.
+    pub(crate) fn tell(&self, asked: Asked) {
+        self.reasons.tell(asked, self.facts.env.clock.monotonic());
+    }
+
+    /// The time since then.
+    pub(crate) fn since(&self, began: Monotonic) -> Duration {
+        self.facts.env.clock.monotonic().saturating_sub(began)
+    }
+
+    /// The name of a topic that is named by name or by id.
+    pub(crate) fn topic_name(&self, name: &str, id: Uuid) -> TopicName {
+        match id {
+            Uuid::ZERO => TopicName::new(name),
+            id => {
+                let image = self.facts.image_now();
+                image
+                    .topic_by_id(TopicId::new(id))
+                    .map_or_else(|| TopicName::new(id.to_string()), |topic| topic.name.clone())
+            }
+        }
     }
 
     /// Whether topics have any.
@@ -159,13 +225,16 @@ impl Quotas {
         taker: Taker<'_>,
         look: impl FnOnce(&mut Used, Measure) -> T,
     ) -> Option<T> {
-        let (limit, whose) = match taker {
+        let (quota, limit, whose) = match taker {
             Taker::Client(who) => {
                 let limits = self.limits.load();
                 let Limit { value, user, client } = limits.of(kind, who)?;
-                (value, Whose::Client(user.into(), client.into()))
+                (kind.key(), value, Whose::Client(user.into(), client.into()))
             }
-            Taker::Topic(name) => (self.topics.load().of(kind, name)?, Whose::Topic(name.into())),
+            Taker::Topic(name) => {
+                let value = self.topics.load().of(kind, name)?;
+                (TopicLimits::option(kind), value, Whose::Topic(name.into()))
+            }
         };
         let config = self.facts.config();
         let window = window(&config.quotas, kind);
@@ -182,14 +251,15 @@ impl Quotas {
         }
         let used = shard.used.entry(key).or_default();
         used.limit = limit;
-        Some(look(used, Measure { limit, window, now_ms }))
+        Some(look(used, Measure { quota, limit, window, now_ms }))
     }
 
     /// Counts what was taken; how long whoever took it is to wait.
-    pub(crate) fn charge(&self, kind: Kind, taker: Taker<'_>, amount: f64) -> Duration {
-        let charged = self.with(kind, taker, |used, Measure { limit, window, now_ms }| {
+    pub(crate) fn charge(&self, kind: Kind, taker: Taker<'_>, amount: f64) -> Pause {
+        let charged = self.with(kind, taker, |used, measure| {
+            let Measure { limit, window, now_ms, .. } = measure;
             used.rate.record(amount, window, now_ms);
-            used.rate.excess(0.0, limit, window, now_ms)
+            measure.pause(used.rate.excess(0.0, limit, window, now_ms))
         });
         let longest = match kind {
             // The thread is free again at once.
@@ -198,22 +268,24 @@ impl Quotas {
             }
             Kind::Produce | Kind::Consume | Kind::Mutations => Duration::MAX,
         };
-        charged.unwrap_or_default().min(longest)
+        let pause = charged.unwrap_or_default();
+        Pause { wait: pause.wait.min(longest), ..pause }
     }
 
     /// Counts what is about to be given, if all of it may be given now; otherwise how long to wait.
     /// Who got nothing lately may have it, however much it is: a batch cannot be cut.
-    pub(crate) fn take(&self, kind: Kind, shares: &[(Taker<'_>, f64)]) -> Duration {
-        let wait = |(taker, amount): &(Taker<'_>, f64)| {
-            let wait = self.with(kind, *taker, |used, Measure { limit, window, now_ms }| {
+    pub(crate) fn take(&self, kind: Kind, shares: &[(Taker<'_>, f64)]) -> Pause {
+        let pause = |(taker, amount): &(Taker<'_>, f64)| {
+            let pause = self.with(kind, *taker, |used, measure| {
+                let Measure { limit, window, now_ms, .. } = measure;
                 let is_idle = used.rate.is_empty(window, now_ms);
                 let wait = used.rate.excess(*amount, limit, window, now_ms);
-                if is_idle { Duration::ZERO } else { wait }
+                measure.pause(if is_idle { Duration::ZERO } else { wait })
             });
-            wait.unwrap_or_default()
+            pause.unwrap_or_default()
         };
-        let longest = shares.iter().map(wait).max().unwrap_or_default();
-        if longest.is_zero() {
+        let longest = shares.iter().map(pause).max().unwrap_or_default();
+        if longest.wait.is_zero() {
             for (taker, amount) in shares {
                 self.with(kind, *taker, |used, Measure { window, now_ms, .. }| {
                     used.rate.record(*amount, window, now_ms);
@@ -242,7 +314,7 @@ impl Quotas {
         let mutated = self.with(
             Kind::Mutations,
             Taker::Client(who),
-            |used, Measure { limit, window, now_ms }| {
+            |used, Measure { limit, window, now_ms, .. }| {
                 let debt = used.tokens.debt(limit, window, now_ms);
                 if is_strict && !debt.is_zero() {
                     return Err(debt);

@@ -1,8 +1,9 @@
 //! What a handler answers with, and how it becomes bytes.
 
+use crate::answered::{Answered, Answering, Waited};
 use crate::context::RequestContext;
 use bytes::Bytes;
-use keld_env::{BoxFuture, File};
+use keld_env::{BoxFuture, File, Monotonic};
 use keld_net::{Answer, Frame, Outcome, Part};
 use keld_wire::{Encode as _, EncodedPart, Encoder, Response, ResponseHeader};
 use std::sync::Arc;
@@ -15,6 +16,8 @@ pub(crate) enum Reply {
     Encoded(Bytes),
     /// The answer comes later; nothing of the request blocks a thread meanwhile.
     Later(BoxFuture<Response>),
+    /// The same, with what it waited for.
+    Awaited(BoxFuture<(Response, Waited)>),
     /// An answer with records that stand in files.
     Ranged(Ranged),
     /// The answer as another node encoded it, header included.
@@ -43,6 +46,7 @@ pub(crate) struct FileRange {
 pub(crate) struct Ranged {
     pub(crate) response: Response,
     pub(crate) ranges: Vec<FileRange>,
+    pub(crate) waited: Waited,
 }
 
 impl<R: Into<Response>> From<R> for Reply {
@@ -75,6 +79,11 @@ impl Reply {
                 amend(&mut response);
                 response
             })),
+            Self::Awaited(future) => Self::Awaited(Box::pin(async move {
+                let (mut response, waited) = future.await;
+                amend(&mut response);
+                (response, waited)
+            })),
             Self::Eventually(future) => {
                 Self::Eventually(Box::pin(async move { future.await.amended(amend) }))
             }
@@ -82,36 +91,95 @@ impl Reply {
         }
     }
 
-    /// Turns it into what `net` sends.
-    pub(crate) fn into_answer(self, context: RequestContext) -> Answer {
+    /// Turns it into what `net` sends; `asked` is told when the answer is made.
+    pub(crate) fn into_answer(
+        self,
+        context: RequestContext,
+        asked: Option<Answering<'_>>,
+    ) -> Answer {
+        let kept = || asked.map(|it| (Arc::clone(it.answered), it.began));
         match self {
-            Self::Now(response) => Answer::Now(encode(&context, &response, &[])),
-            Self::Encoded(body) => Answer::Now(with_header(&context, body)),
-            Self::Ranged(Ranged { response, ranges }) => {
-                Answer::Now(encode(&context, &response, &ranges))
+            Self::Later(future) => {
+                let asked = kept();
+                Answer::Later(Box::pin(async move {
+                    let response = future.await;
+                    made(&context, &response, &[], &Waited::Others, of(&asked))
+                }))
+            }
+            Self::Awaited(future) => {
+                let asked = kept();
+                Answer::Later(Box::pin(async move {
+                    let (response, waited) = future.await;
+                    made(&context, &response, &[], &waited, of(&asked))
+                }))
+            }
+            Self::Eventually(future) => {
+                let asked = kept();
+                Answer::Later(Box::pin(async move {
+                    let asked = of(&asked);
+                    let answer = match future.await {
+                        Self::Now(response) => {
+                            return made(&context, &response, &[], &Waited::Others, asked);
+                        }
+                        reply => reply.into_answer(context, asked),
+                    };
+                    match answer {
+                        Answer::Now(outcome) => outcome,
+                        Answer::Later(future) => future.await,
+                    }
+                }))
+            }
+            Self::Now(response) => {
+                Answer::Now(made(&context, &response, &[], &Waited::Nothing, asked))
+            }
+            Self::Ranged(Ranged { response, ranges, waited }) => {
+                Answer::Now(made(&context, &response, &ranges, &waited, asked))
+            }
+            Self::Encoded(body) => {
+                Answer::Now(told(with_header(&context, body), &context, &Waited::Nothing, asked))
             }
             Self::Raw(bytes) => {
                 let mut frame = Frame::new();
                 frame.push(Part::Bytes(bytes));
-                Answer::Now(Outcome::Reply(frame))
+                Answer::Now(told(Outcome::Reply(frame), &context, &Waited::Others, asked))
             }
-            Self::Nothing => Answer::Now(Outcome::Nothing),
-            Self::Close => Answer::Now(Outcome::Close),
-            Self::Later(future) => {
-                Answer::Later(Box::pin(async move { encode(&context, &future.await, &[]) }))
-            }
-            Self::Eventually(future) => {
-                Answer::Later(Box::pin(async move { future.await.settle(context).await }))
-            }
+            Self::Nothing => Answer::Now(told(Outcome::Nothing, &context, &Waited::Nothing, asked)),
+            Self::Close => Answer::Now(told(Outcome::Close, &context, &Waited::Nothing, asked)),
         }
     }
+}
 
-    async fn settle(self, context: RequestContext) -> Outcome {
-        match self.into_answer(context) {
-            Answer::Now(outcome) => outcome,
-            Answer::Later(future) => future.await,
-        }
+fn of(asked: &Option<(Arc<Answered>, Monotonic)>) -> Option<Answering<'_>> {
+    asked.as_ref().map(|(answered, began)| Answering { answered, began: *began })
+}
+
+/// Encodes a response, and says that it is there.
+fn made(
+    context: &RequestContext,
+    response: &Response,
+    ranges: &[FileRange],
+    waited: &Waited,
+    asked: Option<Answering<'_>>,
+) -> Outcome {
+    let outcome = encode(context, response, ranges);
+    if let Some(asked) = asked {
+        let file = ranges.first().map(|range| (&*range.file, range.position));
+        asked.note(context, Some(response), (waited, file));
     }
+    outcome
+}
+
+/// Says that an answer is there which is no response, or was encoded before.
+fn told(
+    outcome: Outcome,
+    context: &RequestContext,
+    waited: &Waited,
+    asked: Option<Answering<'_>>,
+) -> Outcome {
+    if let Some(asked) = asked {
+        asked.note(context, None, (waited, None));
+    }
+    outcome
 }
 
 /// An encoded body with the header before it.

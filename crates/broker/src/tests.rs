@@ -21,6 +21,7 @@ mod rights;
 mod schemas;
 mod shares;
 mod simulation;
+mod slow;
 mod slow_disk;
 mod support;
 mod transactions;

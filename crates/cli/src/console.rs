@@ -4,6 +4,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use keld_env::Env;
+use serde_json::Value;
 use tokio::sync::oneshot;
 
 /// Shared bytes that a test can read while a command writes them.
@@ -66,6 +67,8 @@ pub struct Console {
     pub(crate) columns: Option<usize>,
     /// A line is drawn there that goes when something else is written.
     has_status: bool,
+    /// What was answered in JSON, for a program in this process: it need not be written and read.
+    values: Option<Vec<Value>>,
 }
 
 /// Columns of a terminal that does not tell.
@@ -112,6 +115,7 @@ impl Console {
             is_watched: false,
             columns: None,
             has_status: false,
+            values: None,
         }
     }
 
@@ -161,6 +165,24 @@ impl Console {
     pub fn line(&mut self, text: impl AsRef<str>) {
         self.write(text.as_ref().as_bytes());
         self.write(b"\n");
+    }
+
+    /// Answers in JSON.
+    pub(crate) fn json(&mut self, value: Value) {
+        match &mut self.values {
+            Some(values) => values.push(value),
+            None => self.line(format!("{value:#}")),
+        }
+    }
+
+    /// Keeps answers in JSON as they are from now on.
+    pub(crate) fn keep_values(&mut self) {
+        self.values = Some(Vec::new());
+    }
+
+    /// The answers that were kept.
+    pub(crate) fn take_values(&mut self) -> Vec<Value> {
+        self.values.take().unwrap_or_default()
     }
 
     /// Writes bytes.

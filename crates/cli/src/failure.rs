@@ -80,3 +80,27 @@ impl From<std::io::Error> for Failure {
         Self::failed(error.to_string())
     }
 }
+
+/// Why something was not done, for programs in this process.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Refused {
+    /// What failed.
+    pub message: String,
+    /// What to do about it.
+    pub hint: Option<String>,
+    /// The question makes no sense, whatever the cluster is like.
+    pub is_misuse: bool,
+}
+
+impl From<Failure> for Refused {
+    fn from(failure: Failure) -> Self {
+        let is_misuse = matches!(failure, Failure::Usage(_));
+        match failure {
+            Failure::Failed { message, hint } => Self { message, hint, is_misuse },
+            Failure::Usage(message) => Self { message, hint: None, is_misuse },
+            Failure::Silent => {
+                Self { message: "it was not done".to_owned(), hint: None, is_misuse }
+            }
+        }
+    }
+}

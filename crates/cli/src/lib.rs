@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! keld topic | produce | consume | group | transaction | config | apply | acl | schema | role |
-//! secure | cluster | cert | log | bench | profile
+//! secure | cluster | why | link | pipe | cert | log | bench | profile
 //! kafka-topics, kafka-console-producer, kafka-console-consumer, kafka-consumer-groups,
 //! kafka-configs, kafka-get-offsets, kafka-dump-log, kafka-reassign-partitions,
 //! kafka-leader-election, kafka-metadata-quorum, kafka-features, kafka-cluster, kafka-log-dirs,
@@ -14,8 +14,10 @@
 //! Kafka's flags and print Kafka's lines, so that what reads them cannot tell the difference.
 
 mod archive;
+mod asking;
 mod console;
 mod failure;
+mod figures;
 mod files;
 mod format;
 mod hanging;
@@ -26,6 +28,7 @@ mod measure;
 mod moment;
 mod options;
 mod output;
+mod pipes;
 mod profiles;
 mod progress;
 mod receiving;
@@ -36,6 +39,7 @@ mod search;
 mod sending;
 mod shared;
 mod sharing;
+mod slow;
 mod stop;
 mod throttle;
 mod verbs;
@@ -44,15 +48,28 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
+pub use asking::{Answered, answer};
 pub use console::{Buffer, Console};
+pub use failure::Refused;
 pub use files::SURROUNDINGS;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
+pub use pipes::{OpenPipes, PipeRefusal, Pipes};
 pub use registry::{OpenRegistry, RegistryCall, RegistryRefusal, SchemaRegistry};
-pub use stop::StopSignals;
+pub use stop::{Stop, StopSignals, Stopper};
+pub use verbs::{Piece, Records, Tail, Wanted, write_record};
 
 use crate::scripts::Script;
+
+/// What other crates of this one's layer do for commands: the binary hands them in.
+#[derive(Clone, Copy, Debug)]
+pub struct Lent {
+    /// Schemas.
+    pub registry: OpenRegistry,
+    /// Pipes.
+    pub pipes: OpenPipes,
+}
 
 /// Whether a program or first argument is one of Kafka's scripts, as `bin/kafka-topics.sh`.
 pub fn is_kafka_script(name: &str) -> bool {
@@ -82,8 +99,8 @@ pub fn command() -> clap::Command {
 /// Runs a command of the process to its end: `arguments` with the program's name in front.
 ///
 /// Starts a runtime of its own. The program's name or its first argument must be a script's name,
-/// or the first argument a verb; anything else is a usage error. Schemas are `registry`'s.
-pub fn run(arguments: Vec<OsString>, registry: OpenRegistry) -> ExitCode {
+/// or the first argument a verb; anything else is a usage error.
+pub fn run(arguments: Vec<OsString>, lent: Lent) -> ExitCode {
     let runtime = match OsRuntime::start(1, 4) {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -94,7 +111,7 @@ pub fn run(arguments: Vec<OsString>, registry: OpenRegistry) -> ExitCode {
     let env = runtime.env();
     let code = runtime.block_on(async move {
         let mut console = Console::process();
-        run_with(&mut console, &env, arguments, registry).await
+        run_with(&mut console, &env, arguments, lent).await
     });
     // `None` is a panic, which has told of itself.
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
@@ -105,7 +122,7 @@ pub async fn run_with(
     console: &mut Console,
     env: &Env,
     arguments: Vec<OsString>,
-    registry: OpenRegistry,
+    lent: Lent,
 ) -> i32 {
     let mut words: Vec<String> = Vec::with_capacity(arguments.len());
     for argument in arguments {
@@ -122,7 +139,7 @@ pub async fn run_with(
     let code = match (by_program, by_argument) {
         (Some(script), _) => script.run(console, env, &words[1..]).await,
         (None, Some(script)) => script.run(console, env, &words[2..]).await,
-        (None, None) => verbs::run(console, env, &words, registry).await,
+        (None, None) => verbs::run(console, env, &words, lent).await,
     };
     console.flush();
     match console.take_failure() {

@@ -41,7 +41,7 @@ impl Rows {
     /// Writes all rows.
     pub(crate) fn print(&self, console: &mut Console, form: Form) {
         match form {
-            Form::Json => console.line(format!("{:#}", self.json())),
+            Form::Json => console.json(self.json()),
             Form::Table => console.line(self.table()),
         }
     }

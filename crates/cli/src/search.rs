@@ -1,13 +1,14 @@
 //! Which records somebody looks for: patterns, and conditions on the parts of a record.
 
 mod batches;
-mod condition;
+mod stretches;
 
 use keld_client::ConsumerRecord;
-use regex::bytes::{Regex, RegexBuilder};
+use keld_pipes::{Condition, Content, InvalidCondition, Parts};
+use regex::bytes::Regex;
 
 pub(crate) use self::batches::Looked;
-use self::condition::Condition;
+pub(crate) use self::stretches::{Stretch, stretches};
 use crate::failure::Failure;
 
 /// See the module's documentation. A record must pass everything.
@@ -29,14 +30,24 @@ impl Search {
         if patterns.is_empty() && conditions.is_empty() {
             return Ok(None);
         }
-        let pattern = |text: &String| regex(text, ignore_case);
+        let pattern = |text: &String| keld_pipes::pattern(text, ignore_case);
         let condition = |text: &String| Condition::parse(text, ignore_case);
+        let refused = |error: InvalidCondition| Failure::usage(error.to_string());
         let (plain, others): (Vec<&String>, Vec<&String>) =
             patterns.iter().partition(|text| batches::is_plain(text));
         Ok(Some(Self {
             plain: plain.len(),
-            patterns: plain.into_iter().chain(others).map(pattern).collect::<Result<_, _>>()?,
-            conditions: conditions.iter().map(condition).collect::<Result<_, _>>()?,
+            patterns: plain
+                .into_iter()
+                .chain(others)
+                .map(pattern)
+                .collect::<Result<_, _>>()
+                .map_err(refused)?,
+            conditions: conditions
+                .iter()
+                .map(condition)
+                .collect::<Result<_, _>>()
+                .map_err(refused)?,
         }))
     }
 
@@ -48,7 +59,24 @@ impl Search {
     /// Whether the record is one of those.
     pub(crate) fn finds(&self, record: &ConsumerRecord) -> bool {
         self.patterns.iter().all(|pattern| has(record, pattern))
-            && self.conditions.iter().all(|condition| condition.holds(record))
+            && (self.conditions.is_empty() || self.holds(record))
+    }
+
+    fn holds(&self, record: &ConsumerRecord) -> bool {
+        let header = |name: &[u8]| {
+            let mut headers = record.headers.iter().rev();
+            headers.find(|header| *header.key == *name)?.value.as_deref()
+        };
+        let parts = Parts {
+            topic: record.partition.topic.as_str(),
+            partition: record.partition.partition.get(),
+            offset: record.offset.get(),
+            timestamp: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref().map_or(Content::Nothing, Content::Bytes),
+            header: &header,
+        };
+        self.conditions.iter().all(|condition| condition.holds(&parts))
     }
 }
 
@@ -56,16 +84,6 @@ impl Search {
 fn has(record: &ConsumerRecord, pattern: &Regex) -> bool {
     let headers = record.headers.iter().filter_map(|header| header.value.as_ref());
     record.value.iter().chain(&record.key).chain(headers).any(|bytes| pattern.is_match(bytes))
-}
-
-fn regex(text: &str, ignore_case: bool) -> Result<Regex, Failure> {
-    let built = RegexBuilder::new(text).case_insensitive(ignore_case).build();
-    built.map_err(|error| {
-        // The last line says what is wrong, those before it where.
-        let reason = error.to_string();
-        let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Failure::usage(format!("`{text}` is no pattern: {reason}; write \\ before ( [ {{ . * + ?"))
-    })
 }
 
 #[cfg(test)]

@@ -133,18 +133,6 @@ pub(crate) fn meant<'a>(
     })
 }
 
-/// Whether a setting of brokers or clients has a value that nobody is to see. As brokers do, one that is
-/// not known is taken for such.
-pub(crate) fn is_secret(name: &str) -> bool {
-    // Listeners and mechanisms have settings of their own, under the same last words.
-    let name = match name.strip_prefix("listener.name.") {
-        Some(own) => ["ssl.", "sasl."].iter().find_map(|kind| own.find(kind).map(|at| &own[at..])),
-        None => Some(name),
-    };
-    let known = name.and_then(|name| keld_config::definition(Scope::Broker, name));
-    known.is_none_or(keld_config::Definition::is_sensitive)
-}
-
 /// Operations as names with the values they set.
 pub(crate) fn settings(
     operations: &[(String, ConfigOperation)],
@@ -247,21 +235,6 @@ mod tests {
         assert_eq!(meant(ConfigResourceType::Topic, "cleanup.policy"), None);
         let broker = meant(ConfigResourceType::Broker, "log.retention.ms");
         assert_eq!(broker.as_deref(), Some("did you mean log.retention.ms?"));
-    }
-
-    #[test]
-    fn secrets_are_known_by_their_names() {
-        for name in [
-            "ssl.keystore.password",
-            "sasl.jaas.config",
-            "listener.name.inner.scram-sha-512.sasl.jaas.config",
-            "no.such.setting",
-        ] {
-            assert!(is_secret(name), "{name}");
-        }
-        for name in ["log.retention.ms", "listener.name.inner.ssl.client.auth"] {
-            assert!(!is_secret(name), "{name}");
-        }
     }
 
     #[test]

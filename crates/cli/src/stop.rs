@@ -73,13 +73,43 @@ fn is_hangup_ignored() -> bool {
     mask.is_none_or(|mask| mask & 1 != 0)
 }
 
+tokio::task_local! {
+    /// What ends a command that runs in somebody else's process, whose signals are not for it.
+    static GIVEN: Stop;
+}
+
 /// The wish that a command ends, for whoever works for it.
 #[derive(Clone, Debug)]
-pub(crate) struct Stop(watch::Receiver<Option<Monotonic>>);
+pub struct Stop(watch::Receiver<Option<Monotonic>>);
+
+/// Who may wish that.
+#[derive(Debug)]
+pub struct Stopper(watch::Sender<Option<Monotonic>>);
+
+impl Stopper {
+    /// Asks the command to end.
+    pub fn stop(&self, env: &Env) {
+        self.0.send_replace(Some(env.clock.monotonic()));
+    }
+}
 
 impl Stop {
+    /// A wish that this process may have. A command goes on where the stopper is dropped.
+    pub fn by_wish() -> (Stopper, Self) {
+        let (wished, stop) = watch::channel(None);
+        (Stopper(wished), Self(stop))
+    }
+
+    /// Carries out a command that this ends, and no signal.
+    pub(crate) async fn ending<T>(self, command: impl Future<Output = T>) -> T {
+        GIVEN.scope(self, command).await
+    }
+
     /// Catches the signals from here on. One that comes after the [`GRACE`] ends the process.
     pub(crate) fn on_signals(env: &Env) -> io::Result<Self> {
+        if let Ok(given) = GIVEN.try_with(Clone::clone) {
+            return Ok(given);
+        }
         let mut signals = StopSignals::catch()?;
         let (wished, stop) = watch::channel(None);
         let clock = env.clock.clone();

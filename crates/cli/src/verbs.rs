@@ -11,6 +11,7 @@ mod consume;
 mod group;
 mod link;
 mod log;
+mod pipe;
 mod produce;
 mod profile;
 mod role;
@@ -19,6 +20,7 @@ mod secure;
 mod topic;
 mod transaction;
 mod watch;
+mod why;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -28,15 +30,16 @@ use keld_config::Scope;
 use keld_env::Env;
 use keld_types::TopicName;
 
+pub use self::consume::{Piece, Records, Tail, Wanted, write_record};
+use crate::Lent;
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::Form;
 use crate::profiles;
-use crate::registry::OpenRegistry;
 use crate::shared::{DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name};
 
 /// The verbs with what they do.
-pub(crate) const NAMES: [(&str, &str); 17] = [
+pub(crate) const NAMES: [(&str, &str); 19] = [
     ("topic", "Create, list, describe, change and delete topics"),
     ("produce", "Write records from standard input or a file"),
     ("consume", "Read records"),
@@ -49,7 +52,9 @@ pub(crate) const NAMES: [(&str, &str); 17] = [
     ("role", "Rights under a name, for users and groups"),
     ("secure", "Say what is open to whom, and how to close it"),
     ("cluster", "Look at a cluster's health and parts, drain and rebalance brokers"),
+    ("why", "Say what holds up a topic, a group or a client, and since when"),
     ("link", "Mirror topics of another cluster, fail over and back"),
+    ("pipe", "Bring events in from programs, files and machines, and records out"),
     ("cert", "Make certificates to try TLS with"),
     ("log", "Look into the files of a partition"),
     ("bench", "Measure how fast a cluster is, or two side by side"),
@@ -101,9 +106,15 @@ enum Verb {
     /// Look at a cluster's health and parts, drain and rebalance brokers.
     #[command(subcommand, after_help = cluster::EXAMPLES)]
     Cluster(cluster::Cluster),
+    /// Say what holds up a topic, a group or a client, and since when.
+    #[command(after_help = why::EXAMPLES)]
+    Why(why::Why),
     /// Mirror topics of another cluster, fail over and back.
     #[command(subcommand, after_help = link::EXAMPLES)]
     Link(link::Link),
+    /// Bring events in from programs, files and machines, and records out.
+    #[command(subcommand, after_help = pipe::EXAMPLES)]
+    Pipe(pipe::PipeVerb),
     /// Make certificates to try TLS with: an authority, nodes, clients.
     #[command(after_help = cert::EXAMPLES)]
     Cert(cert::Cert),
@@ -176,9 +187,9 @@ struct Connect {
 impl Connect {
     /// The settings of the profile, of the file and of `-X`: each wins over those before.
     fn settings(&self) -> Result<Properties, Failure> {
-        let mut settings = match &self.profile {
+        let mut settings = match self.profile.as_deref() {
+            None | Some("") => Properties::new(),
             Some(name) => profiles::read(&profiles::folder()?, name)?,
-            None => Properties::new(),
         };
         for (name, value) in properties(self.command_config.as_deref())?.iter() {
             settings.set(name, value);
@@ -328,7 +339,7 @@ impl Shown {
     fn done(&self, console: &mut Console, text: &str) {
         match self.form() {
             Form::Table => console.line(text),
-            Form::Json => console.line(format!("{:#}", serde_json::json!({ "done": text }))),
+            Form::Json => console.json(serde_json::json!({ "done": text })),
         }
     }
 }
@@ -339,12 +350,7 @@ pub(crate) fn command() -> Command {
 }
 
 /// Runs a verb: `words` with the program's name in front. Gives the exit code.
-pub(crate) async fn run(
-    console: &mut Console,
-    env: &Env,
-    words: &[String],
-    registry: OpenRegistry,
-) -> i32 {
+pub(crate) async fn run(console: &mut Console, env: &Env, words: &[String], lent: Lent) -> i32 {
     let matches = Line::command().try_get_matches_from(words);
     let line = match matches.and_then(|matches| {
         let unread = unread_settings(&matches);
@@ -364,26 +370,48 @@ pub(crate) async fn run(
             return error.exit_code();
         }
     };
-    let outcome = match line.verb {
+    let outcome = carry_out(console, env, line.verb, lent).await;
+    finish(console, outcome)
+}
+
+/// Runs a verb for a program, which reads no help.
+pub(crate) async fn answer(
+    console: &mut Console,
+    env: &Env,
+    words: &[String],
+    lent: Lent,
+) -> Outcome {
+    let matches = Line::command().try_get_matches_from(words);
+    let line = matches.and_then(|matches| Line::from_arg_matches(&matches)).map_err(|error| {
+        let text = error.render().to_string();
+        let first = text.lines().next().unwrap_or_default();
+        Failure::usage(first.strip_prefix("error: ").unwrap_or(first))
+    })?;
+    carry_out(console, env, line.verb, lent).await
+}
+
+async fn carry_out(console: &mut Console, env: &Env, verb: Verb, lent: Lent) -> Outcome {
+    match verb {
         Verb::Topic(verb) => topic::run(console, env, verb).await,
         Verb::Produce(verb) => produce::run(console, env, verb).await,
         Verb::Consume(verb) => consume::run(console, env, verb).await,
         Verb::Group(verb) => group::run(console, env, verb).await,
         Verb::Transaction(verb) => transaction::run(console, env, verb).await,
         Verb::Config(verb) => config::run(console, env, verb).await,
-        Verb::Apply(verb) => apply::run(console, env, verb, registry).await,
+        Verb::Apply(verb) => apply::run(console, env, verb, lent).await,
         Verb::Acl(verb) => acl::run(console, env, verb).await,
-        Verb::Schema(verb) => schema::run(console, env, verb, registry).await,
+        Verb::Schema(verb) => schema::run(console, env, verb, lent.registry).await,
         Verb::Role(verb) => role::run(console, env, verb).await,
         Verb::Secure(verb) => secure::run(console, env, verb).await,
         Verb::Cluster(verb) => cluster::run(console, env, verb).await,
+        Verb::Why(verb) => why::run(console, env, verb).await,
         Verb::Link(verb) => link::run(console, env, verb).await,
+        Verb::Pipe(verb) => pipe::run(console, env, verb, lent.pipes).await,
         Verb::Cert(verb) => cert::run(console, env, verb),
         Verb::Log(verb) => log::run(console, verb),
         Verb::Bench(verb) => bench::run(console, env, verb).await,
         Verb::Profile(verb) => profile::run(console, verb),
-    };
-    finish(console, outcome)
+    }
 }
 
 /// Kafka's names for TLS and logins, which are many; brokers have the same.

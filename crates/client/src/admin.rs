@@ -44,6 +44,7 @@ pub use users::{QuotaEntity, QuotaMatch, ScramChange};
 pub use voters::VoterEndpoint;
 
 use crate::client::Client;
+use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use keld_types::TopicPartition;
 use keld_wire::Str;
@@ -71,7 +72,7 @@ impl Admin {
 
     /// `api_timeout` as the protocol writes it.
     fn timeout_ms(&self) -> i32 {
-        i32::try_from(self.client.config().api_timeout.as_millis()).unwrap_or(i32::MAX)
+        in_ms(self.client.config().api_timeout)
     }
 }
 

@@ -170,16 +170,32 @@ impl Client {
         name: &TopicName,
         create: bool,
     ) -> Result<TopicMetadata, ClientError> {
-        if let Some(topic) = self.metadata().topics.get(name) {
-            return Ok(topic.clone());
+        let metadata = self.metadata_with(name, create).await?;
+        metadata.topics.get(name).cloned().ok_or_else(|| ClientError::Topic {
+            topic: name.clone(),
+            reason: "is missing from the broker's answer".to_owned(),
+        })
+    }
+
+    /// Metadata that has a topic, asking until it is there or `api_timeout` has passed.
+    pub(crate) async fn metadata_with(
+        &self,
+        name: &TopicName,
+        create: bool,
+    ) -> Result<Arc<ClusterMetadata>, ClientError> {
+        let metadata = self.metadata();
+        if metadata.topics.contains_key(name) {
+            return Ok(metadata);
         }
         self.retrying("Metadata", || async {
             self.refresh(Topics::These([name.clone()].into()), create).await?;
             let metadata = self.metadata();
-            match (metadata.topics.get(name), metadata.refused.get(name)) {
-                (Some(topic), _) => Ok(topic.clone()),
+            if metadata.topics.contains_key(name) {
+                return Ok(metadata);
+            }
+            match metadata.refused.get(name) {
                 // Only a topic that is being created will come: asking for a missing one is final.
-                (None, Some(error))
+                Some(error)
                     if !create
                         && (!error.code.is_retriable()
                             || error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
@@ -189,11 +205,11 @@ impl Client {
                         reason: format!("is refused: {error}"),
                     })
                 }
-                (None, Some(error)) => Err(ClientError::Api {
+                Some(error) => Err(ClientError::Api {
                     what: format!("metadata of topic {name}"),
                     error: error.clone(),
                 }),
-                (None, None) => Err(ClientError::Topic {
+                None => Err(ClientError::Topic {
                     topic: name.clone(),
                     reason: "is missing from the broker's answer".to_owned(),
                 }),

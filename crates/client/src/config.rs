@@ -58,6 +58,11 @@ impl ClientConfig {
 #[error("`{0}` is not an address: write host:port, several with commas between")]
 pub struct InvalidAddress(String);
 
+/// A duration as the protocol writes it.
+pub(crate) fn in_ms(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
+}
+
 /// Reads `host:port,host:port`; IPv6 in brackets; an optional `NAME://` in front is left out, and so
 /// may be the host where it is this machine.
 pub fn parse_addresses(text: &str) -> Result<Vec<Address>, InvalidAddress> {

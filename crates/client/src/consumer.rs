@@ -345,7 +345,7 @@ impl Consumer {
     }
 
     /// Waits for records, at most for `timeout`; none when there are none, or while the group
-    /// rebalances.
+    /// rebalances. Without auto-commit it may be dropped before it is done: nothing is lost.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ClientError> {
         let clock = Arc::clone(&self.client.env().clock);
         let deadline = clock.monotonic() + timeout;

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!            TransactionalProducer
-//! Admin      Producer          Consumer, ShareConsumer
+//! Admin      Producer          Consumer, ShareConsumer, StreamsMember
 //!    \       accumulator     group, fetcher
 //!     \      sender             /
 //!      Client: brokers, metadata, coordinators
@@ -21,9 +21,12 @@ mod config;
 mod connection;
 mod consumer;
 mod error;
+mod heartbeats;
 mod metadata;
 mod producer;
+mod schemas;
 mod share;
+mod streams;
 mod transactions;
 
 pub use admin::{
@@ -48,5 +51,7 @@ pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMeta
 pub use producer::{
     Delivery, Producer, ProducerConfig, ProducerRecord, RecordMetadata, partition_for_key,
 };
+pub use schemas::{SchemaFault, Schemas};
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerConfig, ShareRecord};
+pub use streams::{StreamsMember, StreamsMemberConfig, StreamsPart};
 pub use transactions::{TransactionConfig, TransactionError, TransactionalProducer};

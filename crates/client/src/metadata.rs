@@ -48,6 +48,16 @@ pub struct TopicMetadata {
     pub partitions: Vec<PartitionMetadata>,
 }
 
+impl TopicMetadata {
+    /// One of its partitions.
+    pub(crate) fn partition(&self, index: PartitionIndex) -> Option<&PartitionMetadata> {
+        // They stand in order, and hardly ever is one missing.
+        let place = usize::try_from(index.get()).ok()?;
+        let there = self.partitions.get(place).filter(|partition| partition.index == index);
+        there.or_else(|| self.partitions.iter().find(|partition| partition.index == index))
+    }
+}
+
 /// The cluster at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterMetadata {
@@ -70,7 +80,7 @@ impl ClusterMetadata {
         topic: &TopicName,
         partition: PartitionIndex,
     ) -> Option<&PartitionMetadata> {
-        self.topics.get(topic)?.partitions.iter().find(|p| p.index == partition)
+        self.topics.get(topic)?.partition(partition)
     }
 
     /// Takes in an answer; topics it does not speak of are kept unless it speaks of all.

@@ -7,6 +7,7 @@
 
 mod accumulator;
 mod batch;
+mod delivery;
 mod partitioner;
 mod sender;
 mod transaction;
@@ -14,24 +15,23 @@ mod whole;
 
 pub(crate) use accumulator::Enlistment;
 pub(crate) use batch::Identity;
+pub use delivery::Delivery;
 pub use partitioner::partition_for_key;
 
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::metadata::{ClusterMetadata, TopicMetadata};
 use accumulator::Accumulator;
-use batch::Pending;
 use bytes::Bytes;
 use keld_record::{Compression, CompressionWithLevel, Header};
 use keld_transport::timer;
 use keld_types::{
     Offset, PartitionIndex, RequiredAcks, TopicName, TopicPartition, TransactionalId,
 };
-use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Settings of a producer, with Kafka's defaults.
 #[derive(Clone, Debug)]
@@ -162,23 +162,6 @@ pub struct RecordMetadata {
     pub timestamp: i64,
 }
 
-/// A record on its way. Dropping it does not stop the record.
-#[derive(Debug)]
-pub struct Delivery {
-    answer: oneshot::Receiver<Result<RecordMetadata, ClientError>>,
-}
-
-impl Future for Delivery {
-    type Output = Result<RecordMetadata, ClientError>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.answer).poll(context).map(|answer| match answer {
-            Ok(result) => result,
-            Err(_) => Err(ClientError::Closed),
-        })
-    }
-}
-
 /// Sends records. Cheap to clone; when the last clone is dropped, what is left is still sent.
 #[derive(Clone, Debug)]
 pub struct Producer {
@@ -250,19 +233,6 @@ impl Producer {
     /// for metadata and memory up to `block_max`.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery, ClientError> {
         let shared = &*self.handle.shared;
-        let clock = &*shared.client.env().clock;
-        let deadline = clock.monotonic() + shared.config.block_max;
-        let put = timer::until(clock, deadline, self.put(record)).await;
-        put.unwrap_or_else(|timer::Elapsed| {
-            Err(ClientError::Timeout {
-                what: "waiting for the topic's metadata or for memory".to_owned(),
-                after: shared.config.block_max,
-            })
-        })
-    }
-
-    async fn put(&self, record: ProducerRecord) -> Result<Delivery, ClientError> {
-        let shared = &*self.handle.shared;
         let size = record.size_max();
         if size > shared.config.request_bytes_max || size > shared.config.buffer_bytes {
             return Err(ClientError::Record {
@@ -273,27 +243,51 @@ impl Producer {
                 ),
             });
         }
-        let topic = shared.client.topic(&record.topic, shared.config.create_topics).await?;
         let permits = u32::try_from(size).map_err(|_| ClientError::Closed)?;
-        let memory = Arc::clone(&shared.memory)
-            .acquire_many_owned(permits)
-            .await
-            .map_err(|_| ClientError::Closed)?;
+        // Nearly always both are there, and no timer is needed.
+        let metadata = shared.client.metadata();
+        if let Some(topic) = metadata.topics.get(&record.topic)
+            && let Ok(memory) = Arc::clone(&shared.memory).try_acquire_many_owned(permits)
+        {
+            return self.put(topic, &record, memory);
+        }
+        let clock = &*shared.client.env().clock;
+        let deadline = clock.monotonic() + shared.config.block_max;
+        let put = async {
+            let create = shared.config.create_topics;
+            let metadata = shared.client.metadata_with(&record.topic, create).await?;
+            let memory = Arc::clone(&shared.memory).acquire_many_owned(permits).await;
+            let memory = memory.map_err(|_| ClientError::Closed)?;
+            self.put(known(&metadata, &record.topic)?, &record, memory)
+        };
+        timer::until(clock, deadline, put).await.unwrap_or_else(|timer::Elapsed| {
+            Err(ClientError::Timeout {
+                what: "waiting for the topic's metadata or for memory".to_owned(),
+                after: shared.config.block_max,
+            })
+        })
+    }
+
+    fn put(
+        &self,
+        topic: &TopicMetadata,
+        record: &ProducerRecord,
+        memory: OwnedSemaphorePermit,
+    ) -> Result<Delivery, ClientError> {
+        let shared = &*self.handle.shared;
         let env = shared.client.env();
         let timestamp = record.timestamp.unwrap_or_else(|| env.clock.wall_ms());
-        let (done, answer) = oneshot::channel();
-        let pending = Pending { done, timestamp };
-        let now = env.clock.monotonic();
-        let is_ready = {
+        let (delivery, is_ready) = {
             let mut accumulator = shared.accumulator();
             let partition =
-                accumulator.choose_partition(&topic, &record, |bound| env.random.below(bound))?;
-            accumulator.append(partition, &record, pending, memory, now)?
+                accumulator.choose_partition(topic, record, |bound| env.random.below(bound))?;
+            let now = || env.clock.monotonic();
+            accumulator.append(partition, record, timestamp, memory, now)?
         };
         if is_ready {
             shared.wake.notify_one();
         }
-        Ok(Delivery { answer })
+        Ok(delivery)
     }
 
     /// Sends what waits and completes when every record sent so far is written or has failed.
@@ -325,6 +319,17 @@ impl Producer {
             after: timeout,
         })
     }
+}
+
+/// A topic that the metadata was asked for.
+fn known<'m>(
+    metadata: &'m ClusterMetadata,
+    topic: &TopicName,
+) -> Result<&'m TopicMetadata, ClientError> {
+    metadata.topics.get(topic).ok_or_else(|| ClientError::Topic {
+        topic: topic.clone(),
+        reason: "has just been deleted".to_owned(),
+    })
 }
 
 #[cfg(test)]

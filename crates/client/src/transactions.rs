@@ -27,6 +27,7 @@ use keld_env::Clock;
 use keld_transport::timer;
 use keld_types::{TopicPartition, TransactionalId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -67,6 +68,10 @@ pub struct TransactionalProducer {
     identity: Identity,
     enlistment: Enlistment,
     phase: Phase,
+    /// Whether there may be something that the coordinator has to end.
+    has_members: AtomicBool,
+    /// Whether a coordinator's answer keeps the transaction from being committed.
+    has_failed: AtomicBool,
     members: Mutex<Members>,
 }
 
@@ -92,8 +97,6 @@ enum Ending {
 struct Members {
     /// Partitions that the coordinator was told of.
     announced: BTreeSet<TopicPartition>,
-    /// Whether there may be something that the coordinator has to end.
-    is_any: bool,
     /// Why the transaction cannot be committed, unless a record says so.
     failure: Option<TransactionError>,
 }
@@ -118,6 +121,8 @@ impl TransactionalProducer {
             clock: Arc::clone(&client.env().clock),
             identity,
             phase: Phase::Idle,
+            has_members: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
             members: Mutex::default(),
         })
     }
@@ -132,6 +137,8 @@ impl TransactionalProducer {
             }
         }
         *self.members() = Members::default();
+        self.has_members.store(false, Ordering::Relaxed);
+        self.has_failed.store(false, Ordering::Relaxed);
         self.producer.begin(self.identity, self.enlistment);
         self.phase = Phase::Open;
         Ok(())
@@ -140,12 +147,15 @@ impl TransactionalProducer {
     /// Takes a record as [`Producer::send`] does. After an error the transaction cannot be
     /// committed; neither can it after a [`Delivery`] that failed.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery, TransactionError> {
-        self.check_open()?;
+        // Records that were not written are the producer's to tell of: nothing is locked for them here.
+        if self.phase != Phase::Open || self.has_failed.load(Ordering::Relaxed) {
+            self.check_open()?;
+        }
         let record = match self.enlistment {
             Enlistment::Written => record,
             Enlistment::Announced => self.announce(record).await?,
         };
-        self.members().is_any = true;
+        self.has_members.store(true, Ordering::Relaxed);
         let sent = self.producer.send(record).await;
         sent.map_err(|error| self.failed(TransactionError::of_record(error)))
     }
@@ -162,9 +172,8 @@ impl TransactionalProducer {
         if !is_known {
             let added = self.coordinator.add_partition(self.identity, &partition).await;
             added.map_err(|error| self.failed(error))?;
-            let mut members = self.members();
-            members.is_any = true;
-            members.announced.insert(partition.clone());
+            self.has_members.store(true, Ordering::Relaxed);
+            self.members().announced.insert(partition.clone());
         }
         record.partition = Some(partition.partition);
         Ok(record)
@@ -181,7 +190,7 @@ impl TransactionalProducer {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.members().is_any = true;
+        self.has_members.store(true, Ordering::Relaxed);
         let place = (self.identity, self.enlistment);
         let committed = self.coordinator.commit_offsets(place, offsets, group).await;
         committed.map_err(|error| self.failed(error))
@@ -265,7 +274,7 @@ impl TransactionalProducer {
         let before = self.identity;
         let has_failed = self.failure().is_some();
         let mut is_unknown = false;
-        if self.members().is_any {
+        if self.has_members.load(Ordering::Relaxed) {
             match self.coordinator.end((self.identity, self.enlistment), how).await {
                 Ok(next) => self.identity = next.unwrap_or(before),
                 Err(error @ TransactionError::Abortable(_)) if how == Ending::Commit => {
@@ -311,6 +320,7 @@ impl TransactionalProducer {
             error => error,
         };
         self.members().failure.get_or_insert_with(|| error.clone());
+        self.has_failed.store(true, Ordering::Relaxed);
         error
     }
 

@@ -80,13 +80,15 @@ pub struct ConfigEntry {
     pub documentation: Option<&'static str>,
 }
 
-/// A topic's options: `overrides` over the broker's layers.
+/// A topic's options, as far as they are wanted: `overrides` over the broker's layers.
 pub fn topic(
     layers: &BrokerLayers,
     node: &NodeConfig,
     overrides: &BTreeMap<String, String>,
+    is_wanted: impl Fn(&str) -> bool,
 ) -> Vec<ConfigEntry> {
     definitions_of(Scope::Topic)
+        .filter(|row| is_wanted(row.name))
         .filter(|row| !row.internal || overrides.contains_key(row.name))
         .map(|row| {
             let own = overrides.get(row.name).map(String::as_str);

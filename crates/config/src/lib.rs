@@ -44,11 +44,12 @@ pub use layers::{BrokerLayers, validate_broker_override};
 pub use link::{LinkConfig, link_option, links_of};
 pub use listener::{HostPort, Listener, ListenerName, SecurityProtocol};
 pub use node::{
-    AuditConfig, AuthorizationConfig, CleanerConfig, ConsumerGroupDefaults, DelegationConfig,
-    GroupDefaults, GroupRange, HttpConfig, HttpListener, ListenerConnections, LogManagerConfig,
-    MetadataLogConfig, NodeConfig, OffsetsConfig, ProcessRoles, ProtectionConfig, QuorumConfig,
-    QuotaConfig, QuotaWindow, ReplicationConfig, RequestLimits, ShareConfig, SocketConfig,
-    StateTopicConfig, StreamsGroupDefaults, ThrottleConfig, TopicCreationConfig, TransactionConfig,
+    AuditConfig, AuthorizationConfig, CleanerConfig, ConsoleConfig, ConsumerGroupDefaults,
+    DelegationConfig, GroupDefaults, GroupRange, HttpConfig, HttpListener, ListenerConnections,
+    LogManagerConfig, MetadataLogConfig, NodeConfig, OffsetsConfig, OtlpConfig, PipesConfig,
+    ProcessRoles, ProtectionConfig, QuorumConfig, QuotaConfig, QuotaWindow, ReplicationConfig,
+    RequestLimits, ShareConfig, SocketConfig, StateTopicConfig, StreamsGroupDefaults,
+    ThrottleConfig, TopicCreationConfig, TransactionConfig,
 };
 pub use overrides::validate_topic_override;
 pub use properties::{InvalidProperties, Properties};

@@ -23,6 +23,8 @@ const CLIENTS_OWN: [&str; 2] = ["security.protocol", "sasl.mechanism"];
 /// A link, typed and checked.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LinkConfig {
+    /// `acls`
+    pub acls: Vec<String>,
     /// `bootstrap.servers`
     pub bootstrap: Vec<HostPort>,
     /// How connections to them are protected.
@@ -69,6 +71,7 @@ impl LinkConfig {
             client.set(name.as_str(), value.as_str());
         }
         Ok(Self {
+            acls: parsed.list("acls").to_vec(),
             bootstrap: parsed
                 .list("bootstrap.servers")
                 .iter()

@@ -7,6 +7,8 @@ mod cleaner;
 mod delegation;
 mod directories;
 mod listeners;
+mod otlp;
+mod pipes;
 mod protection;
 mod quorum;
 mod quotas;
@@ -17,6 +19,7 @@ mod sections;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use keld_types::BrokerId;
 
@@ -24,13 +27,15 @@ pub use audit::AuditConfig;
 pub use authorization::AuthorizationConfig;
 pub use cleaner::CleanerConfig;
 pub use delegation::DelegationConfig;
+pub use otlp::OtlpConfig;
+pub use pipes::PipesConfig;
 pub use protection::ProtectionConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig};
 pub use quotas::{QuotaConfig, QuotaWindow};
 pub use replication::{ReplicationConfig, ThrottleConfig};
 pub use roles::ProcessRoles;
 pub use sections::{
-    ConsumerGroupDefaults, GroupDefaults, GroupRange, HttpConfig, HttpListener,
+    ConsoleConfig, ConsumerGroupDefaults, GroupDefaults, GroupRange, HttpConfig, HttpListener,
     ListenerConnections, LogManagerConfig, OffsetsConfig, RequestLimits, ShareConfig, SocketConfig,
     StateTopicConfig, StreamsGroupDefaults, TopicCreationConfig, TransactionConfig,
 };
@@ -115,10 +120,20 @@ pub struct NodeConfig {
     pub http: HttpConfig,
     /// The schema registry.
     pub registry: HttpConfig,
+    /// Kafka Connect's interface.
+    pub connect: HttpConfig,
+    /// Pipes.
+    pub pipes: PipesConfig,
+    /// Metrics and traces for OpenTelemetry.
+    pub otlp: OtlpConfig,
+    /// The console.
+    pub console: ConsoleConfig,
     /// `keld.log.format` is `json`.
     pub log_as_json: bool,
     /// `keld.log.level`.
     pub log_level: String,
+    /// `keld.log.slow.requests.ms`: from so long on requests are logged.
+    pub log_slow_requests: Option<Duration>,
     /// What to tell the operator.
     pub warnings: Vec<Warning>,
 }
@@ -157,6 +172,8 @@ impl NodeConfig {
         warnings.extend(authorization::advice(&given));
         let http = HttpConfig::new(&parsed, &given, "keld.http.listeners")?;
         let registry = HttpConfig::new(&parsed, &given, "keld.registry.listeners")?;
+        let connect = HttpConfig::new(&parsed, &given, "keld.connect.listeners")?;
+        warnings.extend(connect.advice("keld.connect.listeners"));
         warnings.extend(http.advice("keld.http.listeners"));
         warnings.extend(registry.advice("keld.registry.listeners"));
         let topic_default_values = broker_defaults(&parsed);
@@ -199,8 +216,15 @@ impl NodeConfig {
             quotas: QuotaConfig::new(&parsed),
             http,
             registry,
+            connect,
+            pipes: PipesConfig::new(&parsed, &given)?,
+            otlp: OtlpConfig::new(&parsed, &given),
+            console: ConsoleConfig::new(&parsed),
             log_as_json: parsed.text("keld.log.format") == "json",
             log_level: parsed.text("keld.log.level").to_owned(),
+            log_slow_requests: u64::try_from(parsed.long("keld.log.slow.requests.ms"))
+                .ok()
+                .map(Duration::from_millis),
             warnings,
         })
     }

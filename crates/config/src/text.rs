@@ -52,7 +52,7 @@ impl Text {
         if let Some(&(_, what)) = OTHERS.iter().find(|(head, _)| bytes.starts_with(head)) {
             return Err(InvalidText::Other(what));
         }
-        if let Some((order, length)) = utf_16(&bytes) {
+        if let Some((order, length)) = ByteOrder::of_head(&bytes) {
             let text = order.decode(bytes.get(length..).unwrap_or_default());
             let text = text.ok_or(InvalidText::Broken("UTF-16"))?;
             return Ok(Self { text, guessed_lines: Vec::new() });
@@ -60,10 +60,15 @@ impl Text {
         if bytes.starts_with(&UTF_8_MARK) {
             bytes.drain(..UTF_8_MARK.len());
         }
-        Ok(match String::from_utf8(bytes) {
+        Ok(Self::of_bytes(bytes))
+    }
+
+    /// Reads a part of a text in which each Latin letter is known to have one byte.
+    pub fn of_bytes(bytes: Vec<u8>) -> Self {
+        match String::from_utf8(bytes) {
             Ok(text) => Self { text, guessed_lines: Vec::new() },
             Err(error) => by_line(error.as_bytes()),
-        })
+        }
     }
 
     /// The text if nothing was guessed.
@@ -94,6 +99,20 @@ impl ByteOrder {
         }
     }
 
+    /// Whether a file that begins so is UTF-16, and the length of its mark.
+    pub fn of_head(bytes: &[u8]) -> Option<(Self, usize)> {
+        let head = bytes.first_chunk::<2>()?;
+        if let Some(order) = Self::of_mark(*head) {
+            return Some((order, 2));
+        }
+        // No mark: two Latin letters have their zero bytes at the same side.
+        match bytes.first_chunk::<4>()? {
+            [1..=255, 0, 1..=255, 0] => Some((Self::Little, 0)),
+            [0, 1..=255, 0, 1..=255] => Some((Self::Big, 0)),
+            _ => None,
+        }
+    }
+
     /// A unit of two bytes.
     pub fn unit(self, bytes: [u8; 2]) -> u16 {
         match self {
@@ -106,20 +125,6 @@ impl ByteOrder {
         let (units, rest) = bytes.as_chunks::<2>();
         let units = units.iter().map(|unit| self.unit(*unit));
         rest.is_empty().then(|| char::decode_utf16(units).collect::<Result<_, _>>().ok())?
-    }
-}
-
-/// Whether a file is UTF-16, and the length of its mark.
-fn utf_16(bytes: &[u8]) -> Option<(ByteOrder, usize)> {
-    let head = bytes.first_chunk::<2>()?;
-    if let Some(order) = ByteOrder::of_mark(*head) {
-        return Some((order, 2));
-    }
-    // No mark: two Latin letters have their zero bytes at the same side.
-    match bytes.first_chunk::<4>()? {
-        [1..=255, 0, 1..=255, 0] => Some((ByteOrder::Little, 0)),
-        [0, 1..=255, 0, 1..=255] => Some((ByteOrder::Big, 0)),
-        _ => None,
     }
 }
 

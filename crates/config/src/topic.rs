@@ -129,10 +129,6 @@ pub struct TopicConfig {
     pub consumer_byte_rate: i64,
     /// `keld.schema.validation`, unless it is `none`.
     pub schema_validation: Option<SchemaValidation>,
-    /// `keld.mirror.link`, unless it is empty: the topic is a mirror.
-    pub mirror_link: Option<String>,
-    /// `keld.mirror.epoch`.
-    pub mirror_epoch: i32,
 }
 
 impl TopicConfig {
@@ -194,10 +190,6 @@ impl TopicConfig {
             producer_byte_rate: parsed.long("keld.producer.byte.rate"),
             consumer_byte_rate: parsed.long("keld.consumer.byte.rate"),
             schema_validation: SchemaValidation::new(parsed),
-            mirror_link: Some(parsed.text("keld.mirror.link"))
-                .filter(|link| !link.is_empty())
-                .map(str::to_owned),
-            mirror_epoch: parsed.int("keld.mirror.epoch"),
         }
     }
 }

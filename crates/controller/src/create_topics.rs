@@ -167,7 +167,7 @@ fn described_configs(
     node: &NodeConfig,
     configs: &ConfigMap,
 ) -> Vec<CreatableTopicConfigs> {
-    let mut entries = describe::topic(layers, node, configs);
+    let mut entries = describe::topic(layers, node, configs, |_| true);
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries.into_iter().map(described).collect()
 }

@@ -1,17 +1,13 @@
 //! What follows from a topic's becoming a mirror (`docs/design/links.md`): its leader epochs rise above
 //! those of its source, and this cluster gives away no producer ids that the source gives away.
 
+use keld_links::{MIRROR_EPOCH, MIRROR_LINK, Marks, has_epochs_of_mirrors};
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResourceType, MetadataRecord, PartitionRegistration, TopicImage,
     VersionedRecord,
 };
 use keld_types::{LeaderEpoch, PartitionEpoch, TopicName};
 use keld_wire::metadata_records::ProducerIdsRecord;
-
-/// The link whose source a topic mirrors.
-const LINK: &str = "keld.mirror.link";
-/// The least leader epoch of a topic's partitions.
-const EPOCH: &str = "keld.mirror.epoch";
 
 /// Producer ids from here on are given away by clusters that have, or had, a mirror, each in a range
 /// of its own. A cluster without one never comes so far.
@@ -21,8 +17,15 @@ const RANGES: i64 = 1 << 20;
 
 /// The least leader epoch that a topic's options ask for.
 pub(crate) fn epoch_min(configs: &ConfigMap) -> LeaderEpoch {
-    let epoch = configs.get(EPOCH).and_then(|text| text.trim().parse().ok()).unwrap_or(0);
-    LeaderEpoch::new(epoch)
+    Marks::of(Some(configs)).epoch_min
+}
+
+/// The leader epoch in which further partitions of a topic begin. One that was a mirror goes on in the
+/// epochs that its source never has, or both could write to a new partition in the same.
+pub(crate) fn epoch_of_more(configs: &ConfigMap, topic: &TopicImage) -> LeaderEpoch {
+    let epochs = topic.partitions.values().map(|partition| partition.leader_epoch);
+    let highest = epochs.max().filter(|epoch| has_epochs_of_mirrors(*epoch));
+    epoch_min(configs).max(highest.unwrap_or(LeaderEpoch::new(0)))
 }
 
 /// The records that have to stand beside changed options.
@@ -38,8 +41,8 @@ pub(crate) fn mirror_records(
             continue;
         }
         let Some(value) = config.value.as_deref() else { continue };
-        has_mirror |= &*config.name == LINK && !value.is_empty();
-        if &*config.name == EPOCH
+        has_mirror |= &*config.name == MIRROR_LINK && !value.is_empty();
+        if &*config.name == MIRROR_EPOCH
             && let Ok(epoch) = value.trim().parse()
             && let Some(topic) = image.topic(&TopicName::new(&*config.resource_name))
         {

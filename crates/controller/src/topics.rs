@@ -4,7 +4,7 @@ use crate::api_error::{ApiError, outcome};
 use crate::command::{Decision, Reply};
 use crate::controller::Controller;
 use crate::create_topics::new_partition;
-use crate::mirrors::epoch_min;
+use crate::mirrors::epoch_of_more;
 use crate::placement::{Assignment, place, seed, validate_manual};
 use keld_metadata::{ClusterImage, MetadataRecord, TopicImage, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
@@ -229,7 +229,7 @@ fn added_partitions(
     let (version, elr) = (image.features.metadata_version(), image.features.is_elr_enabled());
     let factor = replication_factor(topic);
     let first = i32::try_from(has).unwrap_or(i32::MAX);
-    let leader_epoch = epoch_min(&Controller::topic_overrides(image, &topic.name));
+    let leader_epoch = epoch_of_more(&Controller::topic_overrides(image, &topic.name), topic);
     assignments
         .iter()
         .zip(first..)

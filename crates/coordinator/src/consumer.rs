@@ -36,6 +36,7 @@ use crate::assignor::{Assignment, Assignor};
 use index::Index;
 use keld_types::{MemberId, Offset, PartitionIndex, TopicId, TopicName};
 use member::{Member, MemberState};
+pub use pattern::Expression;
 use pattern::Pattern;
 use std::collections::BTreeMap;
 use std::sync::Arc;

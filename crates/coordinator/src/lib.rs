@@ -32,6 +32,7 @@ mod transactions;
 pub use assignor::Assignor;
 pub use cluster::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 pub use config::CoordinatorConfig;
+pub use consumer::Expression;
 pub use machine::Machine;
 pub use now::Now;
 pub use record::CoordinatorRecord;

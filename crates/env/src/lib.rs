@@ -21,7 +21,7 @@ pub use disk::{
     is_out_of_descriptors,
 };
 pub use memory::memory_bytes;
-pub use network::{Address, Listener, Network, Stream, Tuning};
+pub use network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 pub use random::Random;
 pub use spawn::{Bell, BoxFuture, Spawn};
 

@@ -5,6 +5,7 @@ use crate::disk::File;
 use crate::spawn::BoxFuture;
 use bytes::BytesMut;
 use std::fmt::{self, Debug};
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,6 +46,25 @@ pub trait Network: Send + Sync + Debug {
 
     /// Connects.
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>>;
+
+    /// Takes datagrams that others send to an address; the error names it. The simulator has none.
+    fn datagrams(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Datagrams>>> {
+        let error = format!("no datagrams can be taken at {address}");
+        Box::pin(async { Err(io::Error::new(io::ErrorKind::Unsupported, error)) })
+    }
+}
+
+/// A socket that takes datagrams.
+pub trait Datagrams: Send + Debug {
+    /// The address it takes them at, with the port the system chose.
+    fn local_address(&self) -> SocketAddr;
+
+    /// Takes the next one; what does not fit into `buffer` is cut off.
+    fn poll_receive(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>>;
 }
 
 /// A listening socket.
@@ -85,6 +105,10 @@ pub trait Stream: Send + Debug {
         read
     }
 
+    /// Says that a reader who waits can do nothing with fewer than `bytes` more, so that he need not be
+    /// woken for every crumb of them. The peer must owe that many; its end wakes him all the same.
+    fn await_bytes(&mut self, _bytes: usize) {}
+
     /// Writes some of the slices.
     fn poll_write(
         &mut self,
@@ -119,4 +143,20 @@ pub trait Stream: Send + Debug {
 
     /// Ends the writing direction.
     fn poll_shutdown(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>>;
+}
+
+impl dyn Stream + '_ {
+    /// Writes all of the bytes.
+    pub async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let mut rest = bytes;
+        while !rest.is_empty() {
+            let slices = [IoSlice::new(rest)];
+            let written = poll_fn(|context| self.poll_write(context, &slices)).await?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            rest = rest.get(written..).unwrap_or_default();
+        }
+        Ok(())
+    }
 }

@@ -19,9 +19,25 @@ pub fn unescaped(text: &str, plus_is_space: bool) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
+/// The names and values behind the path, as they were, in their order.
+pub fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
+    let pairs = query.split('&').filter(|pair| !pair.is_empty());
+    pairs.map(|pair| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (unescaped(name, true), unescaped(value, true))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pairs_keep_their_order_and_may_come_twice() {
+        let found: Vec<_> = pairs("b=1%262&&a&b=x+y").collect();
+        let wanted = [("b", "1&2"), ("a", ""), ("b", "x y")];
+        assert_eq!(found, wanted.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
 
     #[test]
     fn slashes_colons_and_letters_of_all_kinds_pass_through_addresses() {

@@ -6,9 +6,11 @@
 
 mod address;
 mod answers;
+mod body;
 mod listener;
 mod serve;
 
-pub use address::unescaped;
+pub use address::{pairs, unescaped};
 pub use answers::{OPEN_METRICS_TYPE, readiness};
+pub use body::whole_body;
 pub use serve::{ListenError, Site, serve};

@@ -51,7 +51,7 @@ pub async fn serve(
     let descriptors_max = descriptors - descriptors / SPARED_PART;
     let mut listening = Vec::new();
     for HttpListener { at, ssl } in &config.listeners {
-        let tls = ssl.as_ref().map(|ssl| TlsAcceptor::new(env, ssl)).transpose();
+        let tls = ssl.as_ref().map(|ssl| TlsAcceptor::for_http(env, ssl)).transpose();
         let tls = tls.map_err(|error| ListenError { option, error: io::Error::other(error) })?;
         let address = Address { host: at.host.clone(), port: at.port };
         let listener = match env.network.listen(address, BACKLOG).await {

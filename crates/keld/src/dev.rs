@@ -85,7 +85,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
 async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
     let mut stop = StopSignals::catch()?;
     let began = env.clock.monotonic();
-    let Roles { node, health, registry } = local.start(&env).await?;
+    let Roles { node, health, registry, pipes } = local.start(&env).await?;
     let took = env.clock.monotonic() - began;
     let address = local.address();
     say(format_args!(
@@ -94,7 +94,9 @@ async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
         local.directory.display()
     ));
     if let Some(health) = health.first() {
-        say(format_args!("Metrics on http://{health}/metrics"));
+        say(format_args!(
+            "Console on http://{health}/console/, metrics on http://{health}/metrics"
+        ));
     }
     if let Some(registry) = registry.first() {
         say(format_args!("Schema registry on http://{registry}"));
@@ -104,7 +106,7 @@ async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
     say(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));
     stop.received().await;
     tokio::select! {
-        () = roles::stop(&node, &env) => {}
+        () = roles::stop(&node, &pipes, &env) => {}
         () = stop.insisted(&*env.clock) => anyhow::bail!("stopped without a clean shutdown"),
     }
     say(format_args!("Stopped; the data stays in {}", local.directory.display()));

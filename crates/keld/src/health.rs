@@ -1,11 +1,12 @@
-//! Health and metrics over HTTP: `/health/live`, `/health/ready`, `/metrics`, and what clients
-//! pushed of their own metrics (KIP-714): `/client-metrics`, `/client-metrics/<instance id>`.
+//! Health and metrics over HTTP: `/health/live`, `/health/ready`, `/metrics`, `/metrics/kafka`, and what clients
+//! pushed of their own metrics (KIP-714): `/client-metrics`, `/client-metrics/<instance id>`. The
+//! console is beside them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -14,24 +15,42 @@ use keld_env::Env;
 use keld_http::{ListenError, OPEN_METRICS_TYPE, Site, readiness};
 use keld_types::TopicPartition;
 
+use crate::console::console;
+use crate::otlp::Exporter;
+use crate::pipes::NodePipes;
+use crate::process::process_metrics;
+
 /// The format before OpenMetrics, for people and for what reads no other.
 const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
+/// How a text of OpenMetrics ends.
+const END: &str = "# EOF\n";
+
 /// Starts the endpoint on every configured address and says where it listens.
-pub(crate) async fn serve(node: &Arc<Node>, env: &Env) -> Result<Vec<SocketAddr>, ListenError> {
+pub(crate) async fn serve(
+    node: &Arc<Node>,
+    env: &Env,
+    pipes: &NodePipes,
+    exporter: Exporter,
+) -> Result<Vec<SocketAddr>, ListenError> {
     let site = Site {
         name: "health and metrics endpoint",
         option: "keld.http.listeners",
-        routes: routes(Arc::clone(node)),
+        routes: routes(Arc::clone(node), pipes.clone(), exporter)
+            .merge(console(node).unwrap_or_default()),
     };
     keld_http::serve(env, &node.config().http, site).await
 }
 
-fn routes(node: Arc<Node>) -> Router {
+fn routes(node: Arc<Node>, pipes: NodePipes, exporter: Exporter) -> Router {
+    let metrics = move |State(node): State<Arc<Node>>, headers: HeaderMap| {
+        std::future::ready(metrics(&node, &headers, pipes.metrics() + &exporter.metrics()))
+    };
     Router::new()
         .route("/health/live", get(async || "live\n"))
         .route("/health/ready", get(ready))
         .route("/metrics", get(metrics))
+        .route("/metrics/kafka", get(kafka_metrics))
         .route("/client-metrics", get(client_instances))
         .route("/client-metrics/{instance}", get(client_metrics))
         .with_state(node)
@@ -52,7 +71,7 @@ fn ready_text(troubled: &[(TopicPartition, String)]) -> String {
 }
 
 /// OpenMetrics for those who ask for it, or for nothing.
-async fn metrics(State(node): State<Arc<Node>>, headers: HeaderMap) -> Response {
+fn metrics(node: &Node, headers: &HeaderMap, others: String) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let (kind, format) = match accepted {
         Some(accepted) if !accepted.contains("application/openmetrics-text") => {
@@ -60,7 +79,20 @@ async fn metrics(State(node): State<Arc<Node>>, headers: HeaderMap) -> Response 
         }
         _ => (OPEN_METRICS_TYPE, MetricsFormat::OpenMetrics),
     };
-    ([(header::CONTENT_TYPE, kind)], node.metrics_in(format)).into_response()
+    let text = node.metrics_in(format);
+    // OpenMetrics has a line behind everything.
+    let (before, end) = match text.strip_suffix(END) {
+        Some(before) => (before, END),
+        None => (&*text, ""),
+    };
+    ([(header::CONTENT_TYPE, kind)], format!("{before}{others}{end}")).into_response()
+}
+
+/// The same under Kafka's names, for dashboards that were made for it.
+async fn kafka_metrics(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) -> Response {
+    let has_partitions = query.as_deref() != Some("partitions=false");
+    let text = node.kafka_metrics(has_partitions) + &process_metrics();
+    ([(header::CONTENT_TYPE, PLAIN_TYPE)], text).into_response()
 }
 
 /// A line for each client instance that has pushed: its id and the bytes of its latest push.

@@ -94,6 +94,8 @@ pub(crate) fn properties(
         ("share.coordinator.state.topic.replication.factor", replicas.to_string()),
         ("share.coordinator.state.topic.min.isr", in_sync.to_string()),
         ("share.coordinator.state.topic.num.partitions", "4".to_owned()),
+        ("keld.pipes.enable", "true".to_owned()),
+        ("keld.pipes.folders", "/var/log".to_owned()),
         // One machine, one person: nobody else is about to join.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];

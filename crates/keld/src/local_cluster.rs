@@ -243,7 +243,7 @@ impl LocalCluster {
         ));
         for Member { seat, http, child, .. } in members {
             say(format_args!(
-                "  node {}  {}  process {}  http://{http}/metrics",
+                "  node {}  {}  process {}  http://{http}/console/",
                 seat.id,
                 address(seat),
                 child.id()

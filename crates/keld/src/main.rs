@@ -3,6 +3,7 @@
 mod audit;
 mod commands;
 mod completions;
+mod console;
 mod container;
 mod daemon;
 mod demo;
@@ -13,8 +14,11 @@ mod local_cluster;
 mod logging;
 mod manual;
 mod notify;
+mod otlp;
 mod output;
 mod own_client;
+mod pipes;
+mod process;
 mod registry;
 mod roles;
 mod schema;
@@ -25,6 +29,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
+use keld_cli::Lent;
 use output::answer;
 
 /// The allocator: memory that was used once is kept for the next request, as first-touched pages
@@ -57,7 +62,9 @@ Use a cluster, of Keld or of Apache Kafka:
   secure       say what is open to whom, and how to close it
   schema       look at schemas, register, check and delete them
   cluster      look at a cluster's health and parts, drain and rebalance brokers
+  why          say what holds up a topic, a group or a client, and since when
   link         mirror topics of another cluster, fail over and back
+  pipe         bring events in from programs, files and machines, and records out
   cert         make certificates to try TLS with
   log          look into the files of a partition
   bench        measure how fast a cluster is, or two side by side
@@ -84,6 +91,10 @@ Example:
 ";
 
 fn main() -> ExitCode {
+    // Huge pages are zeroed whole at the first touch, which was half of a start and of an idle node's
+    // memory. The allocator asks for none (`no_thp`), but some systems give them to everybody; one
+    // without them has nothing to turn off.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let words: Vec<OsString> = std::env::args_os().collect();
     match run(words) {
         Ok(code) => code,
@@ -135,7 +146,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         "man" => manual::run(&arguments, &commands::all()),
         other if keld_cli::is_verb(other) || keld_cli::is_kafka_script(other) => {
             logging::start_for_commands();
-            Ok(keld_cli::run(words, schema::open))
+            Ok(keld_cli::run(words, Lent { registry: schema::open, pipes: pipes::open }))
         }
         other => {
             let own = [

@@ -7,7 +7,8 @@ use keld_broker::Node;
 use keld_config::{HttpConfig, NodeConfig, Properties};
 use keld_env::Env;
 
-use crate::{audit, health, registry};
+use crate::pipes::{self, NodePipes};
+use crate::{audit, health, otlp, registry};
 
 /// Roles that run.
 #[derive(Debug)]
@@ -17,6 +18,8 @@ pub(crate) struct Roles {
     pub(crate) health: Vec<SocketAddr>,
     /// Where the schema registry is.
     pub(crate) registry: Vec<SocketAddr>,
+    /// The cluster's pipes, as far as this node runs them.
+    pub(crate) pipes: NodePipes,
 }
 
 /// Starts the node, then what needs one. The schema registry listens where `registry` says.
@@ -29,13 +32,17 @@ pub(crate) async fn start(
     audit::check(config)?;
     let node = Node::start(properties, env.clone()).await?;
     audit::start(&node, env);
-    let health = health::serve(&node, env).await?;
+    let pipes = pipes::start(&node, env);
+    let exporter = otlp::start(&node, env, &pipes).await?;
+    let health = health::serve(&node, env, &pipes, exporter).await?;
     let registry = registry::serve(&node, env, registry).await?;
-    Ok(Roles { node, health, registry })
+    pipes::serve(&node, env).await?;
+    Ok(Roles { node, health, registry, pipes })
 }
 
-/// Stops the node, once what it has told is written.
-pub(crate) async fn stop(node: &Arc<Node>, env: &Env) {
+/// Stops the node, once its pipes have ended and what it has told is written.
+pub(crate) async fn stop(node: &Arc<Node>, pipes: &NodePipes, env: &Env) {
+    pipes.stop().await;
     audit::settle(node, env).await;
     node.stop().await;
 }

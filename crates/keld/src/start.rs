@@ -145,7 +145,7 @@ async fn serve(
     // From here on, so that a signal that arrives during the start is not lost.
     let mut signals = StopSignals::catch()?;
     let clock = Arc::clone(&env.clock);
-    let Roles { node, health, registry } =
+    let Roles { node, health, registry, pipes } =
         roles::start(properties, &config, &env, &config.registry).await?;
     let listeners: Vec<String> =
         node.bound().iter().map(|bound| format!("{}://{}", bound.name, bound.address)).collect();
@@ -165,7 +165,7 @@ async fn serve(
     tracing::info!("stopping");
     notify::tell(notify::State::Stopping);
     tokio::select! {
-        () = roles::stop(&node, &env) => tracing::info!("stopped"),
+        () = roles::stop(&node, &pipes, &env) => tracing::info!("stopped"),
         () = signals.insisted(&*clock) => {
             tracing::warn!("asked to stop twice: stopping without a clean shutdown");
         }

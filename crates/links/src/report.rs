@@ -5,6 +5,7 @@
 //! link       state  cluster-id  groups-ms  words
 //! topic      name  words
 //! partition  topic  index  source-end  own-end  behind-ms  bytes  words
+//! failover   topic  ago-ms  took-ms
 //! ```
 //!
 //! Fields have tabs between them; numbers that are not known are −1.
@@ -15,6 +16,11 @@ use std::str::FromStr;
 /// The option that a link's report is the value of.
 pub fn status_option(link: &str) -> String {
     format!("keld.link.{link}.status")
+}
+
+/// The link whose report an option is.
+pub fn link_of_status(option: &str) -> Option<&str> {
+    option.strip_prefix("keld.link.")?.strip_suffix(".status")
 }
 
 /// How a link does.
@@ -61,7 +67,7 @@ pub struct PartitionReport {
     pub source_end: i64,
     /// The end here.
     pub own_end: i64,
-    /// How old the oldest record may be that is not here.
+    /// Everything older than this is here; −1 while that is not known.
     pub behind_ms: i64,
     /// Bytes that came since this broker leads it.
     pub bytes: i64,
@@ -92,6 +98,15 @@ pub enum Report {
     },
     /// A partition.
     Partition(PartitionReport),
+    /// A topic that was taken from its source while this broker led some of it.
+    Failover {
+        /// The topic.
+        topic: String,
+        /// How long ago.
+        ago_ms: i64,
+        /// How long before that the source was last heard of: nobody could write meanwhile.
+        took_ms: i64,
+    },
 }
 
 impl fmt::Display for Report {
@@ -113,6 +128,9 @@ impl fmt::Display for Report {
                 it.bytes,
                 plain(&it.words)
             ),
+            Self::Failover { topic, ago_ms, took_ms } => {
+                write!(f, "failover\t{topic}\t{ago_ms}\t{took_ms}")
+            }
         }
     }
 }
@@ -141,6 +159,11 @@ impl Report {
                 bytes: number(next())?,
                 words: text(next())?,
             }),
+            "failover" => Self::Failover {
+                topic: text(next())?,
+                ago_ms: number(next())?,
+                took_ms: number(next())?,
+            },
             _ => return None,
         })
     }
@@ -167,7 +190,10 @@ mod tests {
             groups_ms: -1,
             words: "no".to_owned(),
         };
-        assert_eq!(Report::parse(&link.to_string()), Some(link));
+        let failover = Report::Failover { topic: "t".to_owned(), ago_ms: 5, took_ms: 7 };
+        for line in [link, failover] {
+            assert_eq!(Report::parse(&line.to_string()), Some(line));
+        }
         let read = Report::parse(&Report::Partition(partition.clone()).to_string());
         let words = "a b".to_owned();
         assert_eq!(read, Some(Report::Partition(PartitionReport { words, ..partition })));

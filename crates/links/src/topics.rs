@@ -28,8 +28,10 @@ pub struct Mirrored {
     pub source_id: Option<TopicId>,
     /// How many partitions it has.
     pub partitions: usize,
-    /// The least leader epoch of its partitions.
+    /// The least leader epoch of its partitions, as its options have it.
     pub epoch_min: LeaderEpoch,
+    /// The largest that one of them has.
+    pub leader_epoch: LeaderEpoch,
 }
 
 /// What a link wants.
@@ -166,7 +168,10 @@ fn follow(
         return Err(Trouble::Recreated);
     }
     if held.epoch_min <= topic.leader_epoch || (held.source_id.is_none() && is_told) {
-        return Ok(Some(Step::Raise { id: topic.id, epoch: epoch.max(held.epoch_min) }));
+        // Above all that was written here until now, too: what comes later and is not the source's is
+        // then known by its epoch.
+        let next = LeaderEpoch::new(held.leader_epoch.get().saturating_add(1));
+        return Ok(Some(Step::Raise { id: topic.id, epoch: epoch.max(next) }));
     }
     if held.partitions > topic.partitions {
         return Err(Trouble::Larger);
@@ -195,6 +200,7 @@ mod tests {
             source_id: number.map(id),
             partitions: 2,
             epoch_min: LeaderEpoch::new(epoch),
+            leader_epoch: LeaderEpoch::new(epoch.max(3)),
         }
     }
 
@@ -211,6 +217,7 @@ mod tests {
             }
             Step::Grow { partitions } => format!("{name}: grow to {partitions}"),
             Step::Raise { epoch, .. } => {
+                assert!(*epoch > LeaderEpoch::new(3));
                 format!("{name}: raise to {} million", epoch.get() / 1_000_000)
             }
         });

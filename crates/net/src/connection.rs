@@ -8,7 +8,7 @@
 //! are Produce requests (as Kafka's channels are muted while a request is unanswered, but without
 //! the round trip for producers that pipeline).
 
-use crate::handler::{Answer, Outcome, RequestHandler};
+use crate::handler::{Answer, LATE, Outcome, RequestHandler};
 use crate::limits::Limits;
 use crate::memory::{Account, FREE_BYTES, GRACE};
 use crate::output::Output;
@@ -61,6 +61,8 @@ pub(crate) struct Connection {
     /// Requests in flight that are no Produce requests.
     others_in_flight: usize,
     output: Output,
+    /// Since when the peer has not taken all that is there for it.
+    blocked_since: Option<Monotonic>,
     idle_timer: BoxFuture<()>,
     last_activity: Monotonic,
     pace: Pace,
@@ -164,6 +166,7 @@ impl Connection {
             in_flight: VecDeque::new(),
             others_in_flight: 0,
             output: Output::new(cold),
+            blocked_since: None,
             idle_timer,
             last_activity: now,
             pace: Pace { since: now, bytes: 0, is_busy: false },
@@ -268,9 +271,19 @@ impl Connection {
             };
             // Everything that is answered goes out together.
             match self.output.poll_send(&mut *self.stream, context) {
-                Poll::Ready(Ok(())) => is_blocked = false,
+                Poll::Ready(Ok(())) => {
+                    is_blocked = false;
+                    if let Some(since) = self.blocked_since.take() {
+                        self.note_sent(since);
+                    }
+                }
                 Poll::Ready(Err(error)) => return Poll::Ready(Ended::Failed(error)),
-                Poll::Pending => is_blocked = true,
+                Poll::Pending => {
+                    is_blocked = true;
+                    if self.blocked_since.is_none() && !self.output.is_reading() {
+                        self.blocked_since = Some(self.clock.monotonic());
+                    }
+                }
             }
             if self.owed_bytes > 0 || (is_blocked && self.output.bytes() > FREE_BYTES) {
                 self.count_output();
@@ -301,6 +314,7 @@ impl Connection {
             };
             match self.stream.poll_read_buf(context, buffer, limit) {
                 Poll::Pending => {
+                    self.stream.await_bytes(self.receive.missing());
                     self.receive.shrink();
                     return Poll::Pending;
                 }
@@ -509,6 +523,15 @@ impl Connection {
         }
         self.account.rest(self.receive.held());
         false
+    }
+
+    /// The peer has taken all; says so if that was late.
+    #[cold]
+    fn note_sent(&self, since: Monotonic) {
+        let took = self.clock.monotonic().saturating_sub(since);
+        if took >= LATE {
+            self.handler.sent(&self.session, took);
+        }
     }
 
     /// Counts the answers in memory that the peer does not take.

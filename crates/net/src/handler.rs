@@ -7,6 +7,9 @@ use keld_env::BoxFuture;
 use std::net::IpAddr;
 use std::time::Duration;
 
+/// Whoever takes his answers sooner is not slow.
+pub const LATE: Duration = Duration::from_millis(100);
+
 /// What became of a request.
 #[derive(Debug)]
 pub enum Outcome {
@@ -52,6 +55,9 @@ pub trait RequestHandler: Send + Sync + 'static {
     fn pause_of(&self, _peer: IpAddr) -> Duration {
         Duration::ZERO
     }
+
+    /// A client has taken its answers only after so long, [`LATE`] at least.
+    fn sent(&self, _session: &Session, _took: Duration) {}
 
     /// A connection ended, for whatever reason. Runs where the connection did, and must not block.
     fn closed(&self, _session: &Session) {}

@@ -22,7 +22,7 @@ mod stats;
 
 pub use frame::{Frame, Part};
 pub use gate::{Arrival, Gate};
-pub use handler::{Answer, Outcome, RequestHandler};
+pub use handler::{Answer, LATE, Outcome, RequestHandler};
 pub use limits::{Limits, ListenerLimits};
 pub use memory::Account;
 pub use server::{Bound, ListenerSpec, Server};

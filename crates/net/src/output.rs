@@ -82,6 +82,11 @@ impl Output {
         self.bytes
     }
 
+    /// Whether it is the disk that is waited for, and not the peer.
+    pub(crate) fn is_reading(&self) -> bool {
+        self.warming.is_some()
+    }
+
     /// How many of them are in memory, not in files.
     pub(crate) fn bytes_in_memory(&self) -> usize {
         let lengths = self.parts.iter().map(|part| match part {

@@ -4,12 +4,12 @@ use crate::api::{Answer, Call};
 use crate::refusal::{Reason, Refusal};
 use crate::role::Registry;
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use keld_http::{OPEN_METRICS_TYPE, readiness, unescaped};
+use keld_http::{OPEN_METRICS_TYPE, pairs, readiness, unescaped, whole_body};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,21 +64,19 @@ async fn read(request: Request) -> Result<Call, Refusal> {
     let parts = head.uri.path().split('/').filter(|part| !part.is_empty());
     let path = parts.map(|part| unescaped(part, false)).collect();
     let mut query: BTreeMap<String, String> = BTreeMap::new();
-    for pair in head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let value = unescaped(value, true);
+    for (name, value) in pairs(head.uri.query().unwrap_or_default()) {
         // Only pairs of metadata come more than once.
         query
-            .entry(unescaped(name, true))
+            .entry(name)
             .and_modify(|all| {
                 all.push('\n');
                 all.push_str(&value);
             })
             .or_insert(value);
     }
-    let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|_| {
+    let body = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
         let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
         Refusal::new(Reason::TooLarge, message)
     })?;
-    Ok(Call { method: head.method.to_string(), path, query, body: body.to_vec() })
+    Ok(Call { method: head.method.to_string(), path, query, body })
 }

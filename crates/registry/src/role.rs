@@ -16,12 +16,13 @@ use crate::record::Record;
 use crate::refusal::{Reason, Refusal};
 use crate::state::{Applied, State};
 use keld_client::{
-    Admin, Append, Client, ClientError, ConfigResource, ConfigResourceType, NewTopic, SharedLog,
+    Admin, Append, Client, ClientError, ConfigResource, ConfigResourceType, LogRead, NewTopic,
+    SharedLog,
 };
 use keld_env::Env;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 
@@ -86,7 +87,8 @@ impl Registry {
             parsed: Parsed::default(),
             is_compacted: AtomicBool::new(false),
         });
-        env.spawn.spawn("schema registry", Box::pin(Arc::clone(&registry).follow()));
+        let follow = Self::follow(registry.log.clone(), Arc::downgrade(&registry));
+        env.spawn.spawn("schema registry", Box::pin(follow));
         registry
     }
 
@@ -331,46 +333,56 @@ impl Registry {
         }
     }
 
-    /// Reads the log for ever.
-    async fn follow(self: Arc<Self>) {
+    /// Reads the log for as long as somebody has the registry.
+    async fn follow(log: SharedLog, registry: Weak<Self>) {
         let mut next = Offset::ZERO;
         loop {
-            match self.log.read(next, READ_WAIT).await {
-                Ok(read) => {
-                    let is_caught_up = read.next >= read.high_watermark;
-                    let mut held = self.held.write().unwrap_or_else(PoisonError::into_inner);
-                    for record in &read.records {
-                        self.take(&mut held.state, record);
+            let read = log.read(next, READ_WAIT).await;
+            let Some(registry) = registry.upgrade() else { return };
+            next = registry.took(next, read).await;
+        }
+    }
+
+    /// Takes what a read from `next` on brought, and says where to read on.
+    async fn took(&self, next: Offset, read: Result<LogRead, ClientError>) -> Offset {
+        match read {
+            Ok(read) => {
+                let is_caught_up = read.next >= read.high_watermark;
+                let next = read.next;
+                let mut held = self.held.write().unwrap_or_else(PoisonError::into_inner);
+                for record in &read.records {
+                    self.take(&mut held.state, record);
+                }
+                held.next = next;
+                drop(held);
+                self.position.send_if_modified(|known| {
+                    let is_new = *known != Some(next) && (known.is_some() || is_caught_up);
+                    if is_new {
+                        *known = Some(next);
                     }
-                    next = read.next;
-                    held.next = next;
-                    drop(held);
-                    self.position.send_if_modified(|known| {
-                        let is_new = *known != Some(next) && (known.is_some() || is_caught_up);
-                        if is_new {
-                            *known = Some(next);
-                        }
-                        is_new
-                    });
+                    is_new
+                });
+                next
+            }
+            Err(ClientError::Topic { .. }) => {
+                // Nobody has written yet: then nothing is missing here.
+                self.position.send_if_modified(|known| {
+                    known.is_none().then(|| *known = Some(Offset::ZERO)).is_some()
+                });
+                let until = self.env.clock.monotonic() + READ_WAIT;
+                tokio::select! {
+                    () = self.wanted.notified() => {}
+                    () = self.env.clock.sleep_until(until) => {}
                 }
-                Err(ClientError::Topic { .. }) => {
-                    // Nobody has written yet: then nothing is missing here.
-                    self.position.send_if_modified(|known| {
-                        known.is_none().then(|| *known = Some(Offset::ZERO)).is_some()
-                    });
-                    let until = self.env.clock.monotonic() + READ_WAIT;
-                    tokio::select! {
-                        () = self.wanted.notified() => {}
-                        () = self.env.clock.sleep_until(until) => {}
-                    }
-                }
-                Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                    next = self.begin_again(next).await;
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "{TOPIC} cannot be read");
-                    self.pause().await;
-                }
+                next
+            }
+            Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
+                self.begin_again(next).await
+            }
+            Err(error) => {
+                tracing::debug!(%error, "{TOPIC} cannot be read");
+                self.pause().await;
+                next
             }
         }
     }

@@ -8,6 +8,7 @@ use crate::commit::{Committer, Demand};
 use crate::error::PartitionError;
 use crate::partition::{CountsWhen, Partition, Settings};
 use crate::state::{CommitSlot, Role, State};
+use keld_env::Monotonic;
 use keld_log::{AppendInfo, AppendOrigin, FlushJob, FlushOutcome, LeaderAppend, PartitionLog};
 use keld_record::{BatchHeader, RecordBatch, Validated, validate};
 use keld_types::{LeaderEpoch, Mistake, Offset, RequiredAcks};
@@ -42,6 +43,17 @@ pub struct Appended {
     pub is_committed: bool,
     /// Whether the topic demands a flush before any acknowledgement, whatever the producer's acks.
     pub must_be_durable: bool,
+}
+
+/// Whom somebody waited for until his append was committed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HeldUpBy {
+    /// Nobody: it was committed when he looked.
+    Nobody,
+    /// This node's disk, which had it last.
+    Disk,
+    /// Replicas, since then; before that, the disk.
+    Replicas(Monotonic),
 }
 
 /// Completes when the high watermark has reached an offset, or can no longer do so here.
@@ -264,6 +276,7 @@ impl Partition {
                     state.waiters.add(bytes, woken);
                     state.take_committed(woken);
                 }
+                state.note_synced(durable, &*self.env.clock);
                 state.take_durable(woken);
                 // A flush that a truncation overtook proves nothing.
                 let is_overtaken = !again && state.awaits_durability();
@@ -391,6 +404,17 @@ impl State {
     }
 }
 
+impl Committed {
+    /// Whom was waited for, once it is committed.
+    pub fn held_up_by(&self) -> HeldUpBy {
+        match self.slot.as_ref().map(|slot| slot.synced_at()) {
+            None => HeldUpBy::Nobody,
+            Some(None) => HeldUpBy::Disk,
+            Some(Some(at)) => HeldUpBy::Replicas(at),
+        }
+    }
+}
+
 impl Future for Committed {
     type Output = Result<(), PartitionError>;
 
@@ -424,6 +448,9 @@ impl Future for Committed {
             None => {
                 *waker = Some(context.waker().clone());
                 drop(waker);
+                if !state.awaits_disk(this.required) {
+                    slot.note_synced(Monotonic::ZERO);
+                }
                 state.commits.push((this.required, Arc::clone(slot)));
             }
         }

@@ -170,6 +170,17 @@ impl Committers {
     }
 }
 
+impl Committers {
+    /// How long a round takes in each log directory, from its first sync to its end.
+    pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
+        let by_dir = locked(&self.by_dir);
+        let of = |(dir, committer): (&PathBuf, &Arc<Committer>)| {
+            (dir.clone(), locked(&committer.pace).round())
+        };
+        by_dir.iter().map(of).collect()
+    }
+}
+
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

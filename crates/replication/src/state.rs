@@ -16,9 +16,11 @@ use crate::tail::Tail;
 use crate::touched::Mark;
 use crate::verifications::Verifications;
 use crate::waiter::Waiters;
+use keld_env::{Clock, Monotonic};
 use keld_log::PartitionLog;
 use keld_record::Validated;
 use keld_types::{BrokerId, LeaderEpoch, Mistake, Offset, PartitionEpoch, TopicPartition};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 
@@ -114,11 +116,27 @@ pub(crate) struct State {
 
 /// Whom to wake when an offset is committed; empty once that was done.
 #[derive(Debug, Default)]
-pub(crate) struct CommitSlot(pub(crate) Mutex<Option<Waker>>);
+pub(crate) struct CommitSlot {
+    waker: Mutex<Option<Waker>>,
+    /// When this node's disk had what is waited for, in nanoseconds, if it was not the last to have it.
+    synced_ns: AtomicU64,
+}
 
 impl CommitSlot {
     pub(crate) fn waker(&self) -> MutexGuard<'_, Option<Waker>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waker.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The disk has it, and others are still waited for.
+    pub(crate) fn note_synced(&self, at: Monotonic) {
+        let ns = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX).max(1);
+        self.synced_ns.store(ns, Ordering::Relaxed);
+    }
+
+    /// When the disk had it, if others were waited for then.
+    pub(crate) fn synced_at(&self) -> Option<Monotonic> {
+        let ns = self.synced_ns.load(Ordering::Relaxed);
+        (ns > 0).then(|| Monotonic::from_nanos(ns))
     }
 
     /// Takes whom to wake; true when the slot was empty and is to be put among those that wait.
@@ -262,6 +280,23 @@ impl State {
     pub(crate) fn take_committed(&mut self, woken: &mut Vec<Waker>) {
         let Some(log) = &self.log else { return };
         take_reached(&mut self.commits, log.high_watermark(), woken);
+    }
+
+    /// Whether this node's disk is waited for before what ends there is committed.
+    pub(crate) fn awaits_disk(&self, required: Offset) -> bool {
+        let counts_durable =
+            self.settings.counts_when == CountsWhen::Durable || self.held_at.is_some();
+        counts_durable && self.log.as_ref().is_some_and(|log| log.durable_offset() < required)
+    }
+
+    /// Notes with those who go on waiting for replicas since when that is.
+    pub(crate) fn note_synced(&self, durable: Offset, clock: &dyn Clock) {
+        let mut now = None;
+        for (required, slot) in &self.commits {
+            if *required <= durable && slot.synced_at().is_none() {
+                slot.note_synced(*now.get_or_insert_with(|| clock.monotonic()));
+            }
+        }
     }
 
     /// Takes those out who wait for no more than what is durable.

@@ -19,9 +19,7 @@ impl Schema {
         match self {
             Self::Avro(schema) => schema.check_data(data),
             Self::Json(schema) => {
-                let text = std::str::from_utf8(data);
-                let text = text.map_err(|_| SchemaError::new("", "the text is not UTF-8"))?;
-                let value = Json::parse(text).map_err(|error| SchemaError::at("", error))?;
+                let value = self.read_data(data)?;
                 schema.problem(&value).map_or(Ok(()), |problem| Err(SchemaError::new("", problem)))
             }
             Self::Protobuf(schema) => {
@@ -29,6 +27,35 @@ impl Schema {
                 let (indexes, message) = found.ok_or_else(|| SchemaError::new("", NO_INDEXES))?;
                 schema.check_data(&indexes, message)
             }
+        }
+    }
+
+    /// Data as JSON, by what this schema calls its parts.
+    pub fn read_data(&self, data: &[u8]) -> Result<Json, SchemaError> {
+        match self {
+            Self::Avro(schema) => schema.read(data),
+            Self::Json(_) => {
+                let text = std::str::from_utf8(data);
+                let text = text.map_err(|_| SchemaError::new("", "the text is not UTF-8"))?;
+                Json::parse(text).map_err(|error| SchemaError::at("", error))
+            }
+            Self::Protobuf(schema) => {
+                let found = message_indexes(data);
+                let (indexes, message) = found.ok_or_else(|| SchemaError::new("", NO_INDEXES))?;
+                schema.read(&indexes, message)
+            }
+        }
+    }
+
+    /// The data of a value that is given as JSON; in Protobuf it is the first message of the file.
+    pub fn write_data(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
+        match self {
+            Self::Avro(schema) => schema.write(value),
+            Self::Json(schema) => match schema.problem(value) {
+                None => Ok(value.to_text().into_bytes()),
+                Some(problem) => Err(SchemaError::new("", problem)),
+            },
+            Self::Protobuf(schema) => Ok([&[0], &schema.write(value)?[..]].concat()),
         }
     }
 

@@ -5,7 +5,7 @@
 //! registry, no file and no network; every recursion and every size has a bound.
 
 pub mod avro;
-mod base64;
+pub mod base64;
 mod compatibility;
 mod framed;
 pub mod json;

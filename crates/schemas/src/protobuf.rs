@@ -8,7 +8,7 @@ mod names;
 mod parse;
 mod tags;
 mod valid;
-mod wire;
+pub mod wire;
 mod write;
 
 pub use compatibility::incompatibilities;

@@ -1,65 +1,100 @@
-//! A shop's running reports: what each minute sells, what people look for, what they leave in their carts.
+//! A shop's running reports: what each minute sells and to whom, what people look for, what they leave in
+//! their carts.
 //!
 //! ```sh
 //! keld dev                                   # in one terminal
-//! cargo run -p keld-streams --example shop   # in another: visitors come, and the reports run
+//! cargo run -p keld-streams --example shop   # in another: visitors come, and the figures change
 //! ```
 //!
 //! `shop ADDRESS reports` only keeps the reports, for events that come from elsewhere. Start it as often as
 //! you like, and end it as you like: the processes share the work, and every event counts once.
 
 use keld_client::{
-    Admin, Client, ClientConfig, Consumer, ConsumerConfig, NewTopic, OffsetReset, Producer,
-    ProducerConfig, ProducerRecord, parse_addresses,
+    Admin, Client, ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, NewTopic, OffsetReset,
+    Producer, ProducerConfig, ProducerRecord, parse_addresses,
 };
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_streams::{Application, JoinWindows, Settings, Topology, Windows};
 use keld_types::{GroupId, IsolationLevel, TopicName};
 use serde_json::{Value, json};
+use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
+use std::fmt::{self, Display};
+use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
-const EVENTS: [&str; 3] = ["shop.orders", "shop.searches", "shop.clicks"];
-const REPORTS: [&str; 4] = ["shop.sales", "shop.queries", "shop.left-behind", "shop.bought"];
+const EVENTS: [&str; 4] = ["shop.orders", "shop.searches", "shop.clicks", "shop.customers"];
+const REPORTS: [&str; 4] = ["shop.sales", "shop.top-searches", "shop.left-behind", "shop.bought"];
 
-/// Events are JSON under the number of the visitor's cart.
+/// How many lines a report has.
+const LINES: usize = 5;
+
+/// Events are JSON under the number of the visitor's cart, customers under their own.
 fn reports() -> Topology {
     let topology = Topology::new();
-    let [orders, searches, clicks] = EVENTS.map(|topic| topology.stream::<String, Value>(topic));
+    let [orders, searches, clicks] =
+        [EVENTS[0], EVENTS[1], EVENTS[2]].map(|topic| topology.stream::<String, Value>(topic));
+    let customers = topology.global_table::<String, Value>(EVENTS[3]);
     let cents = |event: &Value| event["cents"].as_u64().unwrap_or_default();
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
 
     orders
         .group_by(|_, _| "all".to_owned())
         .windowed(Windows::Tumbling { size: MINUTE, grace: MINUTE })
         .aggregate("sales", || 0, move |_, order, sum: &mut u64| *sum += cents(order))
         .to_stream()
-        .map(|minute, sum| (minute.window.start, sum.unwrap_or_default()))
+        .map(|minute, sum| (minute.window.start, json!(sum)))
         .to("shop.sales");
 
+    // How often each was sought; of these, the first few.
     searches
-        .group_by(|_, search| search["query"].as_str().unwrap_or_default().to_owned())
+        .group_by(move |_, search| text(&search["query"]))
         .count("queries")
-        .to("shop.queries");
+        .group_by(|query, count| ("all".to_owned(), (query.clone(), *count)))
+        .aggregate(
+            "top",
+            Vec::new,
+            |_, row, top: &mut Vec<(String, u64)>| {
+                top.push(row.clone());
+                top.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
+                top.truncate(LINES);
+            },
+            |_, row, top| top.retain(|other| other != row),
+        )
+        .map_values(|_, top| json!(top))
+        .to("shop.top-searches");
 
+    // Who has not bought a minute later has gone.
     let chosen = clicks.filter(|_, click| click["action"] == "add");
-    let an_hour = JoinWindows { before: Duration::ZERO, after: 60 * MINUTE, grace: MINUTE };
+    let soon = JoinWindows { before: Duration::ZERO, after: MINUTE, grace: Duration::ZERO };
     chosen
-        .left_join("left-behind", &orders, an_hour, |_, click, order| match order {
+        .left_join("left-behind", &orders, soon, |_, click, order| match order {
             Some(_) => None,
             None => Some(click["product"].clone()),
         })
         .flat_map_values(|_, product| product.clone())
         .to("shop.left-behind");
 
-    let carts = chosen.group_by_key().aggregate("carts", Vec::new, |_, click, products| {
-        products.push(click["product"].as_str().unwrap_or_default().to_owned());
+    let carts = chosen.group_by_key().aggregate("carts", Vec::new, move |_, click, products| {
+        products.push(text(&click["product"]));
     });
     orders
         .join_table("bought", &carts, |_, order, products: &Vec<String>| {
-            json!({ "order": order["order"], "cents": order["cents"], "products": products })
+            let mut order = order.clone();
+            order["products"] = json!(products);
+            order
         })
+        .left_join_global(
+            &customers,
+            move |_, order| text(&order["customer"]),
+            |_, order, customer| {
+                let mut order = order.clone();
+                order["customer"] = customer.cloned().unwrap_or_default();
+                order
+            },
+        )
         .to("shop.bought");
     topology
 }
@@ -68,16 +103,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let address = arguments.next().unwrap_or_else(|| "localhost:9092".to_owned());
     let settings = Settings::new("shop", &address)?;
-    if arguments.next().is_some_and(|word| word == "reports") {
-        Application::start(reports(), settings)?.wait()?;
-        return Ok(());
-    }
     let runtime = OsRuntime::start(1, 1)?;
     let env = runtime.env();
     let config = ClientConfig::new(parse_addresses(&address)?);
     let client = runtime.block_on(open(env.clone(), config)).ok_or("it panicked")??;
-    let _application = Application::start(reports(), settings)?;
-    println!("{}", reports().describe());
+    let application = Application::start(reports(), settings)?;
+    if arguments.next().is_some_and(|word| word == "reports") {
+        return Ok(application.wait()?);
+    }
     let shown = runtime.block_on(async move {
         tokio::try_join!(visit(&env, &client), show(&client))
             .map(|_| ())
@@ -86,38 +119,113 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(shown.ok_or("it panicked")??)
 }
 
-/// Makes the topics of the events.
+/// Makes the topics of the events and of the reports.
 async fn open(env: Env, config: ClientConfig) -> Result<Client, keld_client::ClientError> {
     let client = Client::connect(env, config).await?;
-    let topics = EVENTS.map(|topic| NewTopic::new(TopicName::new(topic)).with_partitions(3));
+    let topic = |name: &&str| NewTopic::new(TopicName::new(*name)).with_partitions(3);
+    let topics: Vec<NewTopic> = EVENTS.iter().chain(&REPORTS).map(topic).collect();
     // Those that are there already stay as they are.
     Admin::new(client.clone()).create_topics(&topics, false).await?;
     Ok(client)
 }
 
-/// Lets a visitor come ten times a second: he searches, chooses, and two of three buy.
+/// Lets a visitor come ten times a second, who searches, chooses, and in two of three cases buys.
 async fn visit(env: &Env, client: &Client) -> Result<(), Box<dyn Error + Send + Sync>> {
     let products = [("boots", 8_995), ("rain coat", 6_490), ("scarf", 2_450), ("teapot", 3_200)];
+    let customers = [("Ada", "London"), ("Emmy", "Erlangen"), ("Sofia", "Stockholm")];
     let producer = Producer::new(client, ProducerConfig::default())?;
+    let send = async |topic: &str, key: String, event: Value| {
+        let record = ProducerRecord::new(TopicName::new(topic), event.to_string()).with_key(key);
+        producer.send(record).await.map(drop)
+    };
+    for (number, (name, town)) in customers.iter().enumerate() {
+        send(EVENTS[3], number.to_string(), json!({ "name": name, "town": town })).await?;
+    }
     for cart in 1_u64.. {
-        let (product, price) = products[env.random.below(4) as usize];
-        let mut events = vec![
-            (EVENTS[1], json!({ "cart": cart, "query": product })),
-            (EVENTS[2], json!({ "cart": cart, "product": product, "action": "add" })),
-        ];
+        // The first products are the favourites.
+        let favour = env.random.below(4).min(env.random.below(4));
+        let (product, price) = products[favour as usize];
+        let customer = env.random.below(3).to_string();
+        send(EVENTS[1], cart.to_string(), json!({ "query": product })).await?;
+        send(EVENTS[2], cart.to_string(), json!({ "product": product, "action": "add" })).await?;
         if env.random.below(3) > 0 {
-            events.push((EVENTS[0], json!({ "cart": cart, "order": cart, "cents": price })));
-        }
-        for (topic, event) in events {
-            let record = ProducerRecord::new(TopicName::new(topic), event.to_string());
-            producer.send(record.with_key(cart.to_string())).await?;
+            let order = json!({ "order": cart, "customer": customer, "cents": price });
+            send(EVENTS[0], cart.to_string(), order).await?;
         }
         env.clock.sleep_until(env.clock.monotonic() + Duration::from_millis(100)).await;
     }
     Ok(())
 }
 
-/// Prints the reports as they change.
+/// The newest of all reports.
+#[derive(Default)]
+struct Board {
+    /// Cents by minutes since 1970.
+    sales: BTreeMap<i64, u64>,
+    searches: Vec<(String, u64)>,
+    left_behind: VecDeque<String>,
+    bought: VecDeque<String>,
+}
+
+impl Board {
+    fn take(&mut self, record: &ConsumerRecord) {
+        let key = record.key.as_deref().unwrap_or_default();
+        let value = record.value.as_deref().unwrap_or_default();
+        let value: Value = serde_json::from_slice(value).unwrap_or_default();
+        let cart = String::from_utf8_lossy(key);
+        let lines = match record.partition.topic.as_str() {
+            "shop.sales" => {
+                let minute = key.try_into().map_or(0, i64::from_be_bytes) / 60_000;
+                self.sales.insert(minute, value.as_u64().unwrap_or_default());
+                while self.sales.len() > LINES {
+                    self.sales.pop_first();
+                }
+                return;
+            }
+            "shop.top-searches" => {
+                self.searches = serde_json::from_value(value).unwrap_or_default();
+                return;
+            }
+            "shop.left-behind" => {
+                self.left_behind.push_back(format!("cart {cart}: {value}"));
+                &mut self.left_behind
+            }
+            _ => {
+                let Value::Object(order) = &value else { return };
+                let (customer, products) = (&order["customer"], &order["products"]);
+                let (name, town) = (&customer["name"], &customer["town"]);
+                self.bought.push_back(format!("cart {cart}: {products} for {name} in {town}"));
+                &mut self.bought
+            }
+        };
+        while lines.len() > LINES {
+            lines.pop_front();
+        }
+    }
+}
+
+impl Display for Board {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(to, "Sales a minute")?;
+        for (minute, cents) in &self.sales {
+            let (hour, minute) = (minute / 60 % 24, minute % 60);
+            writeln!(to, "  {hour:02}:{minute:02} UTC {:>8}.{:02}", cents / 100, cents % 100)?;
+        }
+        writeln!(to, "\nTop searches")?;
+        for (query, count) in &self.searches {
+            writeln!(to, "  {count:>6} {query}")?;
+        }
+        for (title, lines) in [("Left behind", &self.left_behind), ("Bought", &self.bought)] {
+            writeln!(to, "\n{title}")?;
+            for line in lines {
+                writeln!(to, "  {line}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Shows the reports as they change.
 async fn show(client: &Client) -> Result<(), Box<dyn Error + Send + Sync>> {
     let config = ConsumerConfig {
         group: Some(GroupId::new("shop-window")),
@@ -127,18 +235,12 @@ async fn show(client: &Client) -> Result<(), Box<dyn Error + Send + Sync>> {
     };
     let mut consumer = Consumer::new(client, config)?;
     consumer.subscribe(REPORTS.map(TopicName::new))?;
+    let mut board = Board::default();
+    // A terminal is cleared; a file gets one after the other.
+    let clear = if stdout().is_terminal() { "\x1b[2J\x1b[H" } else { "\n" };
     loop {
-        for record in consumer.poll(MINUTE).await? {
-            let number = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_be_bytes);
-            let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
-            let text = String::from_utf8_lossy(&key);
-            match record.partition.topic.as_str() {
-                "shop.sales" => {
-                    println!("minute {}: {} cents", number(&key) / 60_000, number(&value))
-                }
-                "shop.queries" => println!("{text} was sought {} times", number(&value)),
-                topic => println!("{topic}: cart {text}: {}", String::from_utf8_lossy(&value)),
-            }
-        }
+        let records = consumer.poll(MINUTE).await?;
+        records.iter().for_each(|record| board.take(record));
+        println!("{clear}{board}");
     }
 }

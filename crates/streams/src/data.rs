@@ -1,26 +1,48 @@
 //! Keys and values as types that know their bytes.
 //!
 //! The bytes are those of Kafka's own serializers: text is UTF-8, numbers are big-endian. What a type
-//! of yours is as JSON, [`Json`] writes and reads.
+//! of yours is as JSON, [`Json`] writes and reads, by a schema if the type has one.
 //!
 //! A record's key or value may be null. [`Field`] is what stands at the edge, in topics: any [`Data`],
 //! which refuses null, or an `Option` of it. What state is kept by is `Data`, so a record without a key
 //! cannot be counted by its key: the compiler says so.
 
 use bytes::Bytes;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::fmt::Display;
+
+mod schemas;
+
+pub use schemas::Registered;
 
 /// Why bytes are not what they should be, or a value cannot be written.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct BadData(String);
+#[error("{reason}")]
+pub struct BadData {
+    reason: String,
+    is_passing: bool,
+}
 
 impl BadData {
     /// With the reason, as a person would say it.
     pub fn new(reason: impl Display) -> Self {
-        Self(reason.to_string())
+        Self { reason: reason.to_string(), is_passing: false }
+    }
+
+    /// What is no fault of the data, and may be over soon.
+    pub(crate) fn passing(reason: impl Display) -> Self {
+        Self { is_passing: true, ..Self::new(reason) }
+    }
+
+    pub(crate) fn is_passing(&self) -> bool {
+        self.is_passing
+    }
+
+    /// Says what it is about.
+    pub(crate) fn within(self, what: &str) -> Self {
+        Self { reason: format!("{what}: {}", self.reason), ..self }
     }
 }
 
@@ -31,6 +53,19 @@ pub trait Data: Clone + Send + Sync + 'static {
 
     /// Reads all of the bytes.
     fn read(bytes: &[u8]) -> Result<Self, BadData>;
+
+    /// As JSON, for those who ask for state over HTTP: its bytes in hexadecimal digits, unless the type
+    /// knows better.
+    fn to_json(&self) -> Result<Value, BadData> {
+        encode(self).map(|bytes| Value::String(digits(&bytes)))
+    }
+
+    /// What JSON of [`to_json`](Self::to_json) stands for.
+    fn of_json(json: &Value) -> Result<Self, BadData> {
+        let bytes = json.as_str().and_then(undigits);
+        let bytes = bytes.ok_or_else(|| BadData::new("it is no text of hexadecimal digits"))?;
+        Self::read(&bytes)
+    }
 
     /// What null is read as; an error for most.
     fn of_null() -> Result<Self, BadData> {
@@ -74,20 +109,63 @@ pub(crate) fn encode(data: &impl Data) -> Result<Vec<u8>, BadData> {
     Ok(bytes)
 }
 
-/// A type that is written as JSON: `impl Json for Order {}`.
-pub trait Json: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {}
+/// Bytes as hexadecimal digits.
+pub(crate) fn digits(bytes: &[u8]) -> String {
+    let digit = |half: u8| char::from_digit(u32::from(half), 16).unwrap_or('0');
+    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+}
 
-impl<T: Json> Data for T {
-    fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
-        serde_json::to_writer(bytes, self).map_err(BadData::new)
-    }
+/// Bytes from hexadecimal digits.
+pub(crate) fn undigits(text: &str) -> Option<Vec<u8>> {
+    let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
+    let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
+    digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).ok()).collect()
+}
 
-    fn read(bytes: &[u8]) -> Result<Self, BadData> {
-        serde_json::from_slice(bytes).map_err(BadData::new)
+/// A type that is written as JSON, `impl Json for Order {}`, or by a schema.
+///
+/// What a schema has and the type does not is left out; what it may lack needs `#[serde(default)]`.
+pub trait Json: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// By which schema of a registry it is written; without one it is plain JSON.
+    fn schema() -> Option<&'static Registered> {
+        None
     }
 }
 
-impl Data for serde_json::Value {
+/// How types that Serde knows are shown.
+macro_rules! as_json {
+    () => {
+        fn to_json(&self) -> Result<Value, BadData> {
+            serde_json::to_value(self).map_err(BadData::new)
+        }
+
+        fn of_json(json: &Value) -> Result<Self, BadData> {
+            Self::deserialize(json).map_err(BadData::new)
+        }
+    };
+}
+
+impl<T: Json> Data for T {
+    fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
+        match T::schema() {
+            None => serde_json::to_writer(bytes, self).map_err(BadData::new),
+            Some(schema) => {
+                schema.write(&serde_json::to_string(self).map_err(BadData::new)?, bytes)
+            }
+        }
+    }
+
+    fn read(bytes: &[u8]) -> Result<Self, BadData> {
+        match T::schema() {
+            None => serde_json::from_slice(bytes).map_err(BadData::new),
+            Some(schema) => serde_json::from_str(&schema.read(bytes)?).map_err(BadData::new),
+        }
+    }
+
+    as_json!();
+}
+
+impl Data for Value {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         serde_json::to_writer(bytes, self).map_err(BadData::new)
     }
@@ -95,6 +173,8 @@ impl Data for serde_json::Value {
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
         serde_json::from_slice(bytes).map_err(BadData::new)
     }
+
+    as_json!();
 }
 
 impl Data for String {
@@ -106,6 +186,14 @@ impl Data for String {
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
         let text = std::str::from_utf8(bytes);
         text.map(str::to_owned).map_err(|error| BadData::new(format_args!("no text: {error}")))
+    }
+
+    fn to_json(&self) -> Result<Value, BadData> {
+        Ok(Value::String(self.clone()))
+    }
+
+    fn of_json(json: &Value) -> Result<Self, BadData> {
+        json.as_str().map(str::to_owned).ok_or_else(|| BadData::new("it is no text"))
     }
 }
 
@@ -133,6 +221,14 @@ impl Data for () {
     fn of_null() -> Result<Self, BadData> {
         Ok(())
     }
+
+    fn to_json(&self) -> Result<Value, BadData> {
+        Ok(Value::Null)
+    }
+
+    fn of_json(_json: &Value) -> Result<Self, BadData> {
+        Ok(())
+    }
 }
 
 macro_rules! numbers {
@@ -150,6 +246,14 @@ macro_rules! numbers {
                     BadData::new(format_args!("{found} bytes, and a number of type {name} has {wanted}"))
                 })?;
                 Ok(Self::from_be_bytes(whole))
+            }
+
+            fn to_json(&self) -> Result<Value, BadData> {
+                Ok(Value::from(*self))
+            }
+
+            fn of_json(json: &Value) -> Result<Self, BadData> {
+                Self::deserialize(json).map_err(BadData::new)
             }
         }
     )* };
@@ -169,6 +273,17 @@ impl<A: Data, B: Data> Data for (A, B) {
         let (first, second) = read_part(bytes)?;
         Ok((A::read(first)?, B::read(second)?))
     }
+
+    fn to_json(&self) -> Result<Value, BadData> {
+        Ok(Value::Array(vec![self.0.to_json()?, self.1.to_json()?]))
+    }
+
+    fn of_json(json: &Value) -> Result<Self, BadData> {
+        match json.as_array().map(Vec::as_slice) {
+            Some([first, second]) => Ok((A::of_json(first)?, B::of_json(second)?)),
+            _ => Err(BadData::new("it is no list of two")),
+        }
+    }
 }
 
 /// Several in one: each with its length in four bytes before it. No serializer of Kafka's writes this.
@@ -185,6 +300,15 @@ impl<T: Data> Data for Vec<T> {
             bytes = rest;
         }
         Ok(parts)
+    }
+
+    fn to_json(&self) -> Result<Value, BadData> {
+        self.iter().map(T::to_json).collect::<Result<_, _>>().map(Value::Array)
+    }
+
+    fn of_json(json: &Value) -> Result<Self, BadData> {
+        let parts = json.as_array().ok_or_else(|| BadData::new("it is no list"))?;
+        parts.iter().map(T::of_json).collect()
     }
 }
 
@@ -211,6 +335,7 @@ mod tests {
     fn survives<T: Data + PartialEq + std::fmt::Debug>(data: T, bytes: &[u8]) {
         assert_eq!(encode(&data).expect("written"), bytes);
         assert_eq!(T::read(bytes).expect("read"), data);
+        assert_eq!(T::of_json(&data.to_json().expect("shown")).expect("understood"), data);
     }
 
     #[test]
@@ -220,6 +345,28 @@ mod tests {
         survives(7_u64, &[0, 0, 0, 0, 0, 0, 0, 7]);
         survives(1.5_f64, &[0x3f, 0xf8, 0, 0, 0, 0, 0, 0]);
         survives(serde_json::json!({ "b": 1, "a": [] }), br#"{"b":1,"a":[]}"#);
+    }
+
+    #[test]
+    fn bytes_pass_through_addresses() {
+        for bytes in [&b""[..], b"a", b"\x00\xff/?&"] {
+            assert_eq!(undigits(&digits(bytes)).as_deref(), Some(bytes));
+        }
+        for bad in ["a", "zz", "é0"] {
+            assert_eq!(undigits(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn people_see_json() {
+        let json = |data: Result<Value, BadData>| data.expect("shown").to_string();
+        assert_eq!(json(("a".to_owned(), vec![1_u64, 2]).to_json()), r#"["a",[1,2]]"#);
+        assert_eq!(json(Bytes::from_static(b"\x00\xff").to_json()), r#""00ff""#);
+        assert_eq!(Bytes::of_json(&Value::from("00ff")), Ok(Bytes::from_static(b"\x00\xff")));
+        for bad in ["0", "zz", "é", "+1"] {
+            assert!(Bytes::of_json(&Value::from(bad)).is_err(), "{bad}");
+        }
+        assert!(i64::of_json(&Value::from("1")).is_err());
     }
 
     #[test]

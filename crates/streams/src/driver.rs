@@ -1,9 +1,9 @@
 //! Tries a topology out without a broker, with a clock that stands until it is moved.
 
-use crate::data::{BadData, Data, Field, encode};
+use crate::data::{BadData, Data, Field};
 use crate::dsl::{Topology, TopologyError};
 use crate::plan::{Plan, Topic};
-use crate::state::{Counts, Source, StateError, StoreId, Written};
+use crate::state::{Counts, GlobalId, Globals, Manners, Source, StateError, StoreId, Written};
 use crate::task::Task;
 use crate::window::millis;
 use keld_types::TopicName;
@@ -30,6 +30,7 @@ use std::time::Duration;
 pub struct TestDriver {
     plan: Arc<Plan>,
     task: Task,
+    globals: Arc<Globals>,
     wall_ms: i64,
     /// The next offset of each topic.
     offsets: BTreeMap<Topic, i64>,
@@ -41,10 +42,11 @@ impl TestDriver {
     /// Begins with empty topics, at the start of 1970 by the clock on the wall.
     pub fn new(topology: Topology) -> Result<Self, TopologyError> {
         let plan = Arc::new(topology.into_plan()?);
-        let mut task = Task::new(&plan);
+        let globals = Globals::new(plan.globals.len());
+        let mut task = Task::new(&plan, &globals, Manners::default());
         task.punctuate(0).unwrap_or_else(|error| unreadable(&error));
         let (offsets, written) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { task, plan, wall_ms: 0, offsets, written })
+        Ok(Self { task, plan, globals, wall_ms: 0, offsets, written })
     }
 
     /// One of the topics, to write to it or to read it.
@@ -55,7 +57,8 @@ impl TestDriver {
     pub fn topic<K: Field, V: Field>(&mut self, name: &str) -> TestTopic<'_, K, V> {
         let topic = Topic::Outside(name.to_owned());
         let is_known = self.plan.readers.iter().any(|reader| reader.topic == topic)
-            || self.plan.sinks.iter().any(|(sink, _)| *sink == topic);
+            || self.plan.sinks.iter().any(|(sink, _)| *sink == topic)
+            || self.plan.globals.iter().any(|global| global.topic == name);
         assert!(is_known, "the topology neither reads nor writes a topic `{name}`");
         TestTopic { driver: self, topic, types: PhantomData }
     }
@@ -63,6 +66,7 @@ impl TestDriver {
     /// Whether the topology reads a topic.
     pub fn reads(&self, topic: &str) -> bool {
         self.plan.readers.iter().any(|reader| reader.topic == Topic::Outside(topic.to_owned()))
+            || self.plan.globals.iter().any(|global| global.topic == topic)
     }
 
     /// Moves the clock on the wall. The time of the records stands: only they move it.
@@ -77,11 +81,13 @@ impl TestDriver {
     /// # Panics
     ///
     /// If no step has this name, or it keeps another type.
-    pub fn state<K: Data, V: Data>(&self, name: &str, key: &K) -> Option<V> {
+    pub fn state<K: Data, V: Data>(&mut self, name: &str, key: &K) -> Option<V> {
         let place = self.plan.stores.iter().position(|store| store.name == name);
         let store = StoreId(place.unwrap_or_else(|| panic!("no step keeps a state as `{name}`")));
-        let key = encode(key).unwrap_or_else(|error| panic!("the key cannot be written: {error}"));
-        let found = self.task.state().get(store, &key);
+        let state = self.task.state_mut();
+        let key =
+            state.raw(key).unwrap_or_else(|error| panic!("the key cannot be written: {error}"));
+        let found = state.get(store, &key);
         found.unwrap_or_else(|error| unreadable(&error)).map(|(_, value)| value)
     }
 
@@ -106,7 +112,19 @@ impl TestDriver {
         let offset = self.offsets.entry(topic.clone()).or_default();
         source.offset = *offset;
         *offset += 1;
-        let done = self.task.process(topic, source, self.wall_ms);
+        let globals = self.plan.globals.iter().enumerate();
+        for (place, global) in globals.filter(|(_, it)| Topic::Outside(it.topic.clone()) == *topic)
+        {
+            let Some(key) = &source.key else { continue };
+            let value = source.value.as_ref();
+            let fits = value.map_or(Ok(true), |value| (global.types.fit)(key, value));
+            if fits.unwrap_or_else(|error| panic!("{error}")) {
+                let entry = value.map(|value| (source.timestamp, &value[..]));
+                self.globals.lock(GlobalId(place)).restore(key, entry);
+            }
+        }
+        let readers = self.plan.readers_of(topic);
+        let done = self.task.process(&readers, source, self.wall_ms);
         done.and_then(|()| self.task.punctuate(self.wall_ms))
             .unwrap_or_else(|error| unreadable(&error));
     }
@@ -116,7 +134,7 @@ impl TestDriver {
         let mut waiting: VecDeque<(Topic, Source)> = VecDeque::new();
         loop {
             self.task.commit();
-            for written in self.task.take_written() {
+            for written in std::mem::take(self.task.written()) {
                 let topic = written.sink.map(|sink| self.plan.sinks[sink.0].0.clone());
                 if let Some(topic) = &topic
                     && self.plan.readers.iter().any(|reader| reader.topic == *topic)

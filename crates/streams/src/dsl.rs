@@ -4,6 +4,8 @@
 //! need a topic of their own, take a name: by it their state is found again, whatever else changes.
 
 mod describe;
+mod foreign;
+mod global;
 mod group;
 mod join;
 mod process;
@@ -12,7 +14,8 @@ mod suppress;
 mod table;
 mod windowed;
 
-pub use group::{Cogrouped, Grouped};
+pub use global::GlobalTable;
+pub use group::{Cogrouped, CogroupedSessions, CogroupedWindows, Grouped};
 pub use process::{Context, ProcessError, Processor};
 pub use stream::Stream;
 pub use table::{GroupedTable, Table};
@@ -20,11 +23,13 @@ pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::data::{BadData, Data, Field};
 use crate::flow::{Outlet, Record, Step};
-use crate::plan::{Log, NodeId, Plan, Reader, Topic};
-use crate::state::{Failure, SinkId, StoreId};
-use crate::store::Kind;
+use crate::plan::{Log, NodeId, Plan, Reader, StorePlan, Tell, Topic, Types};
+use crate::state::{SinkId, StoreId};
+use crate::store::Shape;
+use crate::window::millis;
 use std::cell::{RefCell, RefMut};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What is wrong with a topology.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -73,24 +78,36 @@ impl Topology {
     /// itself, which should be compacted.
     pub fn table<K: Data, V: Data>(&self, topic: &str) -> Table<'_, K, V> {
         let rows = self.stream::<K, Option<V>>(topic);
-        let fits = |key: &[u8], value: &[u8]| K::read(key).is_ok() && V::read(value).is_ok();
-        Table::of_stream(&rows, topic, Log::Source(fits))
+        Table::of_stream(&rows, topic, Log::Source)
+    }
+
+    /// Has a table forget keys that have not changed for so long, by the time of the records: one of the
+    /// topology's tables, by the name of its state. What was written of them stays as it is.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let topology = keld_streams::Topology::new();
+    /// topology.stream::<String, i64>("visits").group_by_key().count("visitors").to("counts");
+    /// topology.forget_after("visitors", Duration::from_secs(30 * 24 * 60 * 60));
+    /// ```
+    pub fn forget_after(&self, name: &str, unchanged_for: Duration) {
+        let lifetime = millis(unchanged_for).max(1);
+        self.plan().lifetimes.insert(name.to_owned(), lifetime);
     }
 
     fn read<K: Field, V: Field>(&self, topic: Topic) -> Stream<'_, K, V> {
         let node = self.plan().node(topic.to_string(), Vec::new());
-        let outlet: Arc<Outlet<Step<K, V>>> = Arc::default();
+        let outlet: Arc<Outlet<Step<K, V>>> = Outlet::of(node.0);
         let next = Arc::clone(&outlet);
         self.plan().readers.push(Reader {
             topic,
             node,
-            read: Arc::new(move |state, source| {
-                let bad = |part: &str, bad: BadData| {
-                    Failure::Record(format!("its {part} does not fit: {bad}"))
-                };
-                let key = K::of_field(source.key.as_deref()).map_err(|error| bad("key", error))?;
+            read: Arc::new(move |state| {
+                let Some(source) = &state.source else { return Ok(()) };
+                let key = K::of_field(source.key.as_deref());
+                let key = key.map_err(|bad: BadData| bad.within("its key does not fit"))?;
                 let value = V::of_field(source.value.as_deref());
-                let value = value.map_err(|error| bad("value", error))?;
+                let value = value.map_err(|bad: BadData| bad.within("its value does not fit"))?;
                 let timestamp = source.timestamp;
                 next.send(state, Record { key: &key, value: &value, timestamp })
             }),
@@ -106,8 +123,13 @@ impl Topology {
         self.plan().node(name.to_owned(), inputs.to_vec())
     }
 
-    fn store(&self, name: &str, kind: Kind, node: NodeId) -> StoreId {
-        self.plan().store(name, kind, Log::Changelog, node)
+    fn store<K: Data, V: Data>(&self, name: &str, shape: Shape, node: NodeId) -> StoreId {
+        self.plan().store(StorePlan::new(name, shape, Types::of::<K, V>(), node))
+    }
+
+    /// Has a store's changes told at commits, where tables are told of no sooner.
+    fn tell(&self, store: StoreId, tell: Arc<Tell>) {
+        self.plan().stores[store.0].tell = Some(tell);
     }
 
     fn sink(&self, topic: Topic, input: NodeId) -> SinkId {
@@ -121,9 +143,7 @@ impl Topology {
     /// The graph, if it can run.
     pub(crate) fn into_plan(self) -> Result<Plan, TopologyError> {
         let mut plan = self.plan.into_inner();
-        if plan.readers.is_empty() {
-            plan.problems.push("it reads nothing: begin with `stream` or `table`".to_owned());
-        }
+        plan.finish();
         if plan.problems.is_empty() {
             Ok(plan)
         } else {

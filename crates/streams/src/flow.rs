@@ -52,14 +52,10 @@ pub(crate) type Update<K, V> = dyn Fn(&mut State, &K, Change<'_, V>) -> Done + S
 
 /// The steps behind one, in the order they were added. None comes after the first record.
 pub(crate) struct Outlet<S: ?Sized> {
+    /// The place of the step that sends in the topology: what it sends is counted by it.
+    place: usize,
     adding: Mutex<Vec<Arc<S>>>,
     steps: OnceLock<Box<[Arc<S>]>>,
-}
-
-impl<S: ?Sized> Default for Outlet<S> {
-    fn default() -> Self {
-        Self { adding: Mutex::default(), steps: OnceLock::new() }
-    }
 }
 
 impl<S: ?Sized> fmt::Debug for Outlet<S> {
@@ -69,6 +65,11 @@ impl<S: ?Sized> fmt::Debug for Outlet<S> {
 }
 
 impl<S: ?Sized> Outlet<S> {
+    /// Behind the step of this place.
+    pub(crate) fn of(place: usize) -> Arc<Self> {
+        Arc::new(Self { place, adding: Mutex::default(), steps: OnceLock::new() })
+    }
+
     pub(crate) fn add(&self, step: Arc<S>) {
         self.adding.lock().unwrap_or_else(PoisonError::into_inner).push(step);
     }
@@ -82,6 +83,7 @@ impl<S: ?Sized> Outlet<S> {
 
     /// Calls each step. One that fails because of the record does not keep it from the others.
     fn each(&self, state: &mut State, call: impl Fn(&mut State, &S) -> Done) -> Done {
+        state.count_step(self.place);
         for step in self.steps() {
             match call(state, step) {
                 Err(Failure::Record(reason)) => state.bury(&reason),

@@ -21,12 +21,14 @@ mod store;
 mod task;
 mod window;
 
-pub use application::{Application, ApplicationError, Settings, UnreadableState};
-pub use data::{BadData, Data, Field, Json};
+pub use application::{
+    Application, ApplicationError, GroupProtocol, QuestionError, Settings, UnreadableState, Updates,
+};
+pub use data::{BadData, Data, Field, Json, Registered};
 pub use driver::{TestDriver, TestTopic};
 pub use dsl::{
-    Cogrouped, Context, Grouped, GroupedSessions, GroupedTable, GroupedWindows, ProcessError,
-    Processor, Stream, Table, Topology, TopologyError,
+    Cogrouped, CogroupedSessions, CogroupedWindows, Context, GlobalTable, Grouped, GroupedSessions,
+    GroupedTable, GroupedWindows, ProcessError, Processor, Stream, Table, Topology, TopologyError,
 };
 pub use flow::Record;
 pub use plan::Every;

@@ -4,9 +4,11 @@
 //! task for each partition of its topics. Where records have to change partition they go through a
 //! topic of the application's own, and there a part ends and another begins.
 
+use crate::data::{BadData, Data, encode};
 use crate::flow::Done;
-use crate::state::{SinkId, Source, State, StoreId};
-use crate::store::Kind;
+use crate::state::{GlobalId, SinkId, State, StoreId};
+use crate::store::{Changed, Kind, Shape, session_of, window_of};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -52,8 +54,8 @@ pub(crate) struct Node {
     pub(crate) inputs: Vec<NodeId>,
 }
 
-/// Takes a record of a topic and sends it on.
-pub(crate) type Read = dyn Fn(&mut State, &Source) -> Done + Send + Sync;
+/// Reads the record that the state has, and sends it on.
+pub(crate) type Read = dyn Fn(&mut State) -> Done + Send + Sync;
 
 /// Where records come in.
 pub(crate) struct Reader {
@@ -63,22 +65,88 @@ pub(crate) struct Reader {
 }
 
 /// Where the changes of a store are kept.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Log {
     /// In a topic of its own.
     Changelog,
-    /// In the topic that the store is a table of; the function says whether a key and a value are of the
-    /// table's types.
-    Source(fn(&[u8], &[u8]) -> bool),
+    /// In the topic that the store is a table of.
+    Source,
 }
 
+/// What the bytes of a store mean.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Types {
+    /// Whether a key and a value are of the store's types; an error where that has to wait.
+    pub(crate) fit: fn(&[u8], &[u8]) -> Result<bool, BadData>,
+    pub(crate) key: fn(&[u8]) -> Result<Value, BadData>,
+    pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
+    /// The bytes of a key.
+    pub(crate) of_key: fn(&Value) -> Result<Vec<u8>, BadData>,
+}
+
+impl Types {
+    pub(crate) fn of<K: Data, V: Data>() -> Self {
+        Self {
+            fit: |key, value| match K::read(key).and_then(|_| V::read(value)) {
+                Err(bad) if bad.is_passing() => Err(bad),
+                read => Ok(read.is_ok()),
+            },
+            key: |bytes| K::read(bytes)?.to_json(),
+            value: |bytes| V::read(bytes)?.to_json(),
+            of_key: |json| encode(&K::of_json(json)?),
+        }
+    }
+
+    /// Of windows: a key is followed by its window.
+    pub(crate) fn of_windows<K: Data, V: Data>() -> Self {
+        let key = |bytes: &[u8]| {
+            let (key, start) = window_of(bytes).ok_or_else(no_window)?;
+            Ok(json!({ "key": K::read(key)?.to_json()?, "start": start }))
+        };
+        Self { key, ..Self::of::<K, V>() }
+    }
+
+    /// The same for sessions.
+    pub(crate) fn of_sessions<K: Data, V: Data>() -> Self {
+        let key = |bytes: &[u8]| {
+            let (key, start, end) = session_of(bytes).ok_or_else(no_window)?;
+            Ok(json!({ "key": K::read(key)?.to_json()?, "start": start, "end": end }))
+        };
+        Self { key, ..Self::of::<K, V>() }
+    }
+}
+
+fn no_window() -> BadData {
+    BadData::new("it has no window")
+}
+
+/// Tells the steps behind a store of a change.
+pub(crate) type Tell = dyn Fn(&mut State, Changed) -> Done + Send + Sync;
+
 /// A store and whose it is.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct StorePlan {
     pub(crate) name: String,
-    pub(crate) kind: Kind,
+    pub(crate) shape: Shape,
     pub(crate) log: Log,
     pub(crate) node: NodeId,
+    pub(crate) types: Types,
+    /// For applications that are told of changes at commits only.
+    pub(crate) tell: Option<Arc<Tell>>,
+}
+
+impl StorePlan {
+    pub(crate) fn new(name: &str, shape: Shape, types: Types, node: NodeId) -> Self {
+        let (name, log) = (name.to_owned(), Log::Changelog);
+        Self { name, shape, log, node, types, tell: None }
+    }
+}
+
+/// A topic that each process has as a whole.
+#[derive(Clone, Debug)]
+pub(crate) struct GlobalPlan {
+    pub(crate) topic: String,
+    pub(crate) types: Types,
 }
 
 /// Which time a processor is called by.
@@ -106,7 +174,10 @@ pub(crate) struct Plan {
     pub(crate) readers: Vec<Reader>,
     pub(crate) sinks: Vec<(Topic, NodeId)>,
     pub(crate) stores: Vec<StorePlan>,
+    pub(crate) globals: Vec<GlobalPlan>,
     pub(crate) ticks: Vec<Tick>,
+    /// How long keys of a store are kept that do not change, by its name.
+    pub(crate) lifetimes: BTreeMap<String, i64>,
     /// What the user has to mend.
     pub(crate) problems: Vec<String>,
 }
@@ -137,18 +208,24 @@ impl Plan {
         SinkId(self.sinks.len() - 1)
     }
 
-    pub(crate) fn store(&mut self, name: &str, kind: Kind, log: Log, node: NodeId) -> StoreId {
-        let is_taken = self.stores.iter().any(|store| store.name == name);
+    pub(crate) fn store(&mut self, store: StorePlan) -> StoreId {
+        let name = &store.name;
+        let is_taken = self.stores.iter().any(|other| other.name == *name);
         if is_taken {
             self.problems.push(format!(
                 "two steps keep their state as `{name}`: give each a name of its own"
             ));
         }
-        if let Log::Changelog = log {
-            self.check_name(name);
+        if let Log::Changelog = store.log {
+            self.check_name(&store.name);
         }
-        self.stores.push(StorePlan { name: name.to_owned(), kind, log, node });
+        self.stores.push(store);
         StoreId(self.stores.len() - 1)
+    }
+
+    pub(crate) fn global(&mut self, global: GlobalPlan) -> GlobalId {
+        self.globals.push(global);
+        GlobalId(self.globals.len() - 1)
     }
 
     /// A step's name becomes a part of the names of topics.
@@ -159,6 +236,41 @@ impl Plan {
                 "`{name}` cannot name a step: write letters, digits, `.`, `_` and `-`"
             ));
         }
+    }
+
+    /// Settles what is known only when all steps are there.
+    pub(crate) fn finish(&mut self) {
+        if self.readers.is_empty() {
+            self.problems.push("it reads nothing: begin with `stream` or `table`".to_owned());
+        }
+        for (name, lifetime) in &self.lifetimes {
+            let store = self.stores.iter_mut().find(|store| store.name == *name);
+            let problem = match store.map(|store| &mut store.shape.kind) {
+                Some(Kind::Keys { kept }) => {
+                    *kept = Some(*lifetime);
+                    continue;
+                }
+                Some(_) => "its windows end with their grace already",
+                None => "no step keeps a state of this name",
+            };
+            self.problems.push(format!("`{name}` cannot be given a lifetime: {problem}"));
+        }
+        let read = self.readers.iter().map(|reader| &reader.topic);
+        let read: BTreeSet<&Topic> = read.collect();
+        for global in &self.globals {
+            if read.contains(&Topic::Outside(global.topic.clone())) {
+                self.problems.push(format!(
+                    "topic {0} is a global table and is read by its partitions, too: choose one",
+                    global.topic
+                ));
+            }
+        }
+    }
+
+    /// The readers of a topic, by their places.
+    pub(crate) fn readers_of(&self, topic: &Topic) -> Vec<usize> {
+        let readers = self.readers.iter().enumerate();
+        readers.filter(|(_, reader)| reader.topic == *topic).map(|(place, _)| place).collect()
     }
 
     /// The parts, in the order of their first steps.

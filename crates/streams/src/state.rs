@@ -2,12 +2,12 @@
 //!
 //! Steps are the same for all tasks and keep nothing; whatever they remember is here.
 
-use crate::data::{BadData, Data, encode};
-use crate::store::{Entry, Kind, Store};
+use crate::data::{BadData, Data};
+use crate::store::{DiskError, Entry, Kind, Raw, Shape, Store};
 use bytes::Bytes;
 use keld_record::Header;
 use keld_types::TopicName;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A store, by its place in the topology.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -16,6 +16,10 @@ pub(crate) struct StoreId(pub(crate) usize);
 /// A topic that is written to, by its place in the topology.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct SinkId(pub(crate) usize);
+
+/// A global table, by its place in the topology.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct GlobalId(pub(crate) usize);
 
 /// Why a step cannot go on.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,7 +32,10 @@ pub(crate) enum Failure {
 
 impl From<BadData> for Failure {
     fn from(bad: BadData) -> Self {
-        Self::Record(bad.to_string())
+        match bad.is_passing() {
+            true => Self::State(StateError::Elsewhere(bad)),
+            false => Self::Record(bad.to_string()),
+        }
     }
 }
 
@@ -38,14 +45,30 @@ impl From<StateError> for Failure {
     }
 }
 
-/// State that is not of the type the topology has for it.
+/// State that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error(
-    "the state of `{store}` cannot be read: {reason}; if its type has changed, give the step another name"
-)]
-pub struct StateError {
-    store: String,
-    reason: BadData,
+pub(crate) enum StateError {
+    /// It is not of the type that the topology has for it.
+    #[error(
+        "the state of `{store}` cannot be read: {reason}; if its type has changed, give the step another name"
+    )]
+    Type { store: String, reason: BadData },
+    /// The files are damaged: the cluster still has all of it.
+    #[error("`{store}`: {error}")]
+    Disk { store: String, error: DiskError },
+    /// Others have to answer first, such as a registry of schemas.
+    #[error(transparent)]
+    Elsewhere(BadData),
+}
+
+impl StateError {
+    /// A value of a store that is not of its type.
+    pub(crate) fn unreadable(store: &str, reason: BadData) -> Self {
+        match reason.is_passing() {
+            true => Self::Elsewhere(reason),
+            false => Self::Type { store: store.to_owned(), reason },
+        }
+    }
 }
 
 /// A record as it came from a topic.
@@ -83,68 +106,153 @@ pub struct Counts {
     pub dead: u64,
 }
 
+/// The global tables of a process, which all of its tasks look into.
+#[derive(Debug)]
+pub(crate) struct Globals(Vec<Mutex<Store>>);
+
+impl Globals {
+    pub(crate) fn new(count: usize) -> Arc<Self> {
+        let store = || Store::new(Shape::new(Kind::Keys { kept: None }));
+        Arc::new(Self((0..count).map(|_| Mutex::new(store())).collect()))
+    }
+
+    pub(crate) fn lock(&self, id: GlobalId) -> MutexGuard<'_, Store> {
+        self.0[id.0].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How a task behaves, beside its topology.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Manners {
+    /// Tables tell of changes at commits only, and then of the last.
+    pub(crate) is_patient: bool,
+    /// Late records become dead letters.
+    pub(crate) keeps_late: bool,
+}
+
 /// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct State {
     names: Arc<[String]>,
     pub(crate) stores: Vec<Store>,
+    pub(crate) globals: Arc<Globals>,
+    pub(crate) manners: Manners,
     /// The record that is worked on; none while time passes.
-    pub(crate) source: Option<Arc<Source>>,
+    pub(crate) source: Option<Source>,
     pub(crate) written: Vec<Written>,
     /// The latest time of a record that was taken.
     pub(crate) stream_time: i64,
     /// What the clock on the wall says.
     pub(crate) wall_ms: i64,
     pub(crate) counts: Counts,
+    /// How many records each step has sent on since that was taken last.
+    pub(crate) steps: Vec<u64>,
+    /// Whether the record that is worked on was found to be late before.
+    is_late: bool,
+    /// Where bytes are put together.
+    scratch: Vec<u8>,
 }
 
 impl State {
-    pub(crate) fn new(stores: impl IntoIterator<Item = (String, Kind)>) -> Self {
+    pub(crate) fn new(
+        stores: impl IntoIterator<Item = (String, Shape)>,
+        globals: Arc<Globals>,
+        manners: Manners,
+    ) -> Self {
         let (names, stores): (Vec<String>, Vec<Store>) =
-            stores.into_iter().map(|(name, kind)| (name, Store::new(kind))).unzip();
+            stores.into_iter().map(|(name, shape)| (name, Store::new(shape))).unzip();
         Self {
             names: names.into(),
             stores,
+            globals,
+            manners,
             source: None,
             written: Vec::new(),
             stream_time: -1,
             wall_ms: 0,
             counts: Counts::default(),
+            steps: Vec::new(),
+            is_late: false,
+            scratch: Vec::new(),
         }
     }
 
-    pub(crate) fn store(&self, id: StoreId) -> &Store {
-        &self.stores[id.0]
+    /// Begins with the next record.
+    pub(crate) fn take(&mut self, source: Source) {
+        self.source = Some(source);
+        self.counts.read += 1;
+        self.is_late = false;
+    }
+
+    /// Counts a record that a step sends on, or writes.
+    pub(crate) fn count_step(&mut self, place: usize) {
+        if let Some(count) = self.steps.get_mut(place) {
+            *count += 1;
+        }
     }
 
     pub(crate) fn store_mut(&mut self, id: StoreId) -> &mut Store {
         &mut self.stores[id.0]
     }
 
+    /// The bytes of a key or value.
+    pub(crate) fn raw(&mut self, data: &impl Data) -> Result<Raw, BadData> {
+        self.scratch.clear();
+        data.write(&mut self.scratch)?;
+        Ok(Raw::from_slice(&self.scratch))
+    }
+
     /// A value of a store.
     pub(crate) fn read<V: Data>(&self, id: StoreId, value: &[u8]) -> Result<V, StateError> {
-        V::read(value).map_err(|reason| StateError { store: self.names[id.0].clone(), reason })
+        V::read(value).map_err(|reason| StateError::unreadable(&self.names[id.0], reason))
+    }
+
+    /// What a store's files gave.
+    pub(crate) fn checked<T>(
+        &self,
+        id: StoreId,
+        found: Result<T, DiskError>,
+    ) -> Result<T, StateError> {
+        found.map_err(|error| StateError::Disk { store: self.names[id.0].clone(), error })
     }
 
     /// What a key has, with its time.
     pub(crate) fn get<V: Data>(
-        &self,
+        &mut self,
         id: StoreId,
         key: &[u8],
     ) -> Result<Option<(i64, V)>, StateError> {
-        let entry = self.store(id).get(key);
-        entry.map(|entry| Ok((entry.time, self.read(id, &entry.value)?))).transpose()
+        let name = &self.names[id.0];
+        match self.stores[id.0].get(key) {
+            Ok(None) => Ok(None),
+            Ok(Some(entry)) => match V::read(&entry.value) {
+                Ok(value) => Ok(Some((entry.time, value))),
+                Err(reason) => Err(StateError::unreadable(name, reason)),
+            },
+            Err(error) => Err(StateError::Disk { store: name.clone(), error }),
+        }
+    }
+
+    /// Entries from one key to another, both included.
+    pub(crate) fn range(
+        &self,
+        id: StoreId,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<Vec<(Raw, Entry)>, StateError> {
+        self.checked(id, self.stores[id.0].range(from, to, usize::MAX))
     }
 
     pub(crate) fn put<V: Data>(
         &mut self,
         id: StoreId,
-        key: Bytes,
+        key: &[u8],
         time: i64,
         value: &V,
     ) -> Result<(), BadData> {
-        let value = encode(value)?.into();
-        self.store_mut(id).put(key, Entry { time, value });
+        self.scratch.clear();
+        value.write(&mut self.scratch)?;
+        self.stores[id.0].put(key, time, &self.scratch);
         Ok(())
     }
 
@@ -160,15 +268,30 @@ impl State {
         self.written.push(Written { sink: Some(sink), key, value, timestamp, headers });
     }
 
-    /// Makes the record that is worked on a dead letter. Its headers say why, by Kafka's names.
+    /// Counts that the record that is worked on came too late for a window.
+    pub(crate) fn leave_out(&mut self) {
+        self.counts.late += 1;
+        if self.manners.keeps_late && !std::mem::replace(&mut self.is_late, true) {
+            self.letter("it came after its window had closed");
+        }
+    }
+
+    /// Makes the record that is worked on a dead letter.
     pub(crate) fn bury(&mut self, reason: &str) {
         self.counts.dead += 1;
-        let Some(source) = &self.source else {
-            tracing::warn!(reason, "a step failed while time passed");
-            return;
-        };
-        let Source { topic, partition, offset, .. } = &**source;
-        tracing::warn!(%topic, partition, offset, reason, "a record becomes a dead letter");
+        match &self.source {
+            Some(Source { topic, partition, offset, .. }) => {
+                tracing::warn!(%topic, partition, offset, reason, "a record becomes a dead letter");
+                self.letter(reason);
+            }
+            None => tracing::warn!(reason, "a step failed while time passed"),
+        }
+    }
+
+    /// Writes the record that is worked on to the dead letters. Headers say why, by Kafka's names.
+    fn letter(&mut self, reason: &str) {
+        let Some(source) = &self.source else { return };
+        let Source { topic, partition, offset, .. } = source;
         let mut headers = source.headers.clone();
         for (name, value) in [
             ("__streams.errors.message", reason.to_owned()),
@@ -178,11 +301,13 @@ impl State {
         ] {
             headers.push(Header::new(name, value));
         }
+        // Brokers refuse what is far ahead of the clock, which may be why it is a dead letter.
+        let timestamp = source.timestamp.clamp(0, self.wall_ms.max(0));
         self.written.push(Written {
             sink: None,
             key: source.key.clone(),
             value: source.value.clone(),
-            timestamp: source.timestamp.max(0),
+            timestamp,
             headers,
         });
     }

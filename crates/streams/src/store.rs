@@ -1,50 +1,39 @@
-//! The state of one step on one partition: keys and values as bytes, in order.
+//! The state of one step on one partition: keys and values as bytes.
 //!
 //! Everything since the last commit can be taken back. What is too old goes at a commit, and is no change:
 //! whoever reads the changes knows the times, too.
 //!
-//! Keys of windows are laid out as in Kafka's changelogs:
-//!
-//! | store | key |
-//! |---|---|
-//! | windows | key, start (8 bytes), number (4 bytes: 0, or what tells records of one time apart) |
-//! | sessions | key, end (8 bytes), start (8 bytes) |
+//! A store is in memory as long as there is room. Where it has a [`Drawer`], what was committed is written
+//! there now and then, and what nobody has asked for lately is then left to the disk.
 
-use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+mod entry;
+mod keys;
+mod shelf;
+mod slots;
 
-/// Bytes behind the key of a window.
-const WINDOW_SUFFIX: usize = 12;
-/// Bytes behind the key of a session.
-const SESSION_SUFFIX: usize = 16;
+pub(crate) use entry::{Entry, Kind, Shape};
+pub(crate) use keys::{Raw, session_key, session_of, window_key, window_of};
+pub(crate) use shelf::{DiskError, Drawer, OpenError, Shelf, Snapshot};
 
-/// By which time entries are found and grow old.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
-    /// None.
-    Keys,
-    /// The start in the key; those that began so long ago are dropped.
-    Windows { retention: i64 },
-    /// The end in the key; those that ended so long ago are dropped.
-    Sessions { retention: i64 },
-    /// The entry's own; it is never dropped.
-    Buffer,
-}
+use slots::{Before, Slot, Slots};
+use std::collections::BTreeMap;
 
-/// A value and its time.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
-    pub(crate) time: i64,
-    pub(crate) value: Bytes,
-}
+/// Behind every key: none begins with so many of these bytes.
+pub(crate) const KEYS_END: &[u8] = &[u8::MAX; 64];
 
-/// A key whose entry is another than at the last commit.
+/// What a key takes in memory beside its bytes, roughly.
+const SLOT_BYTES: usize = 144;
+
+/// Sorted changes: none where an entry is gone.
+pub(crate) type Changes = Vec<(Raw, Option<Entry>)>;
+
+/// A key whose entry may be another than at the last commit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Changed {
-    pub(crate) key: Bytes,
+    pub(crate) key: Raw,
+    pub(crate) before: Option<Entry>,
     /// None where it is gone.
-    pub(crate) entry: Option<Entry>,
+    pub(crate) now: Option<Entry>,
 }
 
 /// What is counted beside the entries.
@@ -61,106 +50,224 @@ struct Counters {
 /// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct Store {
-    kind: Kind,
-    entries: BTreeMap<Bytes, Entry>,
-    by_time: BTreeSet<(i64, Bytes)>,
+    shape: Shape,
+    slots: Slots,
+    /// Keys that have changed since the last commit, in the order they did.
+    changed: Vec<Raw>,
+    /// Keys by time. Some are gone by now, or have another time.
+    by_time: BTreeMap<i64, Vec<Raw>>,
     counters: Counters,
-    /// What the keys that changed had at the last commit.
-    before: BTreeMap<Bytes, Option<Entry>>,
     counters_before: Counters,
+    /// What all of it takes in memory, roughly.
+    bytes: usize,
+    drawer: Option<Drawer>,
+    /// Whether some entries are on disk only.
+    is_partly_out: bool,
 }
 
 impl Store {
-    pub(crate) fn new(kind: Kind) -> Self {
+    pub(crate) fn new(shape: Shape) -> Self {
         let counters = Counters { latest: -1, seen: -1, number: 0 };
         Self {
-            kind,
-            entries: BTreeMap::new(),
-            by_time: BTreeSet::new(),
+            shape,
+            slots: Slots::new(shape.is_sorted),
+            changed: Vec::new(),
+            by_time: BTreeMap::new(),
             counters,
-            before: BTreeMap::new(),
             counters_before: counters,
+            bytes: 0,
+            drawer: None,
+            is_partly_out: false,
         }
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
-        self.entries.get(key)
+    /// Where entries are that memory may not have.
+    fn out(&self) -> Option<&Drawer> {
+        self.drawer.as_ref().filter(|_| self.is_partly_out)
     }
 
-    /// All keys in order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Entry)> {
-        self.entries.iter()
+    /// Brings a key back to memory, if it is on disk only.
+    fn fetch(&mut self, key: &[u8]) -> Result<(), DiskError> {
+        if let Some(drawer) = self.out()
+            && self.slots.get(key).is_none()
+        {
+            let entry = drawer.get(key)?;
+            self.bytes += size(key, entry.as_ref());
+            let slot = Slot { entry, before: None, is_saved: true, is_used: true };
+            self.slots.insert(Raw::from_slice(key), slot);
+        }
+        Ok(())
     }
 
-    /// Keys from one to another, both included, in order.
-    pub(crate) fn range(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = (&Bytes, &Entry)> {
-        // A range that ends before it begins would panic.
-        let to = if to < from { Bound::Excluded(from) } else { Bound::Included(to) };
-        self.entries.range::<[u8], _>((Bound::Included(from), to))
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<&Entry>, DiskError> {
+        if self.is_partly_out {
+            self.fetch(key)?;
+        }
+        let horizon = self.horizon();
+        let Some(slot) = self.slots.get_mut(key) else { return Ok(None) };
+        slot.is_used = true;
+        let is_young = |entry: &&Entry| match self.shape.kind {
+            Kind::Keys { kept: Some(_) } => entry.time >= horizon,
+            _ => true,
+        };
+        Ok(slot.entry.as_ref().filter(is_young))
     }
 
-    pub(crate) fn put(&mut self, key: Bytes, entry: Entry) {
-        let before = self.set(key.clone(), Some(entry));
-        self.before.entry(key).or_insert(before);
+    /// What a key had at the last commit.
+    pub(crate) fn committed(&mut self, key: &[u8]) -> Result<Option<Entry>, DiskError> {
+        match self.slots.get(key).and_then(|slot| slot.before.as_deref()) {
+            Some(before) => self.entry_before(before, key),
+            None => Ok(self.get(key)?.cloned()),
+        }
     }
 
-    pub(crate) fn remove(&mut self, key: &Bytes) {
-        let before = self.set(key.clone(), None);
-        self.before.entry(key.clone()).or_insert(before);
+    fn entry_before(&self, before: &Before, key: &[u8]) -> Result<Option<Entry>, DiskError> {
+        match before {
+            Before::Known(entry) => Ok(entry.clone()),
+            Before::Stored => self.drawer.as_ref().map_or(Ok(None), |drawer| drawer.get(key)),
+        }
+    }
+
+    /// Keys from one to another, both included, in order; no more than so many.
+    pub(crate) fn range(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        count_max: usize,
+    ) -> Result<Vec<(Raw, Entry)>, DiskError> {
+        let here = self.slots.range(from, to);
+        let Some(drawer) = self.out() else {
+            let there =
+                here.into_iter().filter_map(|(key, slot)| Some((key.clone(), slot.entry.clone()?)));
+            return Ok(there.take(count_max).collect());
+        };
+        let mut found = Vec::new();
+        let mut here = here.into_iter().peekable();
+        let mut stored = drawer.range(from, to).peekable();
+        while found.len() < count_max {
+            let next_stored = match stored.peek() {
+                Some(Ok((key, _))) => Some(key),
+                Some(Err(_)) => {
+                    return stored.next().map_or(Ok(found), |it| it.map(|_| Vec::new()));
+                }
+                None => None,
+            };
+            match (here.peek(), next_stored) {
+                (None, None) => break,
+                (Some((key, _)), stored_key) if stored_key.is_none_or(|it| *key <= it) => {
+                    // What memory has is newer.
+                    let is_both = stored_key == Some(*key);
+                    if let Some((key, slot)) = here.next()
+                        && let Some(entry) = &slot.entry
+                    {
+                        found.push((key.clone(), entry.clone()));
+                    }
+                    if is_both {
+                        stored.next();
+                    }
+                }
+                _ => found.extend(stored.next().transpose()?),
+            }
+        }
+        Ok(found)
+    }
+
+    /// The same as it was at the last commit.
+    pub(crate) fn committed_range(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        count_max: usize,
+    ) -> Result<Vec<(Raw, Entry)>, DiskError> {
+        // Those that are gone since, or came, may be among the first.
+        let found = self.range(from, to, count_max.saturating_add(self.changed.len()))?;
+        let mut found: BTreeMap<Raw, Entry> = found.into_iter().collect();
+        for key in self.changed.clone() {
+            if !(from..=to).contains(&&key[..]) {
+                continue;
+            }
+            match self.committed(&key)? {
+                Some(entry) => drop(found.insert(key, entry)),
+                None => drop(found.remove(&key)),
+            }
+        }
+        Ok(found.into_iter().take(count_max).collect())
+    }
+
+    pub(crate) fn put(&mut self, key: &[u8], time: i64, value: &[u8]) {
+        self.set(key, Some(Entry { time, value: Raw::from_slice(value) }), true);
+    }
+
+    pub(crate) fn remove(&mut self, key: &[u8]) {
+        self.set(key, None, true);
     }
 
     /// Takes in what a commit gave, here or elsewhere.
-    pub(crate) fn restore(&mut self, changed: Changed) {
-        if let Some(entry) = &changed.entry {
-            let number = changed.key.last_chunk::<4>().map_or(0, |last| u32::from_be_bytes(*last));
+    pub(crate) fn restore(&mut self, key: &[u8], entry: Option<(i64, &[u8])>) {
+        if let Some((time, _)) = entry {
+            let number = key.last_chunk::<4>().map_or(0, |last| u32::from_be_bytes(*last));
             let counters = &mut self.counters;
-            counters.seen = counters.seen.max(entry.time);
-            if let Kind::Windows { .. } = self.kind {
+            counters.seen = counters.seen.max(time);
+            if let Kind::Windows { .. } = self.shape.kind {
                 counters.number = counters.number.max(number);
             }
         }
-        self.set(changed.key, changed.entry);
+        let entry = entry.map(|(time, value)| Entry { time, value: Raw::from_slice(value) });
+        self.set(key, entry, false);
         self.counters_before = self.counters;
     }
 
-    fn set(&mut self, key: Bytes, entry: Option<Entry>) -> Option<Entry> {
-        let before = match entry {
-            Some(entry) => {
-                if let Some(time) = self.time_of(&key, &entry) {
-                    self.counters.latest = self.counters.latest.max(time);
-                    self.by_time.insert((time, key.clone()));
+    /// Changes an entry. Unless it is a change that can be taken back, it counts as committed.
+    fn set(&mut self, key: &[u8], entry: Option<Entry>, is_change: bool) {
+        let time = entry.as_ref().and_then(|new| self.shape.kind.time_of(key, new.time));
+        let new_size = size(key, entry.as_ref());
+        let known = match self.slots.get_mut(key) {
+            Some(slot) => {
+                let old = std::mem::replace(&mut slot.entry, entry);
+                slot.is_used = true;
+                self.bytes = self.bytes.saturating_sub(size(key, old.as_ref()));
+                let old_time = old.as_ref().map(|old| old.time);
+                if !is_change {
+                    slot.is_saved = false;
+                } else if slot.before.is_none() {
+                    slot.before = Some(Box::new(Before::Known(old)));
+                    self.changed.push(Raw::from_slice(key));
                 }
-                self.entries.insert(key.clone(), entry)
+                old_time
             }
-            None => self.entries.remove(&key),
+            None => {
+                let before = match self.is_partly_out {
+                    true => Before::Stored,
+                    false => Before::Known(None),
+                };
+                let before = is_change.then(|| Box::new(before));
+                let slot = Slot { entry, before, is_saved: false, is_used: true };
+                let key = Raw::from_slice(key);
+                if is_change {
+                    self.changed.push(key.clone());
+                }
+                self.slots.insert(key, slot);
+                None
+            }
         };
-        if let Some(time) = before.as_ref().and_then(|before| self.time_of(&key, before)) {
-            let now = self.entries.get(&key).and_then(|now| self.time_of(&key, now));
-            if now != Some(time) {
-                self.by_time.remove(&(time, key));
+        self.bytes += new_size;
+        if let Some(time) = time {
+            self.counters.latest = self.counters.latest.max(time);
+            // A key that lives on is found by its first time, and looked at again then.
+            let is_listed = match self.shape.kind {
+                Kind::Buffer => known == Some(time),
+                Kind::Keys { .. } | Kind::Windows { .. } | Kind::Sessions { .. } => known.is_some(),
+            };
+            if !is_listed {
+                self.by_time.entry(time).or_default().push(Raw::from_slice(key));
             }
-        }
-        before
-    }
-
-    /// The time by which an entry is found.
-    fn time_of(&self, key: &[u8], entry: &Entry) -> Option<i64> {
-        match self.kind {
-            Kind::Keys => None,
-            Kind::Windows { .. } => window_of(key).map(|(_, start)| start),
-            Kind::Sessions { .. } => session_of(key).map(|(_, _, end)| end),
-            Kind::Buffer => Some(entry.time),
         }
     }
 
     /// The first time that is not too old.
     pub(crate) fn horizon(&self) -> i64 {
-        match self.kind {
-            Kind::Keys | Kind::Buffer => i64::MIN,
-            Kind::Windows { retention } | Kind::Sessions { retention } => {
-                self.counters.latest - retention + 1
-            }
-        }
+        let retention = self.shape.kind.retention();
+        retention.map_or(i64::MIN, |retention| self.counters.latest - retention + 1)
     }
 
     /// Notes a time that the step has seen; gives the latest before and now.
@@ -176,168 +283,216 @@ impl Store {
         self.counters.number
     }
 
-    /// What was put for a key's windows that start between two times, both included.
+    /// What was put for a key's windows that start between two times, both included, by their starts.
     pub(crate) fn windows(
         &self,
         key: &[u8],
         from: i64,
         to: i64,
-    ) -> impl DoubleEndedIterator<Item = (i64, &Entry)> {
+    ) -> Result<Vec<(i64, Entry)>, DiskError> {
         let from = from.max(self.horizon()).max(0);
-        let found = (from <= to)
-            .then(|| self.entries.range(window_key(key, from, 0)..=window_key(key, to, u32::MAX)));
-        let length = key.len() + WINDOW_SUFFIX;
-        found.into_iter().flatten().filter_map(move |(found, entry)| {
-            // Windows of longer and shorter keys may lie between.
-            let (_, start) = window_of(found).filter(|_| found.len() == length)?;
-            Some((start, entry))
-        })
+        if from > to {
+            return Ok(Vec::new());
+        }
+        let (first, last) = (window_key(key, from, 0), window_key(key, to, u32::MAX));
+        let found = self.range(&first, &last, usize::MAX)?.into_iter();
+        // Windows of longer and shorter keys may lie between.
+        let of_key = found.filter(|(found, _)| found.len() == first.len());
+        Ok(of_key.filter_map(|(at, entry)| Some((window_of(&at)?.1, entry))).collect())
     }
 
-    /// All entries whose time lies between two, both included, by time and then by key.
-    pub(crate) fn between(&self, from: i64, to: i64) -> Vec<(Bytes, Entry)> {
+    /// All entries whose time lies between two, both included, by time and then by key. Only for a store
+    /// that was made for it.
+    pub(crate) fn between(&mut self, from: i64, to: i64) -> Vec<(Raw, Entry)> {
+        debug_assert!(self.shape.is_timed, "it may have left entries to the disk");
+        let mut found = Vec::new();
         if from > to {
-            return Vec::new();
+            return found;
         }
-        let first = Bound::Included((from, Bytes::new()));
-        let last =
-            to.checked_add(1).map_or(Bound::Unbounded, |end| Bound::Excluded((end, Bytes::new())));
-        let found = self.by_time.range((first, last));
-        found.filter_map(|(_, key)| Some((key.clone(), self.entries.get(key)?.clone()))).collect()
+        for (time, keys) in self.by_time.range_mut(from..=to) {
+            keys.sort_unstable();
+            keys.dedup();
+            // What is gone or has moved is looked at once; taking back lists it again.
+            keys.retain(|key| {
+                let slot = self.slots.get(key);
+                let entry = slot
+                    .and_then(|slot| slot.entry.as_ref())
+                    .filter(|entry| self.shape.kind.time_of(key, entry.time) == Some(*time));
+                found.extend(entry.map(|entry| (key.clone(), entry.clone())));
+                entry.is_some()
+            });
+        }
+        self.by_time.retain(|time, keys| !keys.is_empty() || !(from..=to).contains(time));
+        found
     }
 
     pub(crate) fn is_changed(&self) -> bool {
-        !self.before.is_empty()
+        !self.changed.is_empty()
     }
 
-    /// What changed since the last commit, by key.
-    pub(crate) fn changes(&self) -> Vec<Changed> {
-        let changes = self.before.iter().filter_map(|(key, before)| {
-            let entry = self.entries.get(key).cloned();
-            (entry != *before).then(|| Changed { key: key.clone(), entry })
-        });
-        changes.collect()
+    /// What has changed since the last commit, in the order it first did.
+    pub(crate) fn changes(&self) -> Result<Vec<Changed>, DiskError> {
+        let mut changes = Vec::with_capacity(self.changed.len());
+        for key in &self.changed {
+            let Some(slot) = self.slots.get(key) else { continue };
+            let Some(before) = slot.before.as_deref() else { continue };
+            let before = self.entry_before(before, key)?;
+            if slot.entry != before {
+                changes.push(Changed { key: key.clone(), before, now: slot.entry.clone() });
+            }
+        }
+        Ok(changes)
     }
 
     /// Makes the changes last, and drops what is too old.
     pub(crate) fn commit(&mut self) {
-        self.before.clear();
+        let mut changed = std::mem::take(&mut self.changed);
+        for key in changed.drain(..) {
+            let Some(slot) = self.slots.get_mut(&key) else { continue };
+            slot.before = None;
+            slot.is_saved = false;
+            // The disk has yet to hear that it is gone.
+            if slot.entry.is_none() && self.drawer.is_none() {
+                self.forget(&key);
+            }
+        }
+        self.changed = changed;
         self.counters_before = self.counters;
         // What ends its time now may still be told of by the next record.
         let horizon = self.horizon().saturating_sub(1);
-        while let Some((time, _)) = self.by_time.first()
-            && *time < horizon
-            && let Some((_, key)) = self.by_time.pop_first()
+        while let Some(first) = self.by_time.first_entry()
+            && *first.key() < horizon
         {
-            self.entries.remove(&key);
+            for key in first.remove() {
+                let slot = self.slots.get(&key);
+                let entry = slot.and_then(|slot| slot.entry.as_ref());
+                let time = entry.and_then(|entry| self.shape.kind.time_of(&key, entry.time));
+                match time {
+                    Some(time) if time >= horizon => {
+                        self.by_time.entry(time).or_default().push(key)
+                    }
+                    Some(_) => self.forget(&key),
+                    None => {}
+                }
+            }
+        }
+        if let Some(drawer) = &self.drawer {
+            drawer.set_horizon(horizon);
+        }
+    }
+
+    fn forget(&mut self, key: &[u8]) {
+        if let Some(slot) = self.slots.remove(key) {
+            self.bytes = self.bytes.saturating_sub(size(key, slot.entry.as_ref()));
         }
     }
 
     /// Takes back everything since the last commit.
     pub(crate) fn roll_back(&mut self) {
-        for (key, entry) in std::mem::take(&mut self.before) {
-            self.set(key, entry);
+        for key in std::mem::take(&mut self.changed) {
+            let Some(slot) = self.slots.get_mut(&key) else { continue };
+            match slot.before.take().map(|before| *before) {
+                Some(Before::Known(before)) => {
+                    let (is_saved, is_gone) = (slot.is_saved, before.is_none());
+                    self.set(&key, before, false);
+                    if let Some(slot) = self.slots.get_mut(&key) {
+                        slot.is_saved = is_saved;
+                    }
+                    if is_gone && self.drawer.is_none() {
+                        self.forget(&key);
+                    }
+                }
+                Some(Before::Stored) => self.forget(&key),
+                None => {}
+            }
         }
         self.counters = self.counters_before;
     }
+
+    /// What it takes in memory, roughly.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Gives the store its place on disk. What the snapshot has is brought to memory while it takes no more
+    /// than so much; the rest stays where it is.
+    pub(crate) fn open(
+        &mut self,
+        drawer: Drawer,
+        snapshot: Option<&Snapshot>,
+        bytes_max: usize,
+    ) -> Result<(), DiskError> {
+        if let Some(snapshot) = snapshot {
+            let [latest, seen, number] = snapshot.counters;
+            let number = u32::try_from(number).unwrap_or_default();
+            for found in drawer.range(&[], KEYS_END) {
+                let (key, entry) = found?;
+                let is_too_much = self.bytes > bytes_max && !self.shape.is_timed;
+                if is_too_much {
+                    self.is_partly_out = true;
+                    break;
+                }
+                self.set(&key, Some(entry), false);
+                if let Some(slot) = self.slots.get_mut(&key) {
+                    slot.is_saved = true;
+                }
+            }
+            self.counters = Counters { latest, seen, number };
+            self.counters_before = self.counters;
+        }
+        self.drawer = Some(drawer);
+        Ok(())
+    }
+
+    /// What the disk does not have yet, which counts as written from here on. Only right after a commit.
+    pub(crate) fn unsaved(&mut self) -> Option<(Drawer, Changes, [i64; 3])> {
+        let drawer = self.drawer.clone()?;
+        debug_assert!(self.changed.is_empty(), "only what is committed goes to the disk");
+        let mut changes = Vec::new();
+        self.slots.for_each(|key, slot| {
+            if !std::mem::replace(&mut slot.is_saved, true) {
+                changes.push((key.clone(), slot.entry.clone()));
+            }
+        });
+        changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        let Counters { latest, seen, number } = self.counters;
+        Some((drawer, changes, [latest, seen, i64::from(number)]))
+    }
+
+    /// Leaves to the disk what it has and nobody has asked for since the last call.
+    pub(crate) fn shrink(&mut self) {
+        if self.drawer.is_none() {
+            return;
+        }
+        let (may_go, mut bytes, mut is_out) = (!self.shape.is_timed, 0, false);
+        self.slots.retain(|key, slot| {
+            let is_needed = !slot.is_saved || slot.before.is_some();
+            let is_used = std::mem::take(&mut slot.is_used);
+            // That the disk has nothing, too, need not be remembered.
+            let stays = is_needed || (slot.entry.is_some() && (is_used || !may_go));
+            if stays {
+                bytes += size(key, slot.entry.as_ref());
+            } else {
+                is_out |= slot.entry.is_some();
+            }
+            stays
+        });
+        self.bytes = bytes;
+        self.is_partly_out |= is_out;
+        if is_out {
+            for keys in self.by_time.values_mut() {
+                keys.retain(|key| self.slots.get(key).is_some());
+            }
+            self.by_time.retain(|_, keys| !keys.is_empty());
+        }
+    }
 }
 
-/// The key of a window's entry.
-pub(crate) fn window_key(key: &[u8], start: i64, number: u32) -> Bytes {
-    let mut bytes = Vec::with_capacity(key.len() + WINDOW_SUFFIX);
-    bytes.extend_from_slice(key);
-    bytes.extend_from_slice(&start.to_be_bytes());
-    bytes.extend_from_slice(&number.to_be_bytes());
-    bytes.into()
-}
-
-/// The record's key and the start in the key of a window's entry.
-pub(crate) fn window_of(key: &[u8]) -> Option<(&[u8], i64)> {
-    let (rest, _) = key.split_last_chunk::<4>()?;
-    let (key, start) = rest.split_last_chunk::<8>()?;
-    Some((key, i64::from_be_bytes(*start)))
-}
-
-/// The key of a session's entry.
-pub(crate) fn session_key(key: &[u8], start: i64, end: i64) -> Bytes {
-    let mut bytes = Vec::with_capacity(key.len() + SESSION_SUFFIX);
-    bytes.extend_from_slice(key);
-    bytes.extend_from_slice(&end.to_be_bytes());
-    bytes.extend_from_slice(&start.to_be_bytes());
-    bytes.into()
-}
-
-/// The record's key, the start and the end in the key of a session's entry.
-pub(crate) fn session_of(key: &[u8]) -> Option<(&[u8], i64, i64)> {
-    let (rest, start) = key.split_last_chunk::<8>()?;
-    let (key, end) = rest.split_last_chunk::<8>()?;
-    Some((key, i64::from_be_bytes(*start), i64::from_be_bytes(*end)))
+/// What a key and its entry take, roughly: what is short stands in the slot.
+fn size(key: &[u8], entry: Option<&Entry>) -> usize {
+    let heap = |length: usize| if length > 23 { length + 16 } else { 0 };
+    SLOT_BYTES + heap(key.len()) + entry.map_or(0, |entry| heap(entry.value.len()))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn entry(time: i64) -> Entry {
-        Entry { time, value: Bytes::from(time.to_string()) }
-    }
-
-    fn keys(store: &Store) -> Vec<Bytes> {
-        store.iter().map(|(key, _)| key.clone()).collect()
-    }
-
-    #[test]
-    fn what_was_not_committed_can_be_taken_back() {
-        let mut store = Store::new(Kind::Buffer);
-        store.put("a".into(), entry(1));
-        store.put("b".into(), entry(2));
-        assert_eq!(store.changes().len(), 2);
-        store.commit();
-        store.see(9);
-        store.put("a".into(), entry(5));
-        store.put("a".into(), entry(6));
-        store.remove(&"b".into());
-        store.put("c".into(), entry(7));
-        store.roll_back();
-        assert_eq!(store.see(0), (-1, 0));
-        assert_eq!(store.between(0, 9), [("a".into(), entry(1)), ("b".into(), entry(2))]);
-        assert_eq!(keys(&store), ["a", "b"]);
-        assert_eq!(store.changes(), []);
-    }
-
-    #[test]
-    fn a_commit_gives_each_changed_key_once_and_drops_old_windows() {
-        let mut store = Store::new(Kind::Windows { retention: 10 });
-        for start in [0, 5, 11] {
-            store.put(window_key(b"a", start, 0), entry(start));
-            store.put(window_key(b"a", start, 0), entry(start + 1));
-        }
-        let changes = store.changes();
-        store.commit();
-        assert_eq!(changes.len(), 3);
-        assert_eq!(changes[0].entry, Some(entry(1)));
-        assert_eq!(keys(&store), [window_key(b"a", 5, 0), window_key(b"a", 11, 0)]);
-        let mut other = Store::new(Kind::Windows { retention: 10 });
-        changes.into_iter().for_each(|changed| other.restore(changed));
-        assert_eq!(other.see(0), (12, 12));
-        other.roll_back();
-        assert!(other.windows(b"a", 0, 100).map(|(start, _)| start).eq([5, 11]));
-    }
-
-    #[test]
-    fn windows_of_a_key_are_not_those_of_a_longer_one() {
-        let mut store = Store::new(Kind::Windows { retention: 100 });
-        for key in [&b"a"[..], b"a\0\0\0\0\0\0\0\x05", b"", b"b"] {
-            store.put(window_key(key, 5, 1), entry(5));
-            store.put(window_key(key, 5, 2), entry(5));
-            store.put(window_key(key, 7, 3), entry(7));
-        }
-        let starts = |from, to| -> Vec<i64> {
-            store.windows(b"a", from, to).map(|(start, _)| start).collect()
-        };
-        assert_eq!(starts(0, 9), [5, 5, 7]);
-        assert_eq!(starts(6, 7), [7]);
-        assert_eq!(starts(8, 7), [0; 0]);
-        assert_eq!(store.range(b"b", b"a").count(), 0);
-    }
-}
+mod tests;

@@ -3,8 +3,10 @@
 //! It knows no broker and no clock: whoever drives it says what time it is and what becomes of what is
 //! written. Everything since the last commit can be taken back.
 
-use crate::plan::{Every, Plan, Tick, Topic};
-use crate::state::{Counts, Failure, Source, State, StateError, StoreId, Written};
+use crate::plan::{Every, Plan, Tick};
+use crate::state::{
+    Counts, Failure, Globals, Manners, Source, State, StateError, StoreId, Written,
+};
 use crate::store::{Changed, Store};
 use crate::window::millis;
 use std::sync::Arc;
@@ -34,10 +36,13 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    pub(crate) fn new(plan: &Arc<Plan>) -> Self {
+    pub(crate) fn new(plan: &Arc<Plan>, globals: &Arc<Globals>, manners: Manners) -> Self {
         let due: Vec<Option<i64>> = plan.ticks.iter().map(|_| None).collect();
+        let stores = plan.stores.iter().map(|store| (store.name.clone(), store.shape));
+        let mut state = State::new(stores, Arc::clone(globals), manners);
+        state.steps = vec![0; plan.nodes.len()];
         Self {
-            state: State::new(plan.stores.iter().map(|store| (store.name.clone(), store.kind))),
+            state,
             committed: Position { stream_time: -1, due: due.clone() },
             due,
             ahead_max: TIMESTAMP_MAX,
@@ -50,71 +55,77 @@ impl Task {
         self.ahead_max = millis(ahead_max);
     }
 
-    /// Takes a record of a topic.
+    /// Takes a record, for these readers.
     pub(crate) fn process(
         &mut self,
-        topic: &Topic,
+        readers: &[usize],
         source: Source,
         wall_ms: i64,
     ) -> Result<(), StateError> {
+        let Self { plan, state, .. } = self;
         let timestamp = source.timestamp;
-        let source = Arc::new(source);
-        self.state.wall_ms = wall_ms;
-        self.state.source = Some(Arc::clone(&source));
-        self.state.counts.read += 1;
+        state.wall_ms = wall_ms;
+        state.take(source);
         if !(0..=TIMESTAMP_MAX).contains(&timestamp) {
-            self.state.bury(&format!("its timestamp is {timestamp}, which is no time since 1970"));
+            state.bury(&format!("its timestamp is {timestamp}, which is no time since 1970"));
             return Ok(());
         }
         if timestamp.saturating_sub(wall_ms) > self.ahead_max {
-            self.state.bury(&format!("its timestamp {timestamp} is far ahead of the clock"));
+            state.bury(&format!("its timestamp {timestamp} is far ahead of the clock"));
             return Ok(());
         }
-        self.state.stream_time = self.state.stream_time.max(timestamp);
-        let plan = Arc::clone(&self.plan);
-        for reader in plan.readers.iter().filter(|reader| reader.topic == *topic) {
-            let done = (reader.read)(&mut self.state, &source);
-            self.settle(done)?;
+        state.stream_time = state.stream_time.max(timestamp);
+        for reader in readers {
+            let done = (plan.readers[*reader].read)(state);
+            settle(state, done)?;
         }
         Ok(())
     }
 
     /// Lets time pass: calls what is due by the records' time and by that of the clock.
     pub(crate) fn punctuate(&mut self, wall_ms: i64) -> Result<(), StateError> {
-        self.state.wall_ms = wall_ms;
-        self.state.source = None;
-        let plan = Arc::clone(&self.plan);
-        for (place, Tick { every, run, .. }) in plan.ticks.iter().enumerate() {
+        let Self { plan, state, due, .. } = self;
+        state.wall_ms = wall_ms;
+        for (Tick { every, run, .. }, due) in plan.ticks.iter().zip(due) {
             let (now, interval, first) = match every {
-                Every::StreamTime(interval) => (self.state.stream_time, interval, 0),
+                Every::StreamTime(interval) => (state.stream_time, interval, 0),
                 Every::WallClock(interval) => (wall_ms, interval, wall_ms + millis(*interval)),
             };
             let interval = millis(*interval).max(1);
-            let due = *self.due[place].get_or_insert(first);
-            if due <= now {
+            let at = *due.get_or_insert(first);
+            if at <= now {
                 // However late it is, it is called once.
-                self.due[place] = Some(due + ((now - due) / interval + 1) * interval);
-                let done = run(&mut self.state, now);
-                self.settle(done)?;
+                *due = Some(at + ((now - at) / interval + 1) * interval);
+                state.source = None;
+                let done = run(state, now);
+                settle(state, done)?;
             }
         }
         Ok(())
     }
 
-    fn settle(&mut self, done: Result<(), Failure>) -> Result<(), StateError> {
-        match done {
-            Ok(()) => Ok(()),
-            Err(Failure::Record(reason)) => {
-                self.state.bury(&reason);
-                Ok(())
-            }
-            Err(Failure::State(error)) => Err(error),
+    /// Has tables tell what has changed since the last commit, if they do it only now. Stores stand in the
+    /// order of the steps, so what one tells changes only those behind it.
+    pub(crate) fn tell(&mut self) -> Result<(), StateError> {
+        if !self.state.manners.is_patient {
+            return Ok(());
         }
+        let Self { plan, state, .. } = self;
+        state.source = None;
+        for (place, store) in plan.stores.iter().enumerate() {
+            let Some(tell) = &store.tell else { continue };
+            let changes = state.checked(StoreId(place), state.stores[place].changes())?;
+            for changed in changes {
+                let done = tell(state, changed);
+                settle(state, done)?;
+            }
+        }
+        Ok(())
     }
 
-    /// What has been written since the last call.
-    pub(crate) fn take_written(&mut self) -> Vec<Written> {
-        std::mem::take(&mut self.state.written)
+    /// What has been written since it was emptied last.
+    pub(crate) fn written(&mut self) -> &mut Vec<Written> {
+        &mut self.state.written
     }
 
     /// Whether a store has changed since the last commit.
@@ -123,11 +134,13 @@ impl Task {
     }
 
     /// What has changed since the last commit, by store.
-    pub(crate) fn changes(&self) -> impl Iterator<Item = (StoreId, Changed)> {
-        let stores = self.state.stores.iter().enumerate();
-        stores.flat_map(|(place, store)| {
-            store.changes().into_iter().map(move |changed| (StoreId(place), changed))
-        })
+    pub(crate) fn changes(&self) -> Result<Vec<(StoreId, Vec<Changed>)>, StateError> {
+        let stores = self.state.stores.iter().enumerate().filter(|(_, store)| store.is_changed());
+        let changes = stores.map(|(place, store)| {
+            let id = StoreId(place);
+            Ok((id, self.state.checked(id, store.changes())?))
+        });
+        changes.collect()
     }
 
     /// Makes everything last.
@@ -145,15 +158,27 @@ impl Task {
         (self.state.stream_time, self.due) = (stream_time, due);
     }
 
-    pub(crate) fn state(&self) -> &State {
-        &self.state
-    }
-
     pub(crate) fn state_mut(&mut self) -> &mut State {
         &mut self.state
     }
 
     pub(crate) fn counts(&self) -> Counts {
         self.state.counts
+    }
+
+    /// What its stores take in memory, roughly.
+    pub(crate) fn bytes(&self) -> usize {
+        self.state.stores.iter().map(Store::bytes).sum()
+    }
+}
+
+fn settle(state: &mut State, done: Result<(), Failure>) -> Result<(), StateError> {
+    match done {
+        Ok(()) => Ok(()),
+        Err(Failure::Record(reason)) => {
+            state.bury(&reason);
+            Ok(())
+        }
+        Err(Failure::State(error)) => Err(error),
     }
 }

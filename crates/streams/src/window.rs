@@ -4,6 +4,7 @@
 //! records still count; there is no default, since only you know how late yours come.
 
 use crate::data::{BadData, Data};
+use serde_json::{Value, json};
 use std::time::Duration;
 
 /// A stretch of time.
@@ -40,6 +41,17 @@ impl<K: Data> Data for Windowed<K> {
         let (key, end) = rest.split_last_chunk::<8>().ok_or_else(cut)?;
         let window = Window { start: i64::from_be_bytes(*start), end: i64::from_be_bytes(*end) };
         Ok(Self { key: K::read(key)?, window })
+    }
+
+    fn to_json(&self) -> Result<Value, BadData> {
+        let Window { start, end } = self.window;
+        Ok(json!({ "key": self.key.to_json()?, "start": start, "end": end }))
+    }
+
+    fn of_json(json: &Value) -> Result<Self, BadData> {
+        let time = |name: &str| json[name].as_i64().ok_or_else(|| BadData::new("it has no window"));
+        let window = Window { start: time("start")?, end: time("end")? };
+        Ok(Self { key: K::of_json(&json["key"])?, window })
     }
 }
 

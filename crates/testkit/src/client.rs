@@ -143,6 +143,15 @@ pub fn start_share_driver(bootstrap: &str) -> Result<Driver> {
     Ok(driver)
 }
 
+/// The program that drives Debian's Chromium, started with a page open: `tests/js/browser_driver.js` lists
+/// what it can do.
+pub fn start_browser(url: &str) -> Result<Driver> {
+    let chromium = setup::chromium()?;
+    let mut driver = Driver::start("chromium", node("browser_driver.js")?)?;
+    driver.try_call("open", json!({ "executable": chromium, "url": url }))?;
+    Ok(driver)
+}
+
 fn java_schemas(arguments: &[&str]) -> Result<Command> {
     let (jars, classes) = (setup::avro_jars()?, setup::java_schemas_driver()?);
     let mut command = java(&jars, &classes, "SchemasDriver");

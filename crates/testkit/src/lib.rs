@@ -28,7 +28,7 @@ mod wait;
 mod workload;
 
 pub use admin::{ask, ask_at};
-pub use client::{CODECS, Client, Serializer, start_share_driver};
+pub use client::{CODECS, Client, Serializer, start_browser, start_share_driver};
 pub use cluster::{ClusterPlan, NodePlan, PartitionState, TestCluster};
 pub use connection::Connection;
 pub use driver::{Driver, DriverError};

@@ -1,4 +1,5 @@
-//! A program of Kafka's jars in a JVM of its own: its copier, Connect, an application of Streams.
+//! A program that others made, in a JVM of its own: Kafka's copier, Connect, an application of Streams,
+//! Apache Flink.
 
 use crate::setup;
 use crate::wait::try_within;
@@ -29,6 +30,20 @@ impl Program {
     pub fn connect(settings: &str) -> Result<Self> {
         let class_path = setup::connector_jars()?.join("*").display().to_string();
         Self::run(&class_path, "org.apache.kafka.connect.cli.ConnectDistributed", &[settings])
+    }
+
+    /// Runs statements of SQL in Apache Flink, whose checkpoints are in a folder.
+    pub fn flink(folder: &str, statements: &[String]) -> Result<Self> {
+        let (jars, classes) = (setup::flink_jars()?.join("*"), setup::flink_sql()?);
+        let class_path = format!("{}:{}", classes.display(), jars.display());
+        let statements = statements.iter().map(String::as_str);
+        let arguments: Vec<&str> = std::iter::once(folder).chain(statements).collect();
+        Self::run(&class_path, "FlinkSql", &arguments)
+    }
+
+    /// Runs OpenSearch with its data in a folder.
+    pub fn search(folder: &str, port: &str) -> Result<Self> {
+        Self::run(&setup::java_events()?, "Search", &[folder, port])
     }
 
     fn run(class_path: &str, main: &str, arguments: &[&str]) -> Result<Self> {

@@ -5,7 +5,7 @@
 //! `cargo xtask test` installs all while it compiles; a lock makes processes wait for each other.
 //! What cannot be installed is an error with the command's own output; nothing is skipped.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,12 +23,19 @@ pub fn all() -> Result<()> {
     programs()?;
     topologies()?;
     connector_jars()?;
+    flink_sql()?;
+    java_events()?;
     python()?;
+    events_python()?;
+    rsyslog()?;
+    postgres()?;
     node_modules()?;
     go_drivers()?;
     rust_driver()?;
     kcat()?;
     valgrind()?;
+    chromium()?;
+    promtool()?;
     Ok(())
 }
 
@@ -93,9 +100,35 @@ pub fn connector_jars() -> Result<PathBuf> {
     maven("kafka-connectors", "pom-connectors.xml")
 }
 
+/// Jars of Apache Flink with its connector for Kafka.
+pub fn flink_jars() -> Result<PathBuf> {
+    maven("flink", "pom-flink.xml")
+}
+
+/// The compiled program that runs SQL in Apache Flink.
+pub fn flink_sql() -> Result<PathBuf> {
+    javac("flink-sql", &flink_jars()?, &["FlinkSql.java"])
+}
+
+/// Jars of Debezium for PostgreSQL, which runs with those of Kafka Connect.
+pub fn debezium_jars() -> Result<PathBuf> {
+    maven("debezium", "pom-debezium.xml")
+}
+
+/// A class path with programs that pipes are tried with: a node of OpenSearch, and one that logs.
+pub fn java_events() -> Result<String> {
+    let jars = maven("events", "pom-events.xml")?;
+    let programs = javac("java-events", &jars, &["Search.java", "Shop.java"])?;
+    Ok(format!("{}:{}", programs.display(), jars.join("*").display()))
+}
+
 /// Compiled applications of Kafka Streams.
 pub fn programs() -> Result<PathBuf> {
-    javac_with("programs", &streams_class_path()?, &["WordCount.java"])
+    javac_with(
+        "programs",
+        &streams_class_path()?,
+        &["WordCount.java", "StreamsLoad.java", "Smoke.java", "SmokeTestUtil.java"],
+    )
 }
 
 /// The compiled program that asks Kafka Streams what topologies make of records.
@@ -168,6 +201,11 @@ pub fn python() -> Result<PathBuf> {
     python_with("python", "requirements.txt")
 }
 
+/// A Python that has what the recipes for events use.
+pub fn events_python() -> Result<PathBuf> {
+    python_with("events-python", "requirements-events.txt")
+}
+
 /// A Python that knows the schemas of Kubernetes' objects.
 pub fn chart_python() -> Result<PathBuf> {
     python_with("chart-python", "requirements-chart.txt")
@@ -188,7 +226,13 @@ fn python_with(name: &str, requirements: &str) -> Result<PathBuf> {
 pub fn node_modules() -> Result<PathBuf> {
     let source = tests_directory().join("js");
     let (package, lock) = (source.join("package.json"), source.join("package-lock.json"));
-    let drivers = ["common.js", "kafkajs_driver.js", "platformatic_driver.js", "schemas_driver.js"];
+    let drivers = [
+        "common.js",
+        "kafkajs_driver.js",
+        "platformatic_driver.js",
+        "schemas_driver.js",
+        "browser_driver.js",
+    ];
     let folder = installed("js", &[&package, &lock], |target| {
         for file in [&package, &lock] {
             fs::copy(file, target.join(file.file_name().unwrap_or_default()))?;
@@ -246,9 +290,53 @@ pub fn kcat() -> Result<PathBuf> {
     debian("kcat", "kcat")
 }
 
+/// Debian's daemon for syslog.
+pub fn rsyslog() -> Result<PathBuf> {
+    debian("rsyslogd", "rsyslog")
+}
+
+/// The folder of PostgreSQL's programs, which Debian keeps by release.
+pub fn postgres() -> Result<PathBuf> {
+    let found = || {
+        let releases = fs::read_dir("/usr/lib/postgresql").ok()?;
+        let folders = releases.filter_map(|release| Some(release.ok()?.path().join("bin")));
+        folders.filter(|folder| folder.join("initdb").is_file()).max()
+    };
+    if let Some(folder) = found() {
+        return Ok(folder);
+    }
+    debian("pg_ctlcluster", "postgresql")?;
+    found().context("apt installed postgresql, but its programs are not there")
+}
+
 /// Debian's Valgrind, with which `cargo xtask guard` counts instructions.
 pub fn valgrind() -> Result<PathBuf> {
     debian("valgrind", "valgrind")
+}
+
+/// Debian's Chromium: `KELD_TEST_BROWSER` names another one.
+pub fn chromium() -> Result<PathBuf> {
+    match std::env::var_os("KELD_TEST_BROWSER") {
+        Some(path) => Ok(path.into()),
+        None => debian("chromium", "chromium"),
+    }
+}
+
+/// Prometheus' program that tries alerts. Only it is taken out of Debian's package, which would also
+/// begin to serve.
+pub fn promtool() -> Result<PathBuf> {
+    let folder = installed("promtool", &[], |target| {
+        run(Command::new("apt-get").args(["update", "-qq"]))?;
+        let mut download = Command::new("apt-get");
+        run(download.current_dir(target).args(["download", "-qq", "prometheus"]))?;
+        let packages = fs::read_dir(target)?.filter_map(|entry| Some(entry.ok()?.path()));
+        let package = packages.filter(|path| path.extension().is_some_and(|end| end == "deb"));
+        let package = package.last().context("apt-get downloaded no package")?;
+        run(Command::new("dpkg-deb").arg("-x").arg(&package).arg(target))?;
+        fs::remove_file(target.join("usr/bin/prometheus"))?;
+        Ok(fs::remove_file(package)?)
+    })?;
+    Ok(folder.join("usr/bin/promtool"))
 }
 
 /// The program that makes packages for Fedora and its like.
@@ -277,12 +365,13 @@ pub fn helm() -> Result<Option<PathBuf>> {
 
 /// A program of Debian, and the package that has it.
 fn debian(program: &str, name: &str) -> Result<PathBuf> {
-    let path = Path::new("/usr/bin").join(program);
-    if path.is_file() {
+    let folders = ["/usr/bin", "/usr/sbin"].map(|folder| Path::new(folder).join(program));
+    let found = || folders.iter().find(|path| path.is_file()).cloned();
+    if let Some(path) = found() {
         return Ok(path);
     }
     let _lock = lock_dependencies()?;
-    if !path.is_file() {
+    if found().is_none() {
         eprintln!("test setup: {name}");
         let mut update = Command::new("apt-get");
         run(update.args(["update", "-qq"]))?;
@@ -292,8 +381,7 @@ fn debian(program: &str, name: &str) -> Result<PathBuf> {
             format!("{name} is needed: install it with `apt-get install {name}`")
         })?;
     }
-    ensure!(path.is_file(), "apt installed {name}, but {} is not there", path.display());
-    Ok(path)
+    found().with_context(|| format!("apt installed {name}, but {program} is not there"))
 }
 
 /// Makes `target/test-deps/<name>` with `install` unless its stamp says that these inputs were

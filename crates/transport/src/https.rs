@@ -1,30 +1,132 @@
-//! Small documents that others offer by https, as identity providers do with their keys.
+//! Small requests to others over HTTP: documents that they offer, and what is sent to them.
 //!
 //! One request a connection, no redirections, and a bound on everything.
 
 use crate::tls::{InvalidProtection, TlsConnector};
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::BytesMut;
 use keld_config::SslOptions;
-use keld_env::{Address, Env, Stream};
+use keld_env::{Address, Env};
 use std::future::poll_fn;
-use std::io::{self, IoSlice};
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// No head of an answer is longer.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// How much is read at once.
 const READ_BYTES: usize = 16 * 1024;
-const SCHEME: &str = "https://";
-const PORT: u16 = 443;
+/// How URLs begin, whether that means TLS, and the port where none is named.
+const SCHEMES: [(&str, bool, u16); 2] = [("https://", true, 443), ("http://", false, 80)];
+
+/// What is at a URL.
+#[derive(Clone, Debug)]
+pub struct Endpoint {
+    env: Env,
+    /// For `https://`.
+    tls: Option<Arc<TlsConnector>>,
+    address: Address,
+    /// The address as the URL has it.
+    host: String,
+    /// Path and query.
+    target: String,
+}
+
+/// A request.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    /// `GET`, `POST` and so on.
+    pub method: &'a str,
+    /// Lines of the head, each with its end.
+    pub head: &'a str,
+    /// The body.
+    pub body: &'a [u8],
+    /// The longest body of an answer.
+    pub answer_bytes_max: usize,
+    /// How long all of it may take.
+    pub timeout: Duration,
+}
+
+/// An answer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Answer {
+    /// Such as 200.
+    pub status: u16,
+    /// All lines before the body.
+    pub head: String,
+    /// The body.
+    pub body: Vec<u8>,
+}
+
+impl Answer {
+    /// A field of the head.
+    pub fn field(&self, name: &str) -> Option<&str> {
+        let mut fields = self.head.lines().filter_map(|line| line.split_once(':'));
+        fields.find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
+    }
+}
+
+impl Endpoint {
+    /// At a URL that begins with `https://` or `http://`; reads certificates, blocks.
+    pub fn new(env: &Env, url: &str, options: &SslOptions) -> Result<Self, InvalidProtection> {
+        let parsed = parse(url);
+        let (is_safe, address, host, target) =
+            parsed.ok_or_else(|| InvalidProtection(format!("{url} is no URL")))?;
+        let tls = is_safe.then(|| TlsConnector::new(env, options)).transpose()?.map(Arc::new);
+        Ok(Self { env: env.clone(), tls, address, host: host.to_owned(), target })
+    }
+
+    /// What is at another path of the same server; reads no certificates again.
+    pub fn at(&self, target: &str) -> Result<Self, InvalidProtection> {
+        if !target.starts_with('/') || !is_plain(target) {
+            return Err(InvalidProtection(format!("{target} is no path")));
+        }
+        Ok(Self { target: target.to_owned(), ..self.clone() })
+    }
+
+    /// Asks, within a time.
+    pub async fn ask(&self, request: Request<'_>) -> io::Result<Answer> {
+        let clock = &self.env.clock;
+        tokio::select! {
+            biased;
+            answer = self.exchange(request) => answer,
+            () = clock.sleep_until(clock.monotonic() + request.timeout) => {
+                Err(io::Error::new(io::ErrorKind::TimedOut, "there is no answer in time"))
+            }
+        }
+    }
+
+    async fn exchange(&self, request: Request<'_>) -> io::Result<Answer> {
+        let mut stream = self.env.network.connect(self.address.clone()).await?;
+        if let Some(tls) = &self.tls {
+            stream = Box::new(tls.connect(stream, &self.address).await?);
+        }
+        let length = match request.body {
+            [] => String::new(),
+            body => format!("Content-Length: {}\r\n", body.len()),
+        };
+        let head = format!(
+            "{} {} HTTP/1.1\r\nHost: {}\r\n{}{length}Connection: close\r\n\r\n",
+            request.method, self.target, self.host, request.head
+        );
+        stream.write_all(&[head.as_bytes(), request.body].concat()).await?;
+        let (mut received, bytes_max) = (BytesMut::new(), request.answer_bytes_max);
+        loop {
+            if let Some(answer) = answer_of(&received, bytes_max, false)? {
+                return Ok(answer);
+            }
+            let read = poll_fn(|context| stream.poll_read_buf(context, &mut received, READ_BYTES));
+            if read.await? == 0 {
+                let cut = || invalid("the answer is cut short");
+                return answer_of(&received, bytes_max, true)?.ok_or_else(cut);
+            }
+        }
+    }
+}
 
 /// One document, and how it is got.
 #[derive(Debug)]
 pub struct Document {
-    env: Env,
-    tls: TlsConnector,
-    address: Address,
-    /// Path and query.
-    target: String,
+    endpoint: Endpoint,
     bytes_max: usize,
 }
 
@@ -36,50 +138,21 @@ impl Document {
         options: &SslOptions,
         bytes_max: usize,
     ) -> Result<Self, InvalidProtection> {
-        let (address, target) = parse(url)
-            .ok_or_else(|| InvalidProtection(format!("{url} is no URL of a document by https")))?;
-        let tls = TlsConnector::new(env, options)?;
-        Ok(Self { env: env.clone(), tls, address, target, bytes_max })
+        if parse(url).is_none_or(|(is_safe, ..)| !is_safe) {
+            return Err(InvalidProtection(format!("{url} is no URL of a document by https")));
+        }
+        Ok(Self { endpoint: Endpoint::new(env, url, options)?, bytes_max })
     }
 
     /// Gets it, within a time.
     pub async fn get(&self, timeout: Duration) -> io::Result<Vec<u8>> {
-        let clock = &self.env.clock;
-        tokio::select! {
-            biased;
-            got = self.ask() => got,
-            () = clock.sleep_until(clock.monotonic() + timeout) => {
-                Err(io::Error::new(io::ErrorKind::TimedOut, "there is no answer in time"))
-            }
-        }
-    }
-
-    async fn ask(&self) -> io::Result<Vec<u8>> {
-        let stream = self.env.network.connect(self.address.clone()).await?;
-        let mut stream = self.tls.connect(stream, &self.address).await?;
-        let request = format!(
-            "GET {} HTTP/1.1\r\nHost: {}\r\nAccept: application/json\r\nConnection: close\r\n\r\n",
-            self.target, self.address
-        );
-        let mut rest = Bytes::from(request);
-        while !rest.is_empty() {
-            let slices = [IoSlice::new(&rest)];
-            let written = poll_fn(|context| stream.poll_write(context, &slices)).await?;
-            if written == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
-            }
-            rest.advance(written);
-        }
-        let mut answer = BytesMut::new();
-        loop {
-            if let Some(body) = body_of(&answer, self.bytes_max, false)? {
-                return Ok(body);
-            }
-            let read = poll_fn(|context| stream.poll_read_buf(context, &mut answer, READ_BYTES));
-            if read.await? == 0 {
-                let cut = || invalid("the answer is cut short");
-                return body_of(&answer, self.bytes_max, true)?.ok_or_else(cut);
-            }
+        let head = "Accept: application/json\r\n";
+        let answer_bytes_max = self.bytes_max;
+        let request = Request { method: "GET", head, body: &[], answer_bytes_max, timeout };
+        let answer = self.endpoint.ask(request).await?;
+        match answer.status {
+            200 => Ok(answer.body),
+            _ => Err(invalid(format!("it answers {:?}", answer.head.lines().next()))),
         }
     }
 }
@@ -88,15 +161,20 @@ fn invalid(text: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text.into())
 }
 
-/// Where to connect, and what to ask for.
-fn parse(url: &str) -> Option<(Address, String)> {
-    let rest = url.strip_prefix(SCHEME)?;
+/// Whether text can stand in the head of a request.
+fn is_plain(text: &str) -> bool {
+    text.chars().all(|letter| letter.is_ascii_graphic())
+}
+
+/// Whether by TLS, where to connect, the same as the URL has it, and what to ask for.
+fn parse(url: &str) -> Option<(bool, Address, &str, String)> {
+    let (rest, is_safe, usual_port) = SCHEMES
+        .iter()
+        .find_map(|(scheme, is_safe, port)| Some((url.strip_prefix(scheme)?, *is_safe, *port)))?;
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, target) = rest.split_at(end);
     let target = target.split('#').next().unwrap_or_default();
-    let is_plain = |letter: char| letter.is_ascii_graphic();
-    if !authority.chars().all(is_plain) || !target.chars().all(is_plain) || authority.contains('@')
-    {
+    if !is_plain(authority) || !is_plain(target) || authority.contains('@') {
         return None;
     }
     let (host, port) = match authority.strip_prefix('[') {
@@ -105,16 +183,16 @@ fn parse(url: &str) -> Option<(Address, String)> {
     };
     let port = match port.strip_prefix(':') {
         Some(port) => port.parse().ok()?,
-        None if port.is_empty() => PORT,
+        None if port.is_empty() => usual_port,
         None => return None,
     };
     let slash = if target.starts_with('/') { "" } else { "/" };
     let address = Address { host: host.to_owned(), port };
-    (!host.is_empty()).then(|| (address, format!("{slash}{target}")))
+    (!host.is_empty()).then(|| (is_safe, address, authority, format!("{slash}{target}")))
 }
 
-/// The body of an answer once all of it is here; `is_all` says that nothing more comes.
-fn body_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option<Vec<u8>>> {
+/// An answer once all of it is here; `is_all` says that nothing more comes.
+fn answer_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option<Answer>> {
     let Some(end) = answer.windows(4).position(|four| four == b"\r\n\r\n") else {
         if answer.len() > HEAD_BYTES_MAX {
             return Err(invalid("it is no answer of HTTP"));
@@ -122,23 +200,22 @@ fn body_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option<V
         return Ok(None);
     };
     let (head, body) = answer.split_at(end + 4);
-    let head = String::from_utf8_lossy(head);
-    let mut lines = head.lines();
-    let status = lines.next().unwrap_or_default();
-    if !status.starts_with("HTTP/1.") || status.split(' ').nth(1) != Some("200") {
-        return Err(invalid(format!("it answers {status:?}")));
-    }
-    let field = |name: &str| {
-        let mut fields = head.lines().filter_map(|line| line.split_once(':'));
-        fields.find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
-    };
+    let head = String::from_utf8_lossy(head).into_owned();
+    let line = head.lines().next().unwrap_or_default();
+    let status = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)?.parse().ok());
+    let status: u16 = status.ok_or_else(|| invalid(format!("it answers {line:?}")))?;
+    let found = Answer { status, head, body: Vec::new() };
     // With room for the lengths of chunks.
     if body.len() > bytes_max.saturating_mul(2).saturating_add(HEAD_BYTES_MAX) {
         return Err(invalid(format!("it is longer than {bytes_max} bytes")));
     }
-    let whole = if field("transfer-encoding").is_some_and(|it| it.eq_ignore_ascii_case("chunked")) {
+    let is_chunked =
+        found.field("transfer-encoding").is_some_and(|it| it.eq_ignore_ascii_case("chunked"));
+    let whole = if matches!(status, 204 | 304) {
+        Some(Vec::new())
+    } else if is_chunked {
         joined(body)?
-    } else if let Some(length) = field("content-length") {
+    } else if let Some(length) = found.field("content-length") {
         let length: usize = length.parse().map_err(|_| invalid("its length is no number"))?;
         if length > bytes_max {
             return Err(invalid(format!("it is longer than {bytes_max} bytes")));
@@ -151,7 +228,7 @@ fn body_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option<V
         Some(whole) if whole.len() > bytes_max => {
             Err(invalid(format!("it is longer than {bytes_max} bytes")))
         }
-        whole => Ok(whole),
+        whole => Ok(whole.map(|body| Answer { body, ..found })),
     }
 }
 
@@ -184,14 +261,19 @@ mod tests {
 
     #[test]
     fn urls_name_a_host_and_a_document() {
-        let of = |url| parse(url).map(|(address, target)| (address.to_string(), target));
-        let some = |address: &str, target: &str| Some((address.to_owned(), target.to_owned()));
+        let of = |url| {
+            parse(url).map(|(is_safe, address, _, target)| (is_safe, address.to_string(), target))
+        };
+        let some =
+            |address: &str, target: &str| Some((true, address.to_owned(), target.to_owned()));
         assert_eq!(of("https://a.invalid"), some("a.invalid:443", "/"));
         assert_eq!(of("https://a.invalid:8443/k/s?a=b#c"), some("a.invalid:8443", "/k/s?a=b"));
         assert_eq!(of("https://[::1]:1/k"), some("[::1]:1", "/k"));
         assert_eq!(of("https://a.invalid?a"), some("a.invalid:443", "/?a"));
+        let plain = Some((false, "a.invalid:80".to_owned(), "/k".to_owned()));
+        assert_eq!(of("http://a.invalid/k"), plain);
         for wrong in [
-            "http://a.invalid/k",
+            "ftp://a.invalid/k",
             "https://",
             "https:///k",
             "https://a:b/k",
@@ -212,21 +294,21 @@ mod tests {
         {
             for length in 0..answer.len() {
                 let is_whole = length >= whole_at;
-                let body = body_of(&answer.as_bytes()[..length], 10, false).expect("an answer");
+                let body = answer_of(&answer.as_bytes()[..length], 10, false).expect("an answer");
                 assert_eq!(body.is_some(), is_whole, "{:?}", &answer[..length]);
             }
-            let body = body_of(answer.as_bytes(), 10, true).expect("an answer");
-            assert_eq!(body.as_deref(), Some(&b"hello"[..]));
-            assert!(body_of(answer.as_bytes(), 4, true).is_err(), "too long");
+            let whole = answer_of(answer.as_bytes(), 10, true).expect("an answer").expect("whole");
+            assert_eq!((whole.status, &whole.body[..]), (200, &b"hello"[..]));
+            assert!(answer_of(answer.as_bytes(), 4, true).is_err(), "too long");
         }
         for wrong in [
-            "HTTP/1.1 302 Found\r\nLocation: https://b.invalid\r\n\r\n",
+            "HTTP/1.1 Found\r\n\r\n",
             "SSH-2.0\r\n\r\n",
             "HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n",
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\n",
         ] {
-            assert!(body_of(wrong.as_bytes(), 10, true).is_err(), "{wrong}");
+            assert!(answer_of(wrong.as_bytes(), 10, true).is_err(), "{wrong}");
         }
     }
 }

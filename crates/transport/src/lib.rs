@@ -4,7 +4,7 @@
 //! [`Connection`] is a connection that this process opened: requests out, answers in, versions agreed.
 //! [`Peer`] is another node, with a connection when one is needed.
 //!
-//! [`https`] gets small documents of others.
+//! [`https`] asks others over HTTP, for small documents and with what they are to take.
 //!
 //! [`protected`] has every connection that is opened go through TLS and a login; [`tls`] is for both
 //! sides.

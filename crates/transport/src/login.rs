@@ -6,7 +6,7 @@
 
 use crate::receive::Receive;
 use crate::tls::{InvalidProtection, Refused};
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use keld_config::{ConnectionProtection, Secret};
 use keld_env::{Env, File, Monotonic, Stream, Tuning};
 use keld_security::jaas::{Login, LoginModule};
@@ -174,15 +174,8 @@ impl Line<'_> {
         let client_id = Some(Str::from_static("keld"));
         let encoded = encode_request(self.correlation, client_id, &request.into(), version);
         for part in encoded.map_err(|error| invalid(error.to_string()))?.parts {
-            let EncodedPart::Bytes(mut bytes) = part else { continue };
-            while !bytes.is_empty() {
-                let slices = [IoSlice::new(&bytes)];
-                let written = poll_fn(|context| self.stream.poll_write(context, &slices)).await?;
-                if written == 0 {
-                    return Err(io::ErrorKind::WriteZero.into());
-                }
-                bytes.advance(written);
-            }
+            let EncodedPart::Bytes(bytes) = part else { continue };
+            self.stream.write_all(&bytes).await?;
         }
         let frame = self.frame().await?;
         let mut input = Decoder::new(frame);
@@ -254,6 +247,10 @@ impl Stream for LoggedIn {
         limit: usize,
     ) -> Poll<io::Result<usize>> {
         self.stream.poll_read_buf(context, buffer, limit)
+    }
+
+    fn await_bytes(&mut self, bytes: usize) {
+        self.stream.await_bytes(bytes);
     }
 
     fn poll_write(

@@ -114,6 +114,12 @@ impl Receive {
         self.buffer.len()
     }
 
+    /// How many bytes of the frame in front are still to come, where its length is known.
+    #[inline]
+    pub fn missing(&self) -> usize {
+        self.wanted.saturating_sub(self.buffer.len())
+    }
+
     /// How much memory it holds.
     pub fn held(&self) -> usize {
         self.buffer.capacity()

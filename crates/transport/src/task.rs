@@ -179,6 +179,7 @@ impl Task {
             let (buffer, limit) = self.receive.room();
             match self.stream.poll_read_buf(context, buffer, limit) {
                 Poll::Pending => {
+                    self.stream.await_bytes(self.receive.missing());
                     if self.last_answer <= SHORT_BYTES {
                         self.receive.shrink();
                     }

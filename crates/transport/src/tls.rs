@@ -8,6 +8,7 @@
 mod acceptor;
 mod connector;
 mod material;
+mod records;
 mod refused;
 mod renewed;
 mod stream;

@@ -10,7 +10,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::{KELD, cargo};
+use super::KELD;
+use crate::cargo::cargo;
 use crate::test::say;
 
 const FOLDER: &str = "target/bench/tools";

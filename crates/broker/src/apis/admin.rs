@@ -26,6 +26,7 @@ pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 
 use crate::facts::Facts;
+use crate::figures::Figures;
 use crate::links::Links;
 use crate::quotas::Quotas;
 use crate::replicas::directory_moves::DirectoryMoves;
@@ -47,6 +48,7 @@ pub(crate) struct AdminApi {
     pub(crate) moves: Arc<DirectoryMoves>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) links: Arc<Links>,
+    pub(crate) figures: Arc<Figures>,
 }
 
 /// Kafka's words where a change must wait.

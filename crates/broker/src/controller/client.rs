@@ -181,12 +181,24 @@ async fn ask_remote(peer: &Peer, command: Command, timeout: Duration) -> Reply {
             };
             reply(answer, code, Reply::IncrementalAlterConfigs)
         }
+        Command::CreateAcls(request) => {
+            let answer = peer.call(request, timeout).await;
+            let code = |r: &wire::CreateAclsResponse| {
+                not_controller_among(r.results.iter().map(|result| result.error_code))
+            };
+            reply(answer, code, Reply::CreateAcls)
+        }
+        Command::DeleteAcls(request) => {
+            let answer = peer.call(request, timeout).await;
+            let code = |r: &wire::DeleteAclsResponse| {
+                not_controller_among(r.filter_results.iter().map(|result| result.error_code))
+            };
+            reply(answer, code, Reply::DeleteAcls)
+        }
         // Clients' requests are forwarded as they came, and the rest is the controller's own.
         Command::Activate { .. }
         | Command::DeleteTopics(..)
         | Command::AlterConfigs(_)
-        | Command::CreateAcls(_)
-        | Command::DeleteAcls(_)
         | Command::AlterClientQuotas(_)
         | Command::AlterUserScramCredentials(_)
         | Command::ChangeToken(_)

@@ -5,14 +5,18 @@
 
 use super::{Dispatch, Opened};
 use crate::access::Right;
-use crate::quotas::{Kind, Quotas, Taker, Who};
+use crate::answered::Answered;
+use crate::quotas::{Asked, Kind, Pause, Quotas, Taker, Who};
 use bytes::Bytes;
+use keld_env::Monotonic;
+use keld_figures::{Request, Spent};
 use keld_net::{Answer, Outcome, Session};
 use keld_security::acl::AclOperation;
 use keld_types::{Principal, TopicName, Uuid};
 use keld_wire::messages::produce_response::TopicProduceResponse;
 use keld_wire::messages::{FetchRequest, ProduceRequest, ProduceResponse};
 use keld_wire::{ApiKey, Decode as _, Decoder, Encode as _, Encoder, Records, Response, Str};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -35,14 +39,24 @@ macro_rules! given {
 /// One request, and whose quotas it uses.
 struct Metered {
     quotas: Arc<Quotas>,
+    answered: Arc<Answered>,
     principal: Principal,
     client_id: Option<Str>,
     what: What,
     /// Batches for topics that have quotas.
     batches: Vec<Batch>,
+    /// The body of a Produce request, for those who want to know what it wrote.
+    body: Bytes,
+    version: i16,
+    /// What a Fetch request read, for the same.
+    read: Mutex<Vec<(TopicName, u64)>>,
+    began: Monotonic,
+    api: ApiKey,
+    connection_id: u64,
+    host: IpAddr,
     spent: Duration,
     /// How long the connection waits, once that is known.
-    pause: Mutex<Option<Duration>>,
+    pause: Mutex<Option<Pause>>,
 }
 
 /// What a Produce request has for a partition of a topic with a quota.
@@ -73,7 +87,7 @@ impl Dispatch {
             Ok(opened) => opened,
             Err(error) => return self.unanswerable(session, &error),
         };
-        let metered = self.meter(&mut opened, length);
+        let metered = self.meter(&mut opened, length, began);
         let (context, reply) = match self.serve(session, opened) {
             Ok(served) => served,
             Err(error) => return self.unanswerable(session, &error),
@@ -110,7 +124,7 @@ impl Dispatch {
     }
 
     /// `None` for what nodes ask.
-    fn meter(&self, opened: &mut Opened, length: usize) -> Option<Metered> {
+    fn meter(&self, opened: &mut Opened, length: usize, began: Monotonic) -> Option<Metered> {
         let context = &opened.context;
         let (key, version) = (context.api_key, context.version);
         let is_of_nodes = context.is_controller_listener
@@ -120,12 +134,12 @@ impl Dispatch {
             return None;
         }
         let who = Who { user: context.principal.name(), client: context.client_id() };
-        let mut batches = Vec::new();
+        let (mut batches, mut produced) = (Vec::new(), Bytes::new());
         let what = match key {
             ApiKey::Produce => {
-                let body = opened.input.rest();
-                opened.input = Decoder::new(body.clone());
-                batches = self.limited_batches(body, version);
+                produced = opened.input.rest();
+                opened.input = Decoder::new(produced.clone());
+                batches = self.limited_batches(produced.clone(), version);
                 What::Produce(length)
             }
             ApiKey::Fetch => {
@@ -148,10 +162,18 @@ impl Dispatch {
         };
         Some(Metered {
             quotas: Arc::clone(&self.quotas),
+            answered: Arc::clone(&self.answered),
             principal: context.principal.clone(),
             client_id: context.client_id.clone(),
             what,
             batches,
+            body: produced,
+            version,
+            read: Mutex::default(),
+            began,
+            api: key,
+            connection_id: context.connection_id,
+            host: context.peer.ip(),
             spent: Duration::ZERO,
             pause: Mutex::default(),
         })
@@ -206,16 +228,16 @@ impl Metered {
     }
 
     /// How long its sender waits for the time that it took.
-    fn time(&self) -> Duration {
+    fn time(&self) -> Pause {
         self.charge(Kind::Time, self.spent.as_secs_f64() * 100.0)
     }
 
-    fn charge(&self, kind: Kind, amount: f64) -> Duration {
+    fn charge(&self, kind: Kind, amount: f64) -> Pause {
         self.quotas.charge(kind, Taker::Client(self.who()), amount)
     }
 
     /// Counts the batches that were written, for their topics.
-    fn charge_topics(&self, is_written: impl Fn(&Batch) -> bool) -> Duration {
+    fn charge_topics(&self, is_written: impl Fn(&Batch) -> bool) -> Pause {
         let written = self.batches.iter().filter(|batch| is_written(batch));
         let waits = written.map(|batch| {
             let topic = Taker::Topic(batch.topic.as_str());
@@ -233,6 +255,61 @@ impl Metered {
         limited.collect()
     }
 
+    /// Bytes of records that a Produce request has for each topic.
+    fn written(&self) -> Vec<(TopicName, u64)> {
+        let request = ProduceRequest::decode(&mut Decoder::new(self.body.clone()), self.version);
+        // What does not parse was told by whoever served it.
+        let topics = request.into_iter().flat_map(|request| request.topic_data);
+        let topics = topics.map(|data| {
+            let records = data.partition_data.iter().filter_map(|part| part.records.as_ref());
+            let bytes: usize = records.map(Records::length).sum();
+            (self.quotas.topic_name(&data.name, data.topic_id), bytes as u64)
+        });
+        topics.collect()
+    }
+
+    fn note_read(&self, given: &[Given]) {
+        let read = given.iter().filter(|(_, _, length)| *length > 0);
+        let read = read
+            .map(|(name, id, length)| (self.quotas.topic_name(name, *id), *length as u64))
+            .collect();
+        *self.read.lock().unwrap_or_else(PoisonError::into_inner) = read;
+    }
+
+    /// Tells those who want to know.
+    fn tell(&self, pause: Pause) {
+        let Who { user, client } = self.who();
+        let topics = match self.what {
+            What::Produce(_) => self.written(),
+            What::Fetch { .. } | What::Other => {
+                std::mem::take(&mut *self.read.lock().unwrap_or_else(PoisonError::into_inner))
+            }
+        };
+        if !pause.wait.is_zero() {
+            let request = Request {
+                id: (self.connection_id, self.began),
+                at_ms: self.answered.wall_ms(self.began),
+                api: self.api.name(),
+                client: client.to_owned(),
+                user: user.to_owned(),
+                host: self.host,
+                topics: topics.iter().map(|(topic, _)| topic.as_str().to_owned()).collect(),
+                spent: Spent { quota: pause.wait, ..Spent::default() },
+            };
+            self.answered.paused(self.api, request);
+        }
+        self.quotas.tell(Asked {
+            connection_id: self.connection_id,
+            user: user.to_owned(),
+            client: client.to_owned(),
+            host: self.host,
+            api: self.api.name(),
+            topics,
+            took: self.quotas.since(self.began),
+            pause,
+        });
+    }
+
     /// Counts what a request took, and tells in its answer how long its sender waits.
     fn settle(&self, response: &mut Response) {
         let time = self.time();
@@ -247,11 +324,15 @@ impl Metered {
                 let topics = topics.iter().map(|(name, it)| (Taker::Topic(name.as_str()), *it));
                 let own = (Taker::Client(self.who()), length as f64);
                 let shares: Vec<_> = topics.chain([own]).collect();
-                let bytes = match time.is_zero() && length > 0 {
+                let bytes = match time.wait.is_zero() && length > 0 {
                     true => self.quotas.take(Kind::Consume, &shares),
-                    false => Duration::ZERO,
+                    false => Pause::default(),
                 };
-                if !(time.is_zero() && bytes.is_zero()) {
+                let must_wait = !(time.wait.is_zero() && bytes.wait.is_zero());
+                if must_wait || self.quotas.are_watched() {
+                    self.note_read(&given);
+                }
+                if must_wait {
                     // Nothing was counted, and nothing is given.
                     answer.responses.clear();
                     if is_first {
@@ -270,11 +351,11 @@ impl Metered {
                 let own = self.charge(Kind::Consume, length_of(&given) as f64);
                 waits.max().unwrap_or_default().max(own)
             }
-            _ => Duration::ZERO,
+            _ => Pause::default(),
         };
         let pause = time.max(bytes);
-        if !pause.is_zero() {
-            tell(response, i32::try_from(pause.as_millis()).unwrap_or(i32::MAX));
+        if !pause.wait.is_zero() {
+            tell(response, i32::try_from(pause.wait.as_millis()).unwrap_or(i32::MAX));
         }
         *self.pause.lock().unwrap_or_else(PoisonError::into_inner) = Some(pause);
     }
@@ -291,10 +372,13 @@ impl Metered {
             }
             What::Fetch { .. } | What::Other => self.time(),
         });
-        if pause.is_zero() || is_over {
-            return outcome;
+        // Whose connection ends has nothing to wait for.
+        let pause = if is_over { Pause::default() } else { pause };
+        let must_wait = !pause.wait.is_zero();
+        if must_wait || self.quotas.are_watched() {
+            self.tell(pause);
         }
-        Outcome::Paused(Box::new(outcome), pause)
+        if must_wait { Outcome::Paused(Box::new(outcome), pause.wait) } else { outcome }
     }
 }
 

@@ -97,6 +97,10 @@ impl RequestHandler for Renewal {
         Answer::Now(Outcome::Close)
     }
 
+    fn sent(&self, session: &Session, took: Duration) {
+        self.inner.sent(session, took);
+    }
+
     fn closed(&self, session: &Session) {
         self.inner.closed(session);
     }

@@ -3,12 +3,15 @@
 
 use super::link::{Link, Next, Wish};
 use super::shared::Shared;
-use super::source::Source;
+use super::source::{Place, Source};
+use crate::replicas::fetchers::session::{self, Session};
 use keld_client::{Client, OffsetSpec};
+use keld_env::Monotonic;
 use keld_log::EpochEndOffset;
 use keld_replication::{Fetched, Partition, PartitionError, Truncated};
 use keld_types::{
-    BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicName, TopicPartition,
+    BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName,
+    TopicPartition,
 };
 use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeMap;
@@ -17,7 +20,8 @@ use std::sync::Arc;
 /// Runs until nothing of its broker is mirrored here, or the link ends.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source, leader: BrokerId) {
     let client = source.client().separate();
-    let task = Task { shared, link, source, client, leader };
+    let session = Session::default();
+    let mut task = Task { shared, link, source, client, leader, session };
     let mut assigned = task.link.assigned.subscribe();
     let clock = Arc::clone(&task.shared.facts.env.clock);
     loop {
@@ -35,9 +39,10 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source, le
             }
             Next::End => return,
         };
+        let stop = task.link.stop.clone();
         tokio::select! {
             biased;
-            () = task.link.stop.cancelled() => return,
+            () = stop.cancelled() => return,
             () = task.ask(wishes) => {}
         }
     }
@@ -49,37 +54,56 @@ struct Task {
     source: Source,
     client: Client,
     leader: BrokerId,
+    /// What its broker was told: the topics that have nothing new cost nobody anything.
+    session: Session<TopicPartition, Place>,
 }
 
 impl Task {
-    async fn ask(&self, wishes: Vec<Wish>) {
-        let response = match Source::fetch(&self.client, self.leader, &wishes).await {
-            Ok(response) if response.error_code.is_none() => response,
-            Ok(response) => return self.delay_all(&wishes, response.error_code.to_string()),
-            Err(error) => return self.delay_all(&wishes, error.to_string()),
+    async fn ask(&mut self, wishes: Vec<Wish>) {
+        let clock = Arc::clone(&self.shared.facts.env.clock);
+        let asked_at = clock.monotonic();
+        let mut asked: BTreeMap<TopicPartition, Wish> =
+            wishes.into_iter().map(|wish| (wish.at_source(), wish)).collect();
+        let places = asked.iter().map(|(at, wish)| {
+            let place = Place { leader_epoch: wish.leader_epoch, position: wish.position };
+            (at.clone(), place)
+        });
+        let told = self.session.next(&places.collect());
+        let response = match Source::fetch(&self.client, self.leader, &told).await {
+            Ok(response) => response,
+            Err(error) => {
+                self.session.restart();
+                return self.delay_all(&asked, error.to_string());
+            }
         };
-        let mut asked: BTreeMap<(TopicName, i32), Wish> = wishes
-            .into_iter()
-            .map(|wish| {
-                let index = wish.partition.topic_partition().partition.get();
-                ((wish.source.clone(), index), wish)
-            })
-            .collect();
+        if !self.session.take(response.error_code, response.session_id) {
+            if !session::is_lost(response.error_code) {
+                self.delay_all(&asked, response.error_code.to_string());
+            }
+            return;
+        }
         for topic in response.responses {
             let name = TopicName::new(&*topic.topic);
             for data in topic.partitions {
-                if let Some(wish) = asked.remove(&(name.clone(), data.partition_index)) {
-                    self.take(wish, data).await;
+                let at =
+                    TopicPartition::new(name.clone(), PartitionIndex::new(data.partition_index));
+                if let Some(wish) = asked.remove(&at) {
+                    self.take(wish, data, asked_at).await;
                 }
             }
+        }
+        let unchanged = asked.values().map(|wish| &*wish.partition);
+        if !self.link.unchanged(unchanged, (asked_at, clock.monotonic())) {
+            // One that is followed anew has to be told of again.
+            self.session.restart();
         }
     }
 
     /// Nobody answered: another broker may lead by now.
-    fn delay_all(&self, wishes: &[Wish], words: String) {
+    fn delay_all(&self, wishes: &BTreeMap<TopicPartition, Wish>, words: String) {
         let now = self.shared.facts.env.clock.monotonic();
         let news =
-            wishes.iter().filter(|wish| self.link.delay(&wish.partition, now, &words)).count();
+            wishes.values().filter(|wish| self.link.delay(&wish.partition, now, &words)).count();
         if news > 0 {
             let (link, broker) = (&self.link.name, self.leader);
             tracing::info!(%link, %broker, partitions = news, reason = words, "not followed");
@@ -87,7 +111,7 @@ impl Task {
         self.link.changed.notify_one();
     }
 
-    async fn take(&self, wish: Wish, data: PartitionData) {
+    async fn take(&self, wish: Wish, data: PartitionData, asked_at: Monotonic) {
         match data.error_code {
             ErrorCode::NONE if data.diverging_epoch.epoch >= 0 => {
                 let diverging = EpochEndOffset {
@@ -99,7 +123,7 @@ impl Task {
                 let cut = self.shared.facts.env.block("cut a mirror", work).await;
                 self.was_cut(&wish, cut, "the source's history is another from there on");
             }
-            ErrorCode::NONE => self.append(&wish, data),
+            ErrorCode::NONE => self.append(&wish, data, asked_at),
             ErrorCode::OFFSET_OUT_OF_RANGE => self.find_place(&wish).await,
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
                 let words = format!("the link's user may not read {} at the source", wish.source);
@@ -112,7 +136,7 @@ impl Task {
         }
     }
 
-    fn append(&self, wish: &Wish, data: PartitionData) {
+    fn append(&self, wish: &Wish, data: PartitionData, asked_at: Monotonic) {
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
         let bytes = records.len();
         let fetched = Fetched {
@@ -123,7 +147,8 @@ impl Task {
         let now = self.shared.facts.env.clock.monotonic();
         match wish.partition.append_mirrored(&wish.position, &fetched) {
             Ok(Some(end)) => {
-                self.link.answered(&wish.partition, now, (fetched.high_watermark, end), bytes);
+                let ends = (fetched.high_watermark, end);
+                self.link.answered(&wish.partition, (asked_at, now), ends, bytes);
             }
             Ok(None) if wish.partition.mirror_position() == Some(wish.position) => {
                 self.delay(wish, "it may not be led here now");

@@ -4,7 +4,7 @@ use keld_config::LinkConfig;
 use keld_env::Monotonic;
 use keld_links::{LinkState, PartitionReport, Progress, Report};
 use keld_replication::{MirrorPosition, Partition};
-use keld_types::{BrokerId, TopicName, TopicPartition};
+use keld_types::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,6 +15,10 @@ use tokio_util::sync::CancellationToken;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// The longest rest.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Why a mirror is not followed that has records which are not its source's.
+const WRITTEN_HERE: &str = "clients wrote to it while a broker led it that knows no mirrors, such as \
+                            Apache Kafka's: fail it over to keep what they wrote; a failback after that \
+                            cuts it";
 
 /// See the module.
 #[derive(Debug)]
@@ -36,6 +40,8 @@ struct State {
     cluster_id: String,
     /// What is wrong with the whole link.
     words: String,
+    /// Why rights are not carried along, or not all.
+    rights: String,
     /// When all committed offsets that are this node's to carry were here.
     groups_at: Option<Monotonic>,
     /// Topics that are not followed, if this node looks after topics.
@@ -65,6 +71,10 @@ pub(super) struct Target {
     pub(super) topic: TopicName,
     /// Who leads it there.
     pub(super) leader: BrokerId,
+    /// In which epoch: one who only follows by now would answer too, and say less than there is.
+    pub(super) leader_epoch: LeaderEpoch,
+    /// No batch of the source has such an epoch.
+    pub(super) epoch_min: LeaderEpoch,
 }
 
 /// A partition that is to be asked for now.
@@ -72,7 +82,15 @@ pub(super) struct Target {
 pub(super) struct Wish {
     pub(super) partition: Arc<Partition>,
     pub(super) source: TopicName,
+    pub(super) leader_epoch: LeaderEpoch,
     pub(super) position: MirrorPosition,
+}
+
+impl Wish {
+    /// Its partition by the name that the source has for it.
+    pub(super) fn at_source(&self) -> TopicPartition {
+        TopicPartition::new(self.source.clone(), self.partition.topic_partition().partition)
+    }
 }
 
 /// What a fetcher does next.
@@ -91,8 +109,32 @@ pub(crate) struct MirrorFigures {
     pub(crate) link: Arc<str>,
     pub(crate) topic: String,
     pub(crate) records: i64,
-    pub(crate) time: Duration,
+    /// `None` while nobody knows.
+    pub(crate) time: Option<Duration>,
     pub(crate) bytes: u64,
+}
+
+/// A failover's part in the metrics.
+#[derive(Clone, Debug)]
+pub(crate) struct FailoverFigures {
+    pub(crate) link: String,
+    pub(crate) topic: String,
+    pub(crate) took: Duration,
+}
+
+impl Followed {
+    /// The source answered at the second time what it was asked at the first.
+    fn answered(
+        &mut self,
+        (asked, now): (Monotonic, Monotonic),
+        (source_end, own_end): (Offset, Offset),
+    ) {
+        self.progress.answered(asked, now, source_end, own_end);
+        if self.failures > 0 {
+            self.failures = 0;
+            self.words.clear();
+        }
+    }
 }
 
 impl Link {
@@ -104,6 +146,7 @@ impl Link {
                 state,
                 cluster_id: config.cluster_id.clone().unwrap_or_default(),
                 words: String::new(),
+                rights: String::new(),
                 groups_at: None,
                 troubles: BTreeMap::new(),
                 partitions: BTreeMap::new(),
@@ -152,6 +195,16 @@ impl Link {
         self.state().groups_at = Some(now);
     }
 
+    pub(super) fn rights_carried(&self, carried: Result<(), String>) {
+        let words = carried.err().map(|why| format!("not all rights are carried along: {why}"));
+        let words = words.unwrap_or_default();
+        let mut state = self.state();
+        if state.rights != words && !words.is_empty() {
+            tracing::warn!(link = %self.name, "{words}");
+        }
+        state.rights = words;
+    }
+
     pub(super) fn set_troubles(&self, troubles: BTreeMap<TopicName, String>) {
         self.state().troubles = troubles;
     }
@@ -172,7 +225,7 @@ impl Link {
                 // Another leader may well do what the one before did not.
                 Some(held) => Followed { target, until: now, ..held },
                 None => {
-                    let end = partition.offsets().map_or(keld_types::Offset::ZERO, |it| it.log_end);
+                    let end = partition.offsets().map_or(Offset::ZERO, |it| it.log_end);
                     Followed {
                         partition,
                         target,
@@ -210,14 +263,26 @@ impl Link {
     pub(super) fn next(&self, leader: BrokerId, now: Monotonic) -> Next {
         let mut state = self.state();
         let (mut wishes, mut rests_until, mut is_any) = (Vec::new(), None::<Monotonic>, false);
-        for followed in state.partitions.values().filter(|it| it.target.leader == leader) {
+        for (name, followed) in &mut state.partitions {
+            if followed.target.leader != leader {
+                continue;
+            }
             is_any = true;
+            let position = followed.partition.mirror_position();
+            if position.and_then(|it| it.last_fetched_epoch) >= Some(followed.target.epoch_min) {
+                if followed.words != WRITTEN_HERE {
+                    tracing::warn!(link = %self.name, partition = %name, "{WRITTEN_HERE}");
+                    WRITTEN_HERE.clone_into(&mut followed.words);
+                }
+                followed.until = followed.until.max(now + BACKOFF_MAX);
+            }
             if followed.until > now {
                 rests_until = Some(rests_until.map_or(followed.until, |it| it.min(followed.until)));
-            } else if let Some(position) = followed.partition.mirror_position() {
+            } else if let Some(position) = position {
                 wishes.push(Wish {
                     partition: Arc::clone(&followed.partition),
                     source: followed.target.topic.clone(),
+                    leader_epoch: followed.target.leader_epoch,
                     position,
                 });
             }
@@ -241,18 +306,37 @@ impl Link {
     pub(super) fn answered(
         &self,
         partition: &Partition,
-        now: Monotonic,
-        ends: (keld_types::Offset, keld_types::Offset),
+        times: (Monotonic, Monotonic),
+        ends: (Offset, Offset),
         bytes: usize,
     ) {
         self.with(partition, |followed| {
-            followed.progress.answered(now, ends.0, ends.1);
+            followed.answered(times, ends);
             followed.bytes += u64::try_from(bytes).unwrap_or(0);
-            if followed.failures > 0 {
-                followed.failures = 0;
-                followed.words.clear();
-            }
         });
+    }
+
+    /// The source has nothing to tell of these since it last did. False when it told nothing yet of
+    /// one of them.
+    pub(super) fn unchanged<'a>(
+        &self,
+        partitions: impl Iterator<Item = &'a Partition>,
+        times: (Monotonic, Monotonic),
+    ) -> bool {
+        let mut state = self.state();
+        let mut are_known = true;
+        for partition in partitions {
+            let Some(followed) = state.partitions.get_mut(partition.topic_partition()) else {
+                continue;
+            };
+            let Progress { source_end, own_end, .. } = followed.progress;
+            if source_end == Offset::NONE {
+                are_known = false;
+            } else {
+                followed.answered(times, (source_end, own_end));
+            }
+        }
+        are_known
     }
 
     /// Something was lost that an operator should know of; following goes on.
@@ -274,6 +358,14 @@ impl Link {
         delayed.unwrap_or(false)
     }
 
+    /// How long ago the source was last heard of, by the partition of a topic that heard least of it;
+    /// `None` if none is followed here.
+    pub(super) fn silence(&self, topic: &TopicName, now: Monotonic) -> Option<Duration> {
+        let state = self.state();
+        let own = state.partitions.iter().filter(|(name, _)| name.topic == *topic);
+        own.map(|(_, followed)| followed.progress.silence(now)).max()
+    }
+
     /// Everything an operator may want to know.
     pub(super) fn report(&self, now: Monotonic) -> Vec<Report> {
         let state = self.state();
@@ -282,7 +374,10 @@ impl Link {
             state: state.state,
             cluster_id: state.cluster_id.clone(),
             groups_ms: state.groups_at.map_or(-1, |at| ms(now.saturating_sub(at))),
-            words: state.words.clone(),
+            words: match state.words.is_empty() {
+                true => state.rights.clone(),
+                false => state.words.clone(),
+            },
         };
         let troubles = state
             .troubles
@@ -294,7 +389,7 @@ impl Link {
                 index: name.partition.get(),
                 source_end: followed.progress.source_end.get(),
                 own_end: followed.progress.own_end.get(),
-                behind_ms: ms(followed.progress.lag(now).time),
+                behind_ms: followed.progress.lag(now).time.map_or(-1, ms),
                 bytes: i64::try_from(followed.bytes).unwrap_or(i64::MAX),
                 words: followed.words.clone(),
             })
@@ -312,11 +407,11 @@ impl Link {
                 link: Arc::clone(&self.name),
                 topic: name.topic.to_string(),
                 records: 0,
-                time: Duration::ZERO,
+                time: Some(Duration::ZERO),
                 bytes: 0,
             });
             figures.records += lag.records;
-            figures.time = figures.time.max(lag.time);
+            figures.time = figures.time.zip(lag.time).map(|(one, other)| one.max(other));
             figures.bytes += followed.bytes;
         }
         topics.into_values().collect()

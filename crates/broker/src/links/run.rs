@@ -3,11 +3,13 @@
 use super::fetcher;
 use super::groups;
 use super::link::{Link, Target};
-use super::shared::{Marks, Shared};
+use super::rights;
+use super::shared::Shared;
 use super::source::Source;
 use super::topics;
 use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;
+use keld_links::Marks;
 use keld_replication::Partition;
 use keld_types::{TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -20,6 +22,15 @@ const EVERY: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Between two looks at the options of its topics.
 const OPTIONS_EVERY: Duration = Duration::from_secs(30);
+/// Between two looks at its rights.
+const RIGHTS_EVERY: Duration = Duration::from_secs(10);
+
+/// When the node that looks after topics looks again at what changes less often.
+#[derive(Default)]
+struct Due {
+    options: Monotonic,
+    rights: Monotonic,
+}
 
 /// Runs until the link ends.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
@@ -30,13 +41,13 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
     let source = Source::new(env, &link.name, &link.config);
     let carrying = groups::run(Arc::clone(&shared), Arc::clone(&link), source.clone());
     env.spawn.spawn("groups of a link", Box::pin(carrying));
-    let mut options_due = Monotonic::ZERO;
+    let mut due = Due::default();
     loop {
         let began = env.clock.monotonic();
         tokio::select! {
             biased;
             () = link.stop.cancelled() => return,
-            looked = look(&shared, &link, &source, &mut options_due) => {
+            looked = look(&shared, &link, &source, &mut due) => {
                 if let Err(error) = looked {
                     link.failed(error.to_string());
                 }
@@ -61,7 +72,7 @@ async fn look(
     shared: &Arc<Shared>,
     link: &Arc<Link>,
     source: &Source,
-    options_due: &mut Monotonic,
+    due: &mut Due,
 ) -> Result<(), ClientError> {
     let clock = &shared.facts.env.clock;
     let mirrors = shared.mirrors(&link.name);
@@ -97,10 +108,15 @@ async fn look(
     assign(shared, link, source, targets);
     if is_keeper {
         let now = clock.monotonic();
-        let with_options = *options_due <= now;
+        let with_options = due.options <= now;
         topics::keep(shared, link, source, &metadata, with_options).await?;
         if with_options {
-            *options_due = now + OPTIONS_EVERY;
+            due.options = now + OPTIONS_EVERY;
+        }
+        // Without a mirror nobody comes from there, or those who came are at home here by now.
+        if due.rights <= now && !link.config.acls.is_empty() && !mirrors.is_empty() {
+            link.rights_carried(rights::carry(shared, link, source).await);
+            due.rights = now + RIGHTS_EVERY;
         }
     }
     Ok(())
@@ -146,7 +162,12 @@ fn target(
     }
     let there = topic.partitions.iter().find(|there| there.index == name.partition)?;
     let own = partition.mirror_position()?.leader_epoch;
-    let target = Target { topic: topic.name.clone(), leader: there.leader? };
+    let target = Target {
+        topic: topic.name.clone(),
+        leader: there.leader?,
+        leader_epoch: there.leader_epoch,
+        epoch_min: marks.epoch_min,
+    };
     (there.leader_epoch < own).then_some(target)
 }
 

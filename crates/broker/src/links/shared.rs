@@ -5,15 +5,11 @@ use crate::controller::{ControllerClient, NewTopics};
 use crate::coordination::Groups;
 use crate::facts::Facts;
 use crate::replicas::partitions::PartitionTable;
-use keld_metadata::{ClusterImage, ConfigMap, ConfigResource, ConfigResourceType};
-use keld_types::{LeaderEpoch, TopicId, TopicName, Uuid};
+use keld_links::{MIRROR_LINK, Marks};
+use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType};
+use keld_types::TopicName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The topic options that make a mirror.
-pub(super) const LINK: &str = "keld.mirror.link";
-pub(super) const SOURCE_ID: &str = "keld.mirror.source.id";
-pub(super) const EPOCH: &str = "keld.mirror.epoch";
 
 /// See the module.
 #[derive(Debug)]
@@ -27,31 +23,9 @@ pub(super) struct Shared {
     pub(super) brokers: Brokers,
 }
 
-/// What a topic's options say of it as a mirror.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Marks {
-    pub(super) link: Option<String>,
-    pub(super) source_id: Option<TopicId>,
-    pub(super) epoch_min: LeaderEpoch,
-}
-
-impl Marks {
-    pub(super) fn of(options: Option<&ConfigMap>) -> Self {
-        let text = |name: &str| {
-            let value = options.and_then(|options| options.get(name));
-            value.map(|value| value.trim()).filter(|value| !value.is_empty())
-        };
-        Self {
-            link: text(LINK).map(str::to_owned),
-            source_id: text(SOURCE_ID).and_then(|id| id.parse::<Uuid>().ok()).map(TopicId::new),
-            epoch_min: LeaderEpoch::new(text(EPOCH).and_then(|it| it.parse().ok()).unwrap_or(0)),
-        }
-    }
-
-    /// Of a topic of this cluster.
-    pub(super) fn of_topic(image: &ClusterImage, name: &TopicName) -> Self {
-        Self::of(image.config(&ConfigResource::topic(name.as_str())).map(|options| &**options))
-    }
+/// What a topic of this cluster is as a mirror.
+pub(super) fn marks_of(image: &ClusterImage, name: &TopicName) -> Marks {
+    Marks::of(image.config(&ConfigResource::topic(name.as_str())).map(|options| &**options))
 }
 
 impl Shared {
@@ -59,14 +33,15 @@ impl Shared {
     pub(super) fn mirrors(&self, link: &str) -> BTreeMap<TopicName, Marks> {
         let image = self.facts.image();
         let topics = image.configs.iter().filter(|(resource, options)| {
-            resource.resource_type == ConfigResourceType::Topic
-                && options.get(LINK).is_some_and(|known| known == link)
+            resource.resource_type == ConfigResourceType::Topic && options.contains_key(MIRROR_LINK)
         });
         topics
             .map(|(resource, options)| {
                 (TopicName::new(resource.name.as_str()), Marks::of(Some(options)))
             })
-            .filter(|(name, _)| image.topic(name).is_some())
+            .filter(|(name, marks)| {
+                marks.link.as_deref() == Some(link) && image.topic(name).is_some()
+            })
             .collect()
     }
 

@@ -1,13 +1,13 @@
 //! The source of a link, as any client sees it.
 
-use super::link::Wish;
+use crate::replicas::fetchers::session::{Wish, by_topic};
 use keld_client::{Admin, Client, ClientConfig, ClientError};
 use keld_config::LinkConfig;
 use keld_env::{Address, Env};
-use keld_types::{BrokerId, LeaderEpoch, TopicName};
-use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use keld_replication::MirrorPosition;
+use keld_types::{BrokerId, LeaderEpoch, TopicPartition};
+use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use keld_wire::messages::{FetchRequest, FetchResponse};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The version of Fetch by which topics are named and histories compared: Kafka has it since 2.7.
@@ -25,6 +25,14 @@ const PATIENCE: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     pub(super) admin: Admin,
+}
+
+/// From where on a partition is wanted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Place {
+    /// In which its leader leads there.
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) position: MirrorPosition,
 }
 
 impl Source {
@@ -50,32 +58,40 @@ impl Source {
     pub(super) async fn fetch(
         client: &Client,
         leader: BrokerId,
-        wishes: &[Wish],
+        wish: &Wish<TopicPartition, Place>,
     ) -> Result<FetchResponse, ClientError> {
-        let mut topics: BTreeMap<&TopicName, Vec<FetchPartition>> = BTreeMap::new();
-        for Wish { partition, source, position } in wishes {
-            topics.entry(source).or_default().push(FetchPartition {
-                partition: partition.topic_partition().partition.get(),
-                current_leader_epoch: -1,
+        let named = wish.named.iter().map(|(at, Place { leader_epoch, position })| {
+            let partition = FetchPartition {
+                partition: at.partition.get(),
+                current_leader_epoch: leader_epoch.get(),
                 fetch_offset: position.fetch_offset.get(),
                 last_fetched_epoch: position.last_fetched_epoch.map_or(-1, LeaderEpoch::get),
                 log_start_offset: -1,
                 partition_max_bytes: PARTITION_BYTES_MAX,
                 ..FetchPartition::default()
-            });
-        }
+            };
+            (&at.topic, partition)
+        });
+        let forgotten = wish.forgotten.iter().map(|at| (&at.topic, at.partition.get()));
         let request = FetchRequest {
             replica_id: -1,
             max_wait_ms: i32::try_from(WAIT.as_millis()).unwrap_or(0),
             min_bytes: 1,
             max_bytes: BYTES_MAX,
-            session_epoch: -1,
-            topics: topics
-                .into_iter()
+            session_id: wish.session_id,
+            session_epoch: wish.epoch,
+            topics: by_topic(named)
                 .map(|(name, partitions)| FetchTopic {
                     topic: name.as_str().into(),
                     partitions,
                     ..FetchTopic::default()
+                })
+                .collect(),
+            forgotten_topics_data: by_topic(forgotten)
+                .map(|(name, partitions)| ForgottenTopic {
+                    topic: name.as_str().into(),
+                    partitions,
+                    ..ForgottenTopic::default()
                 })
                 .collect(),
             ..FetchRequest::default()

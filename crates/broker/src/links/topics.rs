@@ -1,12 +1,15 @@
 //! What one node does for the mirrors of all: makes them, lets them grow, carries their options along.
 
 use super::link::Link;
-use super::shared::{EPOCH, LINK, Marks, SOURCE_ID, Shared};
+use super::shared::{Shared, marks_of};
 use super::source::Source;
 use keld_client::{ClientError, ClusterMetadata, ConfigEntry, ConfigResource, ConfigResourceType};
 use keld_config::Scope;
 use keld_controller::{Command, Reply};
-use keld_links::{Choice, Mirrored, SourceTopic, Step, Wanted, plan};
+use keld_links::{
+    Choice, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, Mirrored, SourceTopic, Step,
+    Wanted, is_of_links, plan, stays_home,
+};
 use keld_metadata::ConfigMap;
 use keld_types::{ErrorCode, LeaderEpoch, TopicName};
 use keld_wire::Str;
@@ -24,8 +27,6 @@ use std::collections::BTreeMap;
 const TOPICS_MAX: usize = 100;
 /// DescribeConfigs' number for what is set on the topic itself.
 const OF_THE_TOPIC: i8 = 1;
-/// Kafka's own topics, and whatever is named like them, belong to one cluster.
-const INTERNAL: &str = "__";
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -57,8 +58,10 @@ pub(super) async fn keep(
             Step::Create { source, epoch } => new.push((name, source, epoch)),
             Step::Grow { partitions } => grow(shared, name, partitions, &mut troubles).await,
             Step::Raise { id, epoch } => {
-                let changes =
-                    vec![(SOURCE_ID, Some(id.to_string())), (EPOCH, Some(epoch.to_string()))];
+                let changes = vec![
+                    (MIRROR_SOURCE_ID, Some(id.to_string())),
+                    (MIRROR_EPOCH, Some(epoch.to_string())),
+                ];
                 alter(shared, vec![(name, owned(changes))], &mut troubles).await;
             }
         }
@@ -74,7 +77,7 @@ pub(super) async fn keep(
 }
 
 fn source_topic(topic: &keld_client::TopicMetadata) -> Option<SourceTopic> {
-    let is_own = topic.is_internal || topic.name.as_str().starts_with(INTERNAL);
+    let is_own = topic.is_internal || stays_home(&topic.name);
     let epochs = topic.partitions.iter().map(|partition| partition.leader_epoch);
     (!is_own && !topic.partitions.is_empty()).then(|| SourceTopic {
         name: topic.name.clone(),
@@ -94,9 +97,11 @@ fn here(shared: &Shared, link: &Link, there: &[SourceTopic]) -> BTreeMap<TopicNa
         .chain(mirrors)
         .filter_map(|name| {
             let topic = image.topic(&name)?;
-            let Marks { link, source_id, epoch_min } = Marks::of_topic(&image, &name);
+            let Marks { link, source_id, epoch_min } = marks_of(&image, &name);
             let partitions = topic.partitions.len();
-            Some((name, Mirrored { link, source_id, partitions, epoch_min }))
+            let epochs = topic.partitions.values().map(|partition| partition.leader_epoch);
+            let leader_epoch = epochs.max().unwrap_or(epoch_min);
+            Some((name, Mirrored { link, source_id, partitions, epoch_min, leader_epoch }))
         })
         .collect()
 }
@@ -113,16 +118,18 @@ async fn create(
     for (name, topic, epoch) in new {
         let Some(entries) = options.get(&topic.name) else { continue };
         let is_mirror = |entry: &ConfigEntry| {
-            entry.name == LINK && entry.value.as_ref().is_some_and(|link| !link.is_empty())
+            entry.name == MIRROR_LINK && entry.value.as_ref().is_some_and(|link| !link.is_empty())
         };
         if !link.config.prefix.is_empty() && entries.iter().any(is_mirror) {
             // With links in both directions each would mirror the other's mirrors, without an end.
+            let why = "a mirror itself, which links with a prefix leave out";
+            troubles.insert(name.clone(), why.to_owned());
             continue;
         }
         let mut configs = carried(link, entries);
-        configs.insert(LINK.to_owned(), link.name.to_string());
-        configs.insert(SOURCE_ID.to_owned(), topic.id.to_string());
-        configs.insert(EPOCH.to_owned(), epoch.to_string());
+        configs.insert(MIRROR_LINK.to_owned(), link.name.to_string());
+        configs.insert(MIRROR_SOURCE_ID.to_owned(), topic.id.to_string());
+        configs.insert(MIRROR_EPOCH.to_owned(), epoch.to_string());
         topics.push(CreatableTopic {
             name: name.as_str().into(),
             num_partitions: i32::try_from(topic.partitions).unwrap_or(i32::MAX),
@@ -245,7 +252,7 @@ fn carried(link: &Link, entries: &[ConfigEntry]) -> ConfigMap {
 
 fn is_carried(link: &Link, name: &str) -> bool {
     keld_config::definition(Scope::Topic, name).is_some()
-        && !name.starts_with("keld.mirror.")
+        && !is_of_links(name)
         && !link.config.configs_exclude.iter().any(|left_out| left_out == name)
 }
 
@@ -287,6 +294,6 @@ async fn carry_options(
     Ok(())
 }
 
-fn words(code: ErrorCode, message: Option<&Str>) -> String {
+pub(super) fn words(code: ErrorCode, message: Option<&Str>) -> String {
     message.map_or_else(|| code.to_string(), ToString::to_string)
 }

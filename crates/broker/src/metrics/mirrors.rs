@@ -1,6 +1,6 @@
 //! How far mirrors are behind their sources.
 
-use crate::links::MirrorFigures;
+use crate::links::{FailoverFigures, MirrorFigures};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -20,6 +20,7 @@ pub(super) struct MirrorMetrics {
     records: Family<MirrorLabel, Gauge>,
     time: Family<MirrorLabel, Gauge<f64, AtomicU64>>,
     bytes: Family<MirrorLabel, Counter>,
+    failover: Family<MirrorLabel, Gauge<f64, AtomicU64>>,
 }
 
 impl MirrorMetrics {
@@ -32,7 +33,7 @@ impl MirrorMetrics {
         );
         registry.register_with_unit(
             "mirror_lag",
-            "Age of the oldest record that would be lost if the source were lost now",
+            "Everything older than this is here if the source is lost now; infinite while that is not known",
             Unit::Seconds,
             metrics.time.clone(),
         );
@@ -41,17 +42,30 @@ impl MirrorMetrics {
             "Bytes that came from a link's source",
             metrics.bytes.clone(),
         );
+        registry.register_with_unit(
+            "mirror_failover",
+            "How long nobody could write to a topic when it was last taken from its source: from the source's last answer on",
+            Unit::Seconds,
+            metrics.failover.clone(),
+        );
         metrics
     }
 
-    pub(super) fn set(&self, mirrors: &[MirrorFigures]) {
+    pub(super) fn set(&self, mirrors: &[MirrorFigures], failovers: &[FailoverFigures]) {
+        self.failover.clear();
+        for FailoverFigures { link, topic, took } in failovers {
+            let label = MirrorLabel { link: link.clone(), topic: topic.clone() };
+            self.failover.get_or_create(&label).set(took.as_secs_f64());
+        }
         self.records.clear();
         self.time.clear();
         for mirror in mirrors {
             let (link, topic) = (mirror.link.to_string(), mirror.topic.clone());
             let label = MirrorLabel { link, topic };
             self.records.get_or_create(&label).set(mirror.records);
-            self.time.get_or_create(&label).set(mirror.time.as_secs_f64());
+            self.time
+                .get_or_create(&label)
+                .set(mirror.time.map_or(f64::INFINITY, |time| time.as_secs_f64()));
             let bytes = self.bytes.get_or_create(&label);
             bytes.inc_by(mirror.bytes.saturating_sub(bytes.get()));
         }

@@ -28,6 +28,14 @@ impl TopicLimit {
 }
 
 impl TopicLimits {
+    /// The option that sets a limit.
+    pub(super) const fn option(kind: Kind) -> &'static str {
+        match kind {
+            Kind::Consume => "keld.consumer.byte.rate",
+            Kind::Produce | Kind::Time | Kind::Mutations => "keld.producer.byte.rate",
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

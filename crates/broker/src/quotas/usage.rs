@@ -11,6 +11,16 @@ use std::time::Duration;
 /// So many windows later nobody owes anything.
 const DEBT_WINDOWS_MAX: i64 = 100;
 
+/// How long somebody is to wait, and for which limit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct Pause {
+    pub(crate) wait: Duration,
+    /// Kafka's name of the quota, or the option of the topic that has it.
+    pub(crate) quota: &'static str,
+    /// What it allows, in whole numbers.
+    pub(crate) limit: u64,
+}
+
 /// Counted over a window.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Rate {

@@ -8,7 +8,7 @@ mod brokers;
 mod fetcher;
 mod isr_changes;
 mod request;
-mod session;
+pub(crate) mod session;
 mod shared;
 mod unreachable;
 

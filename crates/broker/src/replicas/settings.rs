@@ -3,6 +3,7 @@
 use keld_config::{
     Durability, NodeConfig, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
 };
+use keld_links::Marks;
 use keld_log::{AppendRules, LogConfig};
 use keld_metadata::{ClusterImage, ConfigResource};
 use keld_record::{Compression, CompressionTarget, CompressionWithLevel};
@@ -13,11 +14,14 @@ use std::sync::Arc;
 
 /// What a topic's partitions obey: its overrides over the node's options.
 pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &TopicName) -> Settings {
-    let config = match image.config(&ConfigResource::topic(topic.as_str())) {
-        Some(overrides) => TopicConfig::resolve(node, overrides),
-        None => node.topic_defaults.clone(),
-    };
-    from_config(node, &config)
+    match image.config(&ConfigResource::topic(topic.as_str())) {
+        Some(overrides) => {
+            let link = Marks::of(Some(overrides)).link;
+            let mirror = link.map(|link| Mirror { link: link.into() });
+            Settings { mirror, ..from_config(node, &TopicConfig::resolve(node, overrides)) }
+        }
+        None => from_config(node, &node.topic_defaults),
+    }
 }
 
 fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
@@ -63,7 +67,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
         },
         throttled_leading: throttled_here(&config.leader_throttled_replicas, node.node_id),
         throttled_following: throttled_here(&config.follower_throttled_replicas, node.node_id),
-        mirror: config.mirror_link.as_deref().map(|link| Mirror { link: link.into() }),
+        mirror: None,
     }
 }
 

@@ -4,7 +4,8 @@
 //! in memory) and some kinds of faults: killed processes, power losses, stops, pauses, partitions in
 //! both directions and in one, slow and failing disks, clocks that jump. Idempotent producers with
 //! acks=all and readers work all the time, in every fifth seed transactional ones too
-//! ([`transactors`]). The invariants ([`checks`]) are looked at every ten
+//! ([`transactors`]), in every twenty-fifth a second cluster that mirrors this one ([`mirror`]). The
+//! invariants ([`checks`]) are looked at every ten
 //! simulated milliseconds; at the end everything is healed, must come to rest, and is read back.
 //!
 //! `KELD_SIM_SEEDS` says how many seeds are run, `KELD_SIM_BASE` which is the first, and
@@ -14,6 +15,7 @@ mod checks;
 mod clients;
 mod machine;
 mod metadata_log;
+mod mirror;
 #[cfg(debug_assertions)]
 mod mistakes;
 mod nodes;
@@ -107,7 +109,8 @@ fn five_nodes_keep_their_promises_over_faults() {
 #[test]
 fn a_seed_says_everything() {
     let base = variable("KELD_SIM_BASE").unwrap_or(BASE);
-    for seed in [base, base + 1] {
+    // One of them has a mirror.
+    for seed in [base, base + 5] {
         let runs = [run::run(seed), run::run(seed)].map(|run| run.map_err(|failed| failed.reason));
         assert_eq!(runs[0], runs[1], "seed {seed}");
     }

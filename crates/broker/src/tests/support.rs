@@ -7,13 +7,16 @@ use keld_controller::{Command, Reply};
 use keld_env::sim::{Process, SimDisk, Simulation};
 use keld_env::{Address, Disk, Env, Stream};
 use keld_log::{LogDirectory, MetaProperties};
+use keld_metadata::ConfigResourceType;
 use keld_record::{BatchBuilder, BatchProducer, Compression};
 use keld_types::{BrokerId, ClusterId, DirectoryId, ErrorCode, TopicId, Uuid};
-use keld_wire::messages::CreateTopicsRequest;
 use keld_wire::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
+use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
+use keld_wire::messages::{CreateTopicsRequest, DescribeConfigsRequest};
 use keld_wire::{ApiKey, Decode, Decoder, Encode, Encoder, RequestHeader, ResponseHeader, Rpc};
+use serde_json::Value;
 use std::future::poll_fn;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -28,6 +31,20 @@ pub(super) struct World {
     pub(super) process: Process,
     pub(super) client: Process,
     pub(super) node: Arc<Node>,
+}
+
+/// What the node answers to a question of `keld_figures`.
+pub(super) async fn figures(env: &Env, question: &str) -> Vec<Value> {
+    let resource = DescribeConfigsResource {
+        resource_type: ConfigResourceType::Broker.id(),
+        resource_name: "1".into(),
+        configuration_keys: Some(vec![format!("keld.figures.{question}").into()]),
+        ..Default::default()
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let told = Client::connect(env).await.call(request, 4).await;
+    let lines = told.results[0].configs.iter().filter_map(|entry| entry.value.as_ref());
+    lines.map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// Formats the directories of a cluster of one.

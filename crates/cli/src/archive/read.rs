@@ -104,6 +104,8 @@ pub(crate) struct Reader {
     pub(crate) length: u64,
     /// The head of the last frame that was whole.
     head: Option<Head>,
+    /// Memory for the next payload.
+    spare: Vec<u8>,
 }
 
 impl Reader {
@@ -111,33 +113,43 @@ impl Reader {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
         let file = BufReader::with_capacity(BUFFER_BYTES, file);
-        Ok(Self { file, at: 0, length, head: None })
+        Ok(Self { file, at: 0, length, head: None, spare: Vec::new() })
     }
 
     /// The next entry; `None` at the end.
     pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
+        Ok(self.next_of()?.map(|(entry, _)| entry))
+    }
+
+    /// The same with the payload that it is made of.
+    fn next_of(&mut self) -> io::Result<Option<(Entry, Bytes)>> {
         if self.at >= self.length {
             return Ok(None);
         }
         let at = self.at;
-        let Some(head) = head(&mut self.file)? else { return self.skip(at).map(Some) };
+        let Some(head) = head(&mut self.file)? else {
+            return self.skip(at).map(|entry| Some((entry, Bytes::new())));
+        };
         let damage = |is_cut| {
             let lost = Some((head.partition, head.first, head.next, head.records));
             let lost = lost.filter(|_| head.kind == Kind::Records);
-            Ok(Some(Entry::Damage(Damage { at, lost, is_cut })))
+            Ok(Some((Entry::Damage(Damage { at, lost, is_cut }), Bytes::new())))
         };
         let end = at + HEAD as u64 + u64::from(head.length);
         if end > self.length {
             self.at = self.length;
             return damage(true);
         }
+        let mut payload = std::mem::take(&mut self.spare);
+        payload.clear();
         // No more than the file has, as was just seen.
-        let mut payload = Vec::with_capacity(usize::try_from(head.length).unwrap_or(0));
+        payload.reserve_exact(usize::try_from(head.length).unwrap_or(0));
         self.file.by_ref().take(head.length.into()).read_to_end(&mut payload)?;
         self.at = end;
-        let Some(entry) = entry(&head, payload) else { return damage(false) };
+        let payload = Bytes::from(payload);
+        let Some(entry) = entry(&head, &payload) else { return damage(false) };
         self.head = Some(head);
-        Ok(Some(entry))
+        Ok(Some((entry, payload)))
     }
 
     /// Where there is no head: goes on at the next one that is whole, or at the end.
@@ -169,15 +181,15 @@ fn head(file: &mut impl Read) -> io::Result<Option<Head>> {
 }
 
 /// What a payload says; `None` when it is damaged.
-fn entry(head: &Head, payload: Vec<u8>) -> Option<Entry> {
-    if crc32c(&payload) != head.sum {
+fn entry(head: &Head, payload: &Bytes) -> Option<Entry> {
+    if crc32c(payload) != head.sum {
         return None;
     }
     Some(match head.kind {
-        Kind::Topic => Entry::Topic(SavedTopic::from_json(&payload)?),
+        Kind::Topic => Entry::Topic(SavedTopic::from_json(payload)?),
         Kind::End => Entry::End,
         Kind::Records => {
-            let batches = stored_batches(Bytes::from(payload)).collect::<Result<_, _>>().ok()?;
+            let batches = stored_batches(payload.clone()).collect::<Result<_, _>>().ok()?;
             Entry::Records { partition: head.partition, batches }
         }
     })
@@ -204,7 +216,7 @@ fn find(file: &mut impl Read, wanted: &[u8]) -> io::Result<Option<u64>> {
 pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<Contents> {
     let mut reader = Reader::open(path)?;
     let mut contents = Contents::default();
-    while let Some(entry) = reader.next()? {
+    while let Some((entry, payload)) = reader.next_of()? {
         match entry {
             Entry::Damage(damage) => {
                 contents.is_complete = false;
@@ -220,6 +232,8 @@ pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<
                 contents.whole = reader.at;
             }
         }
+        // Nothing else holds it now, so that this is no copy.
+        reader.spare = Vec::from(payload);
         tell(reader.at, reader.length);
     }
     Ok(contents)
@@ -244,7 +258,7 @@ pub(super) fn survey_heads(file: &mut File) -> io::Result<Contents> {
         if head.kind == Kind::Topic || is_last(end) {
             let mut payload = Vec::new();
             reader.by_ref().take(head.length.into()).read_to_end(&mut payload)?;
-            match entry(&head, payload).filter(|_| end <= length) {
+            match entry(&head, &Bytes::from(payload)).filter(|_| end <= length) {
                 Some(Entry::Topic(topic)) => contents.topic = Some(topic),
                 Some(_) => {}
                 None => {

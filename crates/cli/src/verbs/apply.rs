@@ -6,8 +6,10 @@ mod cluster;
 mod folder;
 mod names;
 mod owned;
+mod pipes;
 mod plan;
 mod schemas;
+mod setting;
 mod users;
 
 use std::path::PathBuf;
@@ -21,10 +23,10 @@ use self::cluster::Cluster;
 use self::folder::Folder;
 use self::plan::{Aim, Plan, plan};
 use super::{Connect, Shown};
+use crate::Lent;
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
-use crate::registry::OpenRegistry;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -41,8 +43,11 @@ The folder has any of these; of a part that it does not have, it says nothing:
                            read=topic:orders, group:billing and quotas such as
                            producer_byte_rate=1048576; *.properties: everybody
   clients/ID.properties    quotas of a client id
+  pipes/NAME.properties    what `keld pipe create` takes
+  classes.properties       what `keld pipe classes` takes
   owned                    what --prune may delete whole, a line each, such as
-                           topic:orders.*, user:anna, client:*, subject:*;
+                           topic:orders.*, user:anna, client:*, subject:*,
+                           pipe:*;
                            without this file every topic and nothing else";
 
 #[derive(Debug, Args)]
@@ -68,12 +73,7 @@ pub(super) struct Apply {
     shown: Shown,
 }
 
-pub(super) async fn run(
-    console: &mut Console,
-    env: &Env,
-    apply: Apply,
-    open: OpenRegistry,
-) -> Outcome {
+pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Lent) -> Outcome {
     let Apply { folder, prune, secrets, dry_run, plan: agreed, connect, shown } = apply;
     let wanted = Folder::read(&folder)?;
     let aim = Aim { prune, secrets };
@@ -82,11 +82,13 @@ pub(super) async fn run(
         Some(_) => {
             // Tells at once if no broker answers.
             admin.describe_cluster(false).await?;
-            Some(open(env, admin.client().clone()))
+            Some((lent.registry)(env, admin.client().clone()))
         }
         None => None,
     };
-    let cluster = Cluster { admin, registry };
+    let is_about_pipes = wanted.pipes.is_some() || wanted.classes.is_some();
+    let pipes = is_about_pipes.then(|| (lent.pipes)(env, admin.client().clone()));
+    let cluster = Cluster { admin, registry, pipes };
     let plan = plan(&wanted, &cluster.look(&wanted).await?, aim)?;
     // What the brokers refuse is known before anything is changed.
     for change in &plan.changes {

@@ -8,6 +8,7 @@ mod moves;
 mod plan;
 mod rebalance;
 mod report;
+mod slow;
 mod survey;
 
 use clap::Subcommand;
@@ -28,6 +29,8 @@ Examples:
   keld cluster drain 3 --dry-run
   keld cluster rebalance --execute --throttle 50000000
   keld cluster moves --watch
+  keld cluster moves --cancel
+  keld cluster slow                  # the slowest requests of the last hour
   keld cluster info
   keld cluster quorum
   keld cluster features -o json
@@ -49,6 +52,10 @@ pub(super) enum Cluster {
     /// Say what is wrong and what to do about it; exit status 0 means healthy.
     #[command(after_help = HEALTH_EXAMPLES)]
     Health {
+        /// Warn of volumes with less than this part free, in percent
+        #[arg(long, value_name = "PERCENT", env = "KELD_FREE_MIN", default_value_t = 10)]
+        #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
+        free_min: u8,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -60,14 +67,24 @@ pub(super) enum Cluster {
     Drain(drain::Drain),
     /// Move replicas and leaders until brokers hold about as much each.
     Rebalance(rebalance::Rebalance),
-    /// Show replicas that are on their way to other brokers, and how far they are.
+    /// Show replicas that are on their way to other brokers, and how far they are; or stop them.
     Moves {
+        /// Leave partitions where they were: those named as TOPIC-PARTITION, or all.
+        #[arg(long, value_name = "PARTITION", num_args = 0.., conflicts_with = "watch")]
+        cancel: Option<Vec<String>>,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         shown: Shown,
         #[command(flatten)]
         watch: Watch,
+    },
+    /// Show the slowest requests of the last hour, and what they waited for.
+    Slow {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: Shown,
     },
     /// Show the cluster's id and brokers.
     Info {
@@ -108,19 +125,23 @@ pub(super) enum Cluster {
 
 pub(super) async fn run(console: &mut Console, env: &Env, verb: Cluster) -> Outcome {
     let (rows, shown) = match verb {
-        Cluster::Health { connect, shown, watch } => {
+        Cluster::Health { free_min, connect, shown, watch } => {
             let admin = connect.admin_with(env, &HEALTH_PATIENCE)?;
             let form = shown.form();
             let mut watching = watch.start(console, env)?;
             loop {
-                let answer = health::run(console, &admin, form).await;
+                let answer = health::run(console, &admin, free_min, form).await;
                 if let Some(outcome) = watching.end(console, answer).await {
                     return outcome;
                 }
             }
         }
-        Cluster::Moves { connect, shown, watch } => {
+        Cluster::Moves { cancel, connect, shown, watch } => {
             let admin = connect.admin(env)?;
+            if let Some(wanted) = cancel {
+                connect.confirm(console, "stop moving partitions")?;
+                return moves::cancel(console, &admin, &wanted, &shown).await;
+            }
             let mut watching = watch.start(console, env)?;
             loop {
                 let answer = moves::run(console, &admin, shown.form()).await;
@@ -128,6 +149,9 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Cluster) -> Outc
                     return outcome;
                 }
             }
+        }
+        Cluster::Slow { connect, shown } => {
+            return slow::run(console, &connect.admin(env)?, shown.form()).await;
         }
         Cluster::Drain(verb) => return drain::run(console, env, verb).await,
         Cluster::Rebalance(verb) => return rebalance::run(console, env, verb).await,

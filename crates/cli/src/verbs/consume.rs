@@ -2,9 +2,13 @@
 //! the last ones, or those that somebody looks for.
 
 mod latest;
+mod pages;
 mod places;
 mod scan;
 mod share;
+mod shown;
+mod tail;
+mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +23,12 @@ use keld_config::Properties;
 use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel, TopicPartition};
 
-pub(super) use self::places::Start;
-use self::places::{offsets, partitions, position};
+pub use self::pages::Records;
+pub(super) use self::places::{Start, bounds, within};
+use self::places::{at_time, offsets, partitions, position};
+pub use self::shown::{Piece, Wanted};
+pub use self::tail::Tail;
+pub use self::write::write_record;
 use super::{Connect, Topics};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
@@ -312,12 +320,11 @@ async fn ends(
     until_ms: Option<i64>,
     isolation: IsolationLevel,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let mut ends = offsets(admin, partitions, OffsetSpec::Latest, isolation).await?;
-    if let Some(ms) = until_ms {
-        let found = offsets(admin, partitions, OffsetSpec::Timestamp(ms), isolation).await?;
-        ends.extend(found.into_iter().filter(|(_, offset)| *offset >= 0));
+    let ends = offsets(admin, partitions, OffsetSpec::Latest, isolation).await?;
+    match until_ms {
+        Some(ms) => at_time(admin, ends, ms, isolation).await,
+        None => Ok(ends),
     }
-    Ok(ends)
 }
 
 /// What was looked at.

@@ -3,6 +3,7 @@
 mod describe;
 mod explain;
 mod kinds;
+mod letters;
 mod progress;
 mod redrive;
 
@@ -14,10 +15,12 @@ use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel, TopicPartition};
 use serde_json::json;
 
-use self::describe::{Measure, Measured};
-use self::kinds::{Offsets, committed, described, set};
-pub(super) use self::progress::Progress;
-use super::consume::Start;
+pub(super) use self::describe::Measure;
+use self::describe::Measured;
+pub(super) use self::explain::{Open, open, reasons};
+pub(super) use self::kinds::described;
+use self::kinds::{Offsets, committed, set};
+use super::consume::{Start, within};
 use super::watch::Watch;
 use super::{Connect, Shown, Topics};
 use crate::console::Console;
@@ -37,13 +40,16 @@ Examples:
   keld group reset billing orders --to 2026-05-01T00:00:00Z --execute
   keld group reset billing orders --to 2h                    # what came two hours ago, and all since
   keld group reset billing orders -p 3 --to -10              # the last ten of one partition
-  keld group redrive workers --to-source                     # records that were given up
+  keld group letters                                         # queues that gave records up
+  keld group redrive workers --to-source                     # these records, again
   keld group delete billing";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Group {
     /// List groups with their states, and how far they are behind.
     List {
+        /// Only these groups; all when left out.
+        groups: Vec<String>,
         /// Also lag in records and seconds, and whether it grows.
         #[arg(long)]
         lag: bool,
@@ -98,6 +104,13 @@ pub(super) enum Group {
     },
     /// Set the offsets of a group without members; shows them unless `--execute` is there.
     Reset(Reset),
+    /// Show share groups that keep dead letters, and how many wait.
+    Letters {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: Shown,
+    },
     /// Write records again that a share group gave up, from its dead letters.
     Redrive(redrive::Redrive),
     /// Delete groups without members.
@@ -136,9 +149,9 @@ pub(super) struct Reset {
 
 pub(super) async fn run(console: &mut Console, env: &Env, verb: Group) -> Outcome {
     match verb {
-        Group::List { lag, measure, connect, shown } => {
+        Group::List { groups, lag, measure, connect, shown } => {
             let measure = lag.then_some(&measure);
-            list(console, &connect.admin(env)?, measure, &shown).await
+            list(console, &connect.admin(env)?, &groups, measure, &shown).await
         }
         Group::Describe { group, measure, connect, shown } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
@@ -164,6 +177,9 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Group) -> Outcom
         Group::Reset(reset) => {
             let admin = reset.connect.admin(env)?;
             run_reset(console, env, &admin, &reset).await
+        }
+        Group::Letters { connect, shown } => {
+            letters::run(console, &connect.admin(env)?, shown.form()).await
         }
         Group::Redrive(verb) => redrive::run(console, env, verb).await,
         Group::Delete { groups, connect, shown } => {
@@ -191,14 +207,18 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Group) -> Outcom
     }
 }
 
-/// All groups; with a measure also how far each is behind, where it has offsets.
+/// All groups, or some; with a measure also how far each is behind, where it has offsets.
 async fn list(
     console: &mut Console,
     admin: &Admin,
+    wanted: &[String],
     measure: Option<&Measure>,
     shown: &Shown,
 ) -> Outcome {
-    let groups = admin.list_groups(&[], &[]).await?;
+    let mut groups = admin.list_groups(&[], &[]).await?;
+    if !wanted.is_empty() {
+        groups.retain(|found| wanted.iter().any(|name| name == found.group.as_str()));
+    }
     let mut columns = vec!["group", "state", "type", "protocol"];
     let measured = match measure {
         Some(measure) => {
@@ -425,12 +445,6 @@ impl Target {
     }
 }
 
-/// The offset of a number, negative ones counted from the end, where there are records.
-fn within(number: i64, (low, high): (i64, i64)) -> i64 {
-    let offset = if number < 0 { high.saturating_add(number) } else { number };
-    offset.min(high).max(low)
-}
-
 #[cfg(test)]
 mod tests {
     use keld_types::{PartitionIndex, TopicName};
@@ -478,12 +492,5 @@ mod tests {
         for bad in ["stored", "soon", "", "-", "-Px"] {
             assert!(Target::parse(bad).is_err(), "{bad}");
         }
-    }
-
-    #[test]
-    fn negative_offsets_count_from_the_end() {
-        assert_eq!(within(-10, (3, 100)), 90);
-        assert_eq!(within(-200, (3, 100)), 3);
-        assert_eq!([0, 50, 101].map(|number| within(number, (3, 100))), [3, 50, 100]);
     }
 }

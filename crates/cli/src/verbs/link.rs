@@ -107,11 +107,6 @@ pub(super) struct Several {
     shown: Shown,
 }
 
-/// Whether a setting belongs to a link or a mirror: those are no settings to copy, or to remove.
-pub(super) fn is_of_links(setting: &str) -> bool {
-    setting.starts_with("keld.link.") || setting.starts_with("keld.mirror.")
-}
-
 pub(super) async fn run(console: &mut Console, env: &Env, verb: Link) -> Outcome {
     match verb {
         Link::Create(create) => create::run(console, env, create).await,

@@ -71,6 +71,11 @@ enum Verb {
         #[arg(long)]
         deleted: bool,
     },
+    /// Show the versions of a subject.
+    Versions {
+        /// The subject.
+        subject: String,
+    },
     /// Print a schema.
     Get {
         /// The subject, or an id.
@@ -199,6 +204,21 @@ async fn carry_out(
             }
             all
         }
+        Verb::Versions { subject } => {
+            let path = ["subjects", subject.as_str(), "versions"];
+            let numbers = ask(registry, "GET", &path, &[], Value::Null).await?;
+            let mut all = Vec::new();
+            for number in numbers.as_array().into_iter().flatten().map(Value::to_string) {
+                let path = ["subjects", subject.as_str(), "versions", &number];
+                all.push(ask(registry, "GET", &path, &[], Value::Null).await?);
+            }
+            let all = Value::Array(all);
+            if form == Form::Table {
+                rows(&all).print(console, form);
+                return Ok(());
+            }
+            all
+        }
         Verb::Get { subject, version } => {
             let by_id = subject.parse::<i32>().is_ok();
             let path = if by_id {
@@ -228,7 +248,7 @@ async fn carry_out(
             let answer = may_follow(registry, &sent.subject, sent.body(console)?).await?;
             let is_compatible = answer["is_compatible"] == true;
             if form == Form::Json {
-                console.line(format!("{answer:#}"));
+                console.json(answer);
             } else if is_compatible {
                 console.line(format!("the schema may follow those of {}", sent.subject));
             } else {
@@ -261,7 +281,7 @@ async fn carry_out(
             setting(registry, "mode", subject, body).await?
         }
     };
-    console.line(format!("{answer:#}"));
+    console.json(answer);
     Ok(())
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Secure) -> Outco
     };
     let is_secure = findings.keys().all(|finding| finding.level == Level::Note);
     match verb.shown.form() {
-        Form::Json => console.line(format!("{:#}", as_json(&what, &findings, is_secure))),
+        Form::Json => console.json(as_json(&what, &findings, is_secure)),
         Form::Table => print(console, &what, &findings),
     }
     if is_secure { Ok(()) } else { Err(Failure::Silent) }

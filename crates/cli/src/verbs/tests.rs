@@ -11,7 +11,8 @@ fn call(words: &[&str]) -> (i32, String, String) {
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
     let (mut console, out, err) = Console::buffers("");
     let code = runtime.block_on(async move {
-        run(&mut console, &env, &words, |_, _| panic!("no schemas")).await
+        let lent = Lent { registry: |_, _| panic!("no schemas"), pipes: |_, _| panic!("no pipes") };
+        run(&mut console, &env, &words, lent).await
     });
     (code.expect("no panic"), out.text(), err.text())
 }

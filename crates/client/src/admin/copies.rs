@@ -1,6 +1,7 @@
 //! What single replicas have, to compare them.
 
 use super::{Admin, ApiResult};
+use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use keld_record::BatchHeader;
 use keld_types::{BrokerId, Offset, PartitionIndex, TopicName, TopicPartition};
@@ -59,7 +60,7 @@ impl Admin {
         });
         let request = FetchRequest {
             replica_id: -1,
-            max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: in_ms(wait),
             min_bytes: 1,
             max_bytes: ANSWER_BYTES_MAX,
             session_epoch: -1,

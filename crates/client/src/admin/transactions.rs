@@ -2,6 +2,7 @@
 
 use super::{Admin, ApiResult, by_topic, check};
 use crate::client::Coordinated;
+use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use futures_util::future::join_all;
 use keld_types::{
@@ -312,7 +313,7 @@ impl Admin {
         let timeout = self.client.config().request_timeout;
         let request = InitProducerIdRequest {
             transactional_id: Some(Str::from(id.as_str())),
-            transaction_timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+            transaction_timeout_ms: in_ms(timeout),
             ..InitProducerIdRequest::default()
         };
         let version = InitProducerIdRequest::LATEST_STABLE_VERSION;

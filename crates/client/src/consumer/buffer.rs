@@ -92,7 +92,7 @@ impl Buffer {
                 }
                 continue;
             };
-            let header = *batch.header();
+            let header = batch.header();
             match records.next() {
                 Some(Ok(record)) => {
                     if record.offset < self.position {

@@ -27,6 +27,8 @@ pub struct ConsumerConfig {
     pub instance_id: Option<String>,
     /// `partition.assignment.strategy`, best first.
     pub assignors: Vec<Assignor>,
+    /// What members of the group must have in common beside the strategy: others are refused.
+    pub kin: Option<String>,
     /// `enable.auto.commit`.
     pub auto_commit: bool,
     /// `auto.commit.interval.ms`.
@@ -61,6 +63,7 @@ impl Default for ConsumerConfig {
             group: None,
             instance_id: None,
             assignors: vec![Assignor::Range, Assignor::CooperativeSticky],
+            kin: None,
             auto_commit: true,
             auto_commit_interval: Duration::from_secs(5),
             offset_reset: OffsetReset::Latest,

@@ -9,6 +9,7 @@
 use super::buffer::{Aborted, Buffer};
 use super::{Consumer, ConsumerRecord};
 use crate::client::Client;
+use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -186,7 +187,7 @@ impl Consumer {
         }
         FetchRequest {
             replica_id: -1,
-            max_wait_ms: i32::try_from(self.config.fetch_wait_max.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: in_ms(self.config.fetch_wait_max),
             min_bytes: self.config.fetch_bytes_min,
             max_bytes: self.config.fetch_bytes_max,
             isolation_level: match self.config.isolation {

@@ -16,6 +16,7 @@ use crate::assignor::{
     write_subscription,
 };
 use crate::client::Client;
+use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use keld_env::Monotonic;
 use keld_transport::timer;
@@ -34,6 +35,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 const PROTOCOL_TYPE: &str = "consumer";
+/// Stands between the strategy's name and what members have in common.
+const KIN: char = ':';
 /// How much longer than the rebalance a JoinGroup request may take.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
@@ -57,6 +60,7 @@ struct Shared {
     id: GroupId,
     instance_id: Option<String>,
     assignors: Vec<Assignor>,
+    kin: Option<String>,
     session_timeout: Duration,
     heartbeat_interval: Duration,
     poll_interval_max: Duration,
@@ -173,6 +177,7 @@ impl Group {
             id,
             instance_id: config.instance_id.clone(),
             assignors: config.assignors.clone(),
+            kin: config.kin.clone(),
             session_timeout: config.session_timeout,
             heartbeat_interval: config.heartbeat_interval,
             poll_interval_max: config.poll_interval_max,
@@ -439,8 +444,8 @@ async fn join_once(
     };
     let request = JoinGroupRequest {
         group_id: Str::from(shared.id.as_str()),
-        session_timeout_ms: millis(shared.session_timeout),
-        rebalance_timeout_ms: millis(shared.poll_interval_max),
+        session_timeout_ms: in_ms(shared.session_timeout),
+        rebalance_timeout_ms: in_ms(shared.poll_interval_max),
         member_id: Str::from(&member_id),
         group_instance_id: shared.instance_id.as_ref().map(Str::from),
         protocol_type: Str::from_static(PROTOCOL_TYPE),
@@ -448,7 +453,10 @@ async fn join_once(
             .assignors
             .iter()
             .map(|assignor| JoinGroupRequestProtocol {
-                name: Str::from_static(assignor.name()),
+                name: match &shared.kin {
+                    Some(kin) => Str::from(format!("{}{KIN}{kin}", assignor.name())),
+                    None => Str::from_static(assignor.name()),
+                },
                 metadata: write_subscription(&subscription, assignor.is_cooperative()),
                 ..JoinGroupRequestProtocol::default()
             })
@@ -501,7 +509,8 @@ async fn lead(
     response: &JoinGroupResponse,
 ) -> Result<(Vec<SyncGroupRequestAssignment>, BTreeMap<TopicName, usize>), ClientError> {
     let name = response.protocol_name.as_deref().unwrap_or_default();
-    let assignor = Assignor::from_name(name).ok_or_else(|| ClientError::Api {
+    let strategy = name.split(KIN).next().unwrap_or_default();
+    let assignor = Assignor::from_name(strategy).ok_or_else(|| ClientError::Api {
         what: "leading the group".to_owned(),
         error: ApiError {
             code: ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
@@ -613,8 +622,4 @@ async fn heartbeats(shared: Arc<Shared>) {
             }
         }
     }
-}
-
-fn millis(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

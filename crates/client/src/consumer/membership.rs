@@ -6,14 +6,16 @@ use crate::error::ClientError;
 use crate::metadata::ClusterMetadata;
 use keld_types::{ErrorCode, TopicName, TopicPartition};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl Consumer {
     /// Refreshes metadata when it is old, or a subscription needs topics that are not known.
     pub(super) async fn keep_metadata(&mut self) -> Result<(), ClientError> {
         let is_stale = self.client.is_stale();
-        match self.subscription.clone() {
+        match &self.subscription {
             Subscription::Matching(filter) => {
                 if is_stale || self.matched.is_empty() {
+                    let filter = Arc::clone(filter);
                     let metadata = self.client.refresh_all().await?;
                     let matched: BTreeSet<TopicName> = metadata
                         .topics
@@ -34,6 +36,7 @@ impl Consumer {
                 let known = self.client.metadata();
                 let is_missing = topics.iter().any(|topic| !known.topics.contains_key(topic));
                 if is_stale || is_missing {
+                    let topics = topics.clone();
                     let create = self.config.create_topics;
                     let known = self.client.refresh_topics(topics.iter().cloned(), create).await?;
                     self.check_refused(&known)?;
@@ -43,11 +46,12 @@ impl Consumer {
                 }
             }
             Subscription::Manual | Subscription::None => {
-                let topics: BTreeSet<TopicName> =
-                    self.reading.keys().map(|partition| partition.topic.clone()).collect();
                 let known = self.client.metadata();
-                let is_missing = topics.iter().any(|topic| !known.topics.contains_key(topic));
+                let mut topics = self.reading.keys().map(|partition| &partition.topic);
+                let is_missing = topics.any(|topic| !known.topics.contains_key(topic));
                 if is_stale || is_missing {
+                    let topics: BTreeSet<TopicName> =
+                        self.reading.keys().map(|partition| partition.topic.clone()).collect();
                     let known = self.client.refresh_topics(topics, false).await?;
                     self.check_refused(&known)?;
                     if is_missing {
@@ -105,17 +109,21 @@ impl Consumer {
 
     /// Begins to join when the group asks for it.
     pub(super) async fn keep_membership(&mut self) -> Result<(), ClientError> {
-        let topics = match &self.subscription {
-            Subscription::Topics(topics) => topics.clone(),
-            Subscription::Matching(_) => self.matched.clone(),
-            Subscription::Manual | Subscription::None => return Ok(()),
-        };
+        if !self.is_subscribed() {
+            return Ok(());
+        }
         let Some(group) = &self.group else { return Ok(()) };
         group.check_fatal()?;
         self.give_up_lost();
-        let Some(group) = &self.group else { return Ok(()) };
-        let is_due = group.needs_join() && !topics.is_empty();
-        if !is_due {
+        let Some(group) = self.group.as_ref().filter(|group| group.needs_join()) else {
+            return Ok(());
+        };
+        let topics = match &self.subscription {
+            Subscription::Topics(topics) => topics.clone(),
+            Subscription::Matching(_) => self.matched.clone(),
+            Subscription::Manual | Subscription::None => BTreeSet::new(),
+        };
+        if topics.is_empty() {
             return Ok(());
         }
         if let Some(at) = group.join_not_before()

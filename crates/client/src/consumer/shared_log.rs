@@ -8,7 +8,8 @@
 use super::ConsumerRecord;
 use super::buffer::{Aborted, Buffer};
 use crate::client::Client;
-use crate::error::ClientError;
+use crate::config::in_ms;
+use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
 use keld_record::{BatchBuilder, Compression, RecordBatch};
 use keld_types::{BrokerId, ErrorCode, IsolationLevel, Offset, ProducerId, TopicPartition};
@@ -37,6 +38,8 @@ pub struct SharedLog {
     reader: Client,
     writer: Client,
     partition: TopicPartition,
+    /// Most bytes of one read.
+    read_bytes_max: i32,
 }
 
 /// What one read brought.
@@ -79,7 +82,13 @@ pub enum Append {
 impl SharedLog {
     /// The partition over connections of its own.
     pub fn new(client: &Client, partition: TopicPartition) -> Self {
-        Self { reader: client.separate(), writer: client.separate(), partition }
+        let (reader, writer) = (client.separate(), client.separate());
+        Self { reader, writer, partition, read_bytes_max: READ_BYTES_MAX }
+    }
+
+    /// The partition over the client's own connections, for reads of so many bytes that do not wait.
+    pub fn sharing(client: &Client, partition: TopicPartition, read_bytes_max: i32) -> Self {
+        Self { reader: client.clone(), writer: client.clone(), partition, read_bytes_max }
     }
 
     /// Committed records from an offset on, waiting up to `wait` for the first.
@@ -157,9 +166,9 @@ impl SharedLog {
         let leader = self.leader(&self.reader).await?;
         let request = FetchRequest {
             replica_id: -1,
-            max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: in_ms(wait),
             min_bytes: 1,
-            max_bytes: READ_BYTES_MAX,
+            max_bytes: self.read_bytes_max,
             isolation_level: i8::from(isolation == IsolationLevel::ReadCommitted),
             session_epoch: -1,
             topics: vec![FetchTopic {
@@ -167,7 +176,7 @@ impl SharedLog {
                 partitions: vec![FetchPartition {
                     partition: self.partition.partition.get(),
                     fetch_offset: from.get(),
-                    partition_max_bytes: READ_BYTES_MAX,
+                    partition_max_bytes: self.read_bytes_max,
                     ..FetchPartition::default()
                 }],
                 ..FetchTopic::default()
@@ -254,7 +263,7 @@ impl SharedLog {
         };
         let request = ProduceRequest {
             acks: -1,
-            timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+            timeout_ms: in_ms(timeout),
             topic_data: vec![TopicProduceData {
                 name: Str::from(self.partition.topic.as_str()),
                 partition_data: vec![data.with_expected_offset(expected)],
@@ -270,7 +279,10 @@ impl SharedLog {
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             return Ok(Append::Moved);
         }
-        self.checked(&self.writer, data.error_code)?;
+        if let Err(error) = ApiError::check(data.error_code, data.error_message.as_deref()) {
+            self.writer.make_stale();
+            return Err(ClientError::Api { what: self.partition.to_string(), error });
+        }
         if data.base_offset != expected.get() {
             return Err(ClientError::Unsupported {
                 broker: format!("broker {leader}"),
@@ -307,7 +319,7 @@ impl SharedLog {
     }
 
     fn refusal(&self, code: ErrorCode) -> ClientError {
-        let error = crate::error::ApiError { code, message: None };
+        let error = ApiError { code, message: None };
         ClientError::Api { what: self.partition.to_string(), error }
     }
 

@@ -13,7 +13,8 @@ mod transaction;
 
 pub(crate) use transaction::Enlistment;
 
-use super::batch::{Batch, BatchBytes, BatchCore, Identity, Incomplete, OpenBatch, Pending};
+use super::batch::{Batch, BatchBytes, BatchCore, Identity, Incomplete, OpenBatch};
+use super::delivery::{Delivery, Promise};
 use super::partitioner::partition_for_key;
 use super::{ProducerConfig, ProducerRecord};
 use crate::error::{ApiError, ClientError};
@@ -158,7 +159,7 @@ impl Accumulator {
     ) -> Result<TopicPartition, ClientError> {
         let missing = |reason: String| ClientError::Topic { topic: topic.name.clone(), reason };
         let partition = if let Some(partition) = record.partition {
-            if !topic.partitions.iter().any(|known| known.index == partition) {
+            if topic.partition(partition).is_none() {
                 let count = topic.partitions.len();
                 return Err(missing(format!("has {count} partitions, no partition {partition}")));
             }
@@ -206,12 +207,15 @@ impl Accumulator {
         &mut self,
         partition: TopicPartition,
         record: &ProducerRecord,
-        pending: Pending,
+        timestamp: i64,
         memory: OwnedSemaphorePermit,
-        now: Monotonic,
-    ) -> Result<bool, ClientError> {
+        now: impl FnOnce() -> Monotonic,
+    ) -> Result<(Delivery, bool), ClientError> {
         if self.is_closed {
             return Err(ClientError::Closed);
+        }
+        if let Some(failure) = self.transaction.as_ref().and_then(Transaction::failure) {
+            return Err(failure.clone());
         }
         let queue = self.queues.entry(partition).or_default();
         let mut is_ready = false;
@@ -223,8 +227,8 @@ impl Accumulator {
             queue.close_open();
             is_ready = true;
         }
-        let mut open = match queue.open.take() {
-            Some(mut open) => {
+        let open = match &mut queue.open {
+            Some(open) => {
                 open.core.memory.merge(memory);
                 open
             }
@@ -233,36 +237,30 @@ impl Accumulator {
                 self.next_id += 1;
                 self.incomplete.insert(id);
                 is_ready = true;
-                let core = BatchCore { id, first: 0, pending: Vec::new(), memory, created: now };
+                let core = BatchCore { id, promise: Promise::default(), memory, created: now() };
                 let builder = BatchBuilder::new(self.compression);
-                OpenBatch { builder: builder.transactional(self.transaction.is_some()), core }
+                let builder = builder.transactional(self.transaction.is_some());
+                queue.open.insert(OpenBatch { builder, core })
             }
         };
-        let appended = open.builder.append(
-            pending.timestamp,
-            record.key.as_deref(),
-            record.value.as_deref(),
-            &record.headers,
-        );
-        if let Err(error) = appended {
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        if let Err(error) = open.builder.append(timestamp, key, value, &record.headers) {
             // Only a record beyond 2 GiB gets here; what was in the batch stays.
             if open.builder.is_empty() {
                 self.incomplete.remove(open.core.id);
-            } else {
-                queue.open = Some(open);
+                queue.open = None;
             }
             return Err(ClientError::Record {
                 topic: record.topic.clone(),
                 reason: error.to_string(),
             });
         }
-        open.core.pending.push(pending);
+        let delivery = open.core.promise.add(timestamp);
         let is_full = open.builder.size() >= self.batch_bytes;
-        queue.open = Some(open);
         if is_full {
             queue.close_open();
         }
-        Ok(is_ready || is_full)
+        Ok((delivery, is_ready || is_full))
     }
 
     /// Adds a batch that exists already, behind everything that its partition has so far.
@@ -270,10 +268,9 @@ impl Accumulator {
         &mut self,
         partition: TopicPartition,
         (header, payload): (BatchHeader, Bytes),
-        pending: Pending,
         memory: OwnedSemaphorePermit,
         now: Monotonic,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Delivery, ClientError> {
         if self.is_closed {
             return Err(ClientError::Closed);
         }
@@ -282,15 +279,18 @@ impl Accumulator {
         let id = self.next_id;
         self.next_id += 1;
         self.incomplete.insert(id);
+        // A single answer is waited for: that of its first record.
+        let mut promise = Promise::default();
+        let delivery = promise.add(header.max_timestamp);
         queue.closed.push_back(Batch {
-            core: BatchCore { id, first: 0, pending: vec![pending], memory, created: now },
+            core: BatchCore { id, promise, memory, created: now },
             bytes: BatchBytes::Stored(header, payload),
             attempts: 0,
             sequence: None,
             may_be_written: false,
             last_error: None,
         });
-        Ok(())
+        Ok(delivery)
     }
 
     /// Makes everything so far ready; gives what [`is_done_until`](Self::is_done_until) takes.
@@ -512,7 +512,7 @@ impl Accumulator {
         let code = error.code();
         let is_too_large = code == Some(ErrorCode::MESSAGE_TOO_LARGE);
         // One that came whole stays whole: a single answer is waited for.
-        if is_too_large && batch.core.pending.len() > 1 {
+        if is_too_large && batch.core.promise.count() > 1 {
             match batch.split(self.compression) {
                 Ok(second) => {
                     self.incomplete.insert(second.core.id);
@@ -562,7 +562,7 @@ impl Accumulator {
             transaction.fail(&error);
         }
         self.incomplete.remove(batch.core.id);
-        batch.fail_records(partition, &error, &record_errors);
+        batch.fail_records(partition, &error, record_errors);
         Advice::Nothing
     }
 }

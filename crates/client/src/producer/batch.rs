@@ -1,23 +1,17 @@
 //! Batches on their way: open, closed, compressed, split.
 
-use super::RecordMetadata;
+use super::delivery::{Fate, Promise};
 use crate::error::ClientError;
 use bytes::Bytes;
 use keld_env::Monotonic;
 use keld_record::{
-    BatchBuilder, BatchHeader, CompressionWithLevel, HEADER_LENGTH, RecordBatch, increment_sequence,
+    BatchBuilder, BatchHeader, BatchProducer, CompressionWithLevel, HEADER_LENGTH, RecordBatch,
+    increment_sequence,
 };
 use keld_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use keld_wire::{Records, RecordsPart};
 use std::collections::BTreeMap;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
-
-/// Whoever waits for one record.
-#[derive(Debug)]
-pub(super) struct Pending {
-    pub(super) done: oneshot::Sender<Result<RecordMetadata, ClientError>>,
-    pub(super) timestamp: i64,
-}
+use tokio::sync::OwnedSemaphorePermit;
 
 /// A batch that still takes records.
 #[derive(Debug)]
@@ -57,9 +51,8 @@ impl Incomplete {
 #[derive(Debug)]
 pub(super) struct BatchCore {
     pub(super) id: u64,
-    /// Records of the batch of this id that come before: 0 but for halves of a batch.
-    pub(super) first: usize,
-    pub(super) pending: Vec<Pending>,
+    /// Who is told what becomes of its records.
+    pub(super) promise: Promise,
     pub(super) memory: OwnedSemaphorePermit,
     pub(super) created: Monotonic,
 }
@@ -117,7 +110,7 @@ impl Batch {
 
     /// What batches of a partition are ordered by.
     pub(super) fn order(&self) -> (u64, usize) {
-        (self.core.id, self.core.first)
+        (self.core.id, self.core.promise.first())
     }
 
     /// How often it was sent.
@@ -142,6 +135,13 @@ impl Batch {
                 &mut **builder,
                 BatchBuilder::new(keld_record::Compression::None),
             );
+            // Written at once under the identity it is sent with, it need not be copied for that.
+            let builder = match identity.zip(self.sequence) {
+                Some((Identity { id, epoch }, base_sequence)) => {
+                    builder.producer(BatchProducer { id, epoch, base_sequence })
+                }
+                None => builder,
+            };
             let batch = builder.finish_batch().map_err(|error| {
                 ClientError::Misuse(format!("a batch cannot be built: {error}"))
             })?;
@@ -179,19 +179,8 @@ impl Batch {
         base_offset: Offset,
         log_append_time: Option<i64>,
     ) {
-        for (offset, pending) in (0i64..).zip(self.core.pending) {
-            let metadata = RecordMetadata {
-                partition: partition.clone(),
-                offset: if base_offset == Offset::NONE {
-                    base_offset
-                } else {
-                    base_offset + offset
-                },
-                timestamp: log_append_time.unwrap_or(pending.timestamp),
-            };
-            // Whoever sent the record may not care.
-            pending.done.send(Ok(metadata)).ok();
-        }
+        let partition = partition.clone();
+        self.core.promise.keep(Fate::Written { partition, base_offset, log_append_time });
     }
 
     /// What its records fail with: nobody may take one for missing that may be there.
@@ -210,9 +199,8 @@ impl Batch {
 
     /// Fails its records with just this error.
     pub(super) fn fail_with(self, error: &ClientError) {
-        for pending in self.core.pending {
-            pending.done.send(Err(error.clone())).ok();
-        }
+        let (error, record_errors) = (error.clone(), BTreeMap::new());
+        self.core.promise.keep(Fate::Failed { error, record_errors });
     }
 
     /// Fails the records a broker named with its words, the others with the batch.
@@ -220,20 +208,10 @@ impl Batch {
         self,
         partition: &TopicPartition,
         error: &ClientError,
-        record_errors: &BTreeMap<usize, String>,
+        record_errors: BTreeMap<usize, String>,
     ) {
         let error = self.verdict(partition, error);
-        for (index, pending) in self.core.pending.into_iter().enumerate() {
-            let mut error = error.clone();
-            if let ClientError::Api { error, .. } = &mut error {
-                if let Some(message) = record_errors.get(&index) {
-                    error.message = Some(message.clone());
-                } else if !record_errors.is_empty() {
-                    error.message = Some("other records of the same batch were refused".to_owned());
-                }
-            }
-            pending.done.send(Err(error)).ok();
-        }
+        self.core.promise.keep(Fate::Failed { error, record_errors });
     }
 
     /// Keeps the first half of the records and gives the second, for a broker that takes smaller
@@ -241,7 +219,7 @@ impl Batch {
     pub(super) fn split(&mut self, compression: CompressionWithLevel) -> Result<Self, ClientError> {
         let (left, right) = self.halves(compression)?;
         let count = left.record_count();
-        let moved = usize::try_from(count).unwrap_or(0).min(self.core.pending.len());
+        let kept = usize::try_from(count).unwrap_or(0);
         let permits = self.core.memory.num_permits() / 2;
         let memory = self.core.memory.split(permits).ok_or_else(|| {
             ClientError::Misuse("a batch without memory cannot be split".to_owned())
@@ -250,8 +228,7 @@ impl Batch {
         Ok(Self {
             core: BatchCore {
                 id: self.core.id,
-                first: self.core.first + moved,
-                pending: self.core.pending.split_off(moved),
+                promise: self.core.promise.split_off(kept),
                 memory,
                 created: self.core.created,
             },

@@ -4,6 +4,7 @@ use super::Shared;
 use super::accumulator::{Advice, Enlistment, Outcome};
 use super::batch::{Batch, Identity};
 use crate::client::Topics;
+use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -219,7 +220,7 @@ impl Sender {
         let request = ProduceRequest {
             transactional_id: transactional_id.map(|id| Str::from(id.as_str())),
             acks: acks.as_i16(),
-            timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+            timeout_ms: in_ms(timeout),
             topic_data: topics
                 .into_iter()
                 .map(|(name, partition_data)| TopicProduceData {

@@ -1,13 +1,15 @@
 //! The accumulator alone: when batches close, which partition keyless records take.
 
 use super::accumulator::{Accumulator, Outcome};
-use super::batch::{Identity, Pending};
+use super::batch::Identity;
 use super::*;
 use crate::error::ApiError;
 use crate::metadata::{PartitionMetadata, TopicMetadata};
 use keld_types::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::LazyLock;
+use std::task::Context;
 
 /// One for all records, as in a producer: their permits are merged.
 static MEMORY: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(100_000)));
@@ -39,10 +41,8 @@ fn tp(index: i32) -> TopicPartition {
 
 fn append(accumulator: &mut Accumulator, now_ms: u64) -> bool {
     let memory = Arc::clone(&MEMORY).try_acquire_many_owned(50).expect("there is room");
-    let (done, _) = oneshot::channel();
-    let pending = Pending { done, timestamp: 0 };
-    let now = Duration::from_millis(now_ms);
-    accumulator.append(tp(0), &record("0123456789"), pending, memory, now).expect("open")
+    let now = || Duration::from_millis(now_ms);
+    accumulator.append(tp(0), &record("0123456789"), 0, memory, now).expect("open").1
 }
 
 fn config() -> ProducerConfig {
@@ -142,7 +142,66 @@ fn a_closed_producer_takes_nothing() {
     accumulator.fail_all(&ClientError::Closed);
     assert!(accumulator.is_finished());
     let memory = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("there is room");
-    let pending = Pending { done: oneshot::channel().0, timestamp: 0 };
-    let refused = accumulator.append(tp(0), &record("x"), pending, memory, Duration::ZERO);
-    assert_eq!(refused, Err(ClientError::Closed));
+    let refused = accumulator.append(tp(0), &record("x"), 0, memory, || Duration::ZERO);
+    assert_eq!(refused.map(|_| ()), Err(ClientError::Closed));
+}
+
+/// What each record's delivery says: its offset, or why it failed.
+fn told(deliveries: Vec<Delivery>) -> Vec<Result<i64, String>> {
+    let told = deliveries.into_iter().map(|delivery| {
+        let told = futures_util::FutureExt::now_or_never(delivery).expect("it is known");
+        told.map(|at| at.offset.get()).map_err(|error| error.to_string())
+    });
+    told.collect()
+}
+
+#[test]
+fn each_record_is_told_what_became_of_it() {
+    let mut accumulator = Accumulator::new(&ProducerConfig { batch_bytes: 9_999, ..config() });
+    let send = |accumulator: &mut Accumulator| -> Vec<Delivery> {
+        let one = |_| {
+            let memory = Arc::clone(&MEMORY).try_acquire_many_owned(50).expect("there is room");
+            let appended = accumulator.append(tp(0), &record("x"), 7, memory, || Duration::ZERO);
+            appended.expect("open").0
+        };
+        (0..4).map(one).collect()
+    };
+    let refuse = |code, words: &[(usize, &str)]| {
+        let error = ApiError { code, message: None };
+        let words = words.iter().map(|(place, words)| (*place, (*words).to_owned()));
+        Outcome::Refused { error, record_errors: words.collect() }
+    };
+    let written = |base| Outcome::Written { base_offset: Offset::new(base), log_append_time: None };
+    let later = Duration::from_secs(1);
+    let next = |accumulator: &mut Accumulator| {
+        accumulator.flush();
+        assert_eq!(accumulator.ready(later), [tp(0)]);
+        let mut batch = accumulator.take(&tp(0)).expect("ready");
+        batch.encode(None).expect("encodes");
+        batch
+    };
+    // The broker takes no batch as large as this: it goes out in halves, the second one first.
+    let mut sent = send(&mut accumulator);
+    let whole = next(&mut accumulator);
+    accumulator.finish(&tp(0), whole, refuse(ErrorCode::MESSAGE_TOO_LARGE, &[]), later);
+    let (first, second) = (next(&mut accumulator), next(&mut accumulator));
+    let mut context = Context::from_waker(std::task::Waker::noop());
+    assert!(Pin::new(&mut sent[0]).poll(&mut context).is_pending());
+    accumulator.finish(&tp(0), second, written(12), later);
+    assert!(Pin::new(&mut sent[0]).poll(&mut context).is_pending());
+    accumulator.finish(&tp(0), first, written(10), later);
+    assert_eq!(told(sent), [Ok(10), Ok(11), Ok(12), Ok(13)]);
+
+    let sent = send(&mut accumulator);
+    let batch = next(&mut accumulator);
+    let refused = refuse(ErrorCode::INVALID_RECORD, &[(1, "no key")]);
+    accumulator.finish(&tp(0), batch, refused, later);
+    let told_of = told(sent);
+    let says =
+        |place: usize, words: &str| told_of[place].as_ref().expect_err("refused").contains(words);
+    assert!(says(1, "no key") && says(0, "other records") && says(3, "other records"));
+
+    let sent = send(&mut accumulator);
+    drop(accumulator);
+    assert!(told(sent).iter().all(|told| *told == Err(ClientError::Closed.to_string())));
 }

@@ -3,7 +3,7 @@
 
 use super::accumulator::Enlistment;
 use super::batch::Identity;
-use super::{Producer, ProducerConfig, ProducerRecord};
+use super::{Producer, ProducerConfig, ProducerRecord, known};
 use crate::client::Client;
 use crate::error::ClientError;
 use keld_types::{TopicPartition, TransactionalId};
@@ -46,8 +46,10 @@ impl Producer {
         record: &ProducerRecord,
     ) -> Result<TopicPartition, ClientError> {
         let shared = &*self.handle.shared;
-        let topic = shared.client.topic(&record.topic, shared.config.create_topics).await?;
+        let create = shared.config.create_topics;
+        let metadata = shared.client.metadata_with(&record.topic, create).await?;
+        let topic = known(&metadata, &record.topic)?;
         let random = &shared.client.env().random;
-        shared.accumulator().choose_partition(&topic, record, |bound| random.below(bound))
+        shared.accumulator().choose_partition(topic, record, |bound| random.below(bound))
     }
 }

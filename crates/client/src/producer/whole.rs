@@ -1,7 +1,7 @@
 //! Batches that exist already, such as those of another topic: sent as they are, compressed as they
 //! are, under this producer's identity.
 
-use super::{Delivery, Pending, Producer, ProducerConfig};
+use super::{Delivery, Producer, ProducerConfig};
 use crate::client::Client;
 use crate::error::ClientError;
 use bytes::Bytes;
@@ -10,7 +10,6 @@ use keld_record::{
 };
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition};
 use std::sync::Arc;
-use tokio::sync::oneshot;
 
 impl Producer {
     /// A producer of whole batches, idempotent whatever `acks` says.
@@ -53,13 +52,11 @@ impl Producer {
             .acquire_many_owned(permits)
             .await
             .map_err(|_| ClientError::Closed)?;
-        let (done, answer) = oneshot::channel();
-        let pending = Pending { done, timestamp: header.max_timestamp };
         let now = shared.client.env().clock.monotonic();
         let batch = (header, payload);
-        shared.accumulator().append_batch(partition.clone(), batch, pending, memory, now)?;
+        let delivery = shared.accumulator().append_batch(partition.clone(), batch, memory, now)?;
         shared.wake.notify_one();
-        Ok(Delivery { answer })
+        Ok(delivery)
     }
 }
 

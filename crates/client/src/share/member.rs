@@ -4,6 +4,7 @@
 use super::ShareConsumerConfig;
 use crate::client::Client;
 use crate::error::{ApiError, ClientError};
+use crate::heartbeats::Pace;
 use keld_types::{ErrorCode, GroupId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 use keld_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use keld_wire::{Message as _, Str};
@@ -151,8 +152,7 @@ impl Shared {
 
     /// Sends heartbeats until the consumer is gone or the group refuses it for good.
     async fn run(self: Arc<Self>) {
-        let clock = Arc::clone(&self.client.env().clock);
-        let mut attempt = 0;
+        let mut pace = Pace::default();
         loop {
             let (epoch, topics) = {
                 let state = self.state();
@@ -163,27 +163,12 @@ impl Shared {
                 (state.epoch, (!is_told).then(|| state.topics.clone()))
             };
             let answer = self.call(self.request(epoch, topics.as_ref())).await;
-            let pause = match answer.and_then(|answer| self.take(answer, topics)) {
-                Ok(pause) => {
-                    attempt = 0;
-                    pause
-                }
-                Err(error) if error.is_retriable() => {
-                    tracing::debug!(group = %self.group, %error, "heartbeat failed");
-                    attempt += 1;
-                    self.client.config().backoff(attempt)
-                }
-                Err(error) => {
-                    self.state().failure = Some(error);
-                    self.changed.notify_one();
-                    return;
-                }
-            };
-            let until = clock.monotonic() + pause;
-            tokio::select! {
-                biased;
-                () = self.news.notified() => {}
-                () = clock.sleep_until(until) => {}
+            let answered = answer.and_then(|answer| self.take(answer, topics));
+            let waited = pace.wait((&self.client, &self.group), answered, &self.news).await;
+            if let Err(error) = waited {
+                self.state().failure = Some(error);
+                self.changed.notify_one();
+                return;
             }
         }
     }

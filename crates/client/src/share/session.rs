@@ -1,6 +1,7 @@
 //! What one broker knows of this consumer: the partitions it reads there, and what it said of records.
 
 use super::{AcknowledgeType, ShareConsumerConfig};
+use crate::config::in_ms;
 use keld_env::Monotonic;
 use keld_types::{Offset, TopicIdPartition};
 use keld_wire::Str;
@@ -145,7 +146,7 @@ impl Session {
             group_id: Some(config.group.as_str().into()),
             member_id: Some(member.clone()),
             share_session_epoch: self.next_epoch(),
-            max_wait_ms: i32::try_from(config.fetch_wait_max.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: in_ms(config.fetch_wait_max),
             min_bytes: config.fetch_bytes_min,
             max_bytes: config.fetch_bytes_max,
             max_records: config.poll_records_max,

@@ -5,6 +5,7 @@
 use super::Ending;
 use super::error::TransactionError;
 use crate::client::{Client, Coordinated};
+use crate::config::in_ms;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
 use crate::producer::{Enlistment, Identity};
@@ -68,10 +69,9 @@ impl Coordinator {
         known: Option<Identity>,
     ) -> Result<Identity, TransactionError> {
         let known = known.unwrap_or(Identity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE });
-        let timeout_ms = self.transaction_timeout.as_millis();
         let request = InitProducerIdRequest {
             transactional_id: Some(self.name()),
-            transaction_timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX),
+            transaction_timeout_ms: in_ms(self.transaction_timeout),
             producer_id: known.id.get(),
             producer_epoch: known.epoch.get(),
             ..InitProducerIdRequest::default()

@@ -33,7 +33,8 @@ fn a_topic_option_shows_every_place_it_can_come_from() {
     let mut layers = layers("log.retention.hours=1");
     layers.dynamic_default = map(&[("log.retention.ms", "5000")]);
     let node = layers.node_config().expect("valid");
-    let entries = topic(&layers, &node, &map(&[("retention.ms", "07"), ("segment.ms", "9")]));
+    let entries =
+        topic(&layers, &node, &map(&[("retention.ms", "07"), ("segment.ms", "9")]), |_| true);
     let entry = find(&entries, "retention.ms");
     assert_eq!((entry.value.as_deref(), entry.source), (Some("7"), ConfigSource::Topic));
     assert_eq!(
@@ -45,7 +46,7 @@ fn a_topic_option_shows_every_place_it_can_come_from() {
             "Default log.retention.hours=168",
         ]
     );
-    let entries = topic(&layers, &node, &BTreeMap::new());
+    let entries = topic(&layers, &node, &BTreeMap::new(), |_| true);
     assert_eq!(find(&entries, "retention.ms").value.as_deref(), Some("5000"));
     let plain = find(&entries, "remote.storage.enable");
     assert_eq!((plain.source, plain.synonyms.len()), (ConfigSource::Default, 0));
@@ -58,7 +59,7 @@ fn the_durability_of_a_topic_comes_from_the_topic_or_from_the_broker() {
     let mut layers = layers("keld.durability=replicated");
     let described = |layers: &BrokerLayers, overrides: &[(&str, &str)]| {
         let node = layers.node_config().expect("valid");
-        places(find(&topic(layers, &node, &map(overrides)), "keld.durability"))
+        places(find(&topic(layers, &node, &map(overrides), |_| true), "keld.durability"))
     };
     assert_eq!(
         described(&layers, &[("keld.durability", "memory")]),
@@ -176,4 +177,19 @@ fn dynamic_changes_are_checked_as_kafka_checks_them() {
     let kept = layers
         .with_dynamic(&map(&[("log.roll.ms", "z"), ("log.segment.bytes", "2097152")]), &map(&[]));
     assert_eq!(kept.dynamic_default, map(&[("log.segment.bytes", "2097152")]));
+}
+
+#[test]
+fn secrets_are_known_by_their_names() {
+    for name in [
+        "ssl.keystore.password",
+        "sasl.jaas.config",
+        "listener.name.inner.scram-sha-512.sasl.jaas.config",
+        "no.such.setting",
+    ] {
+        assert!(is_secret(Scope::Broker, name), "{name}");
+    }
+    for name in ["log.retention.ms", "listener.name.inner.ssl.client.auth"] {
+        assert!(!is_secret(Scope::Broker, name), "{name}");
+    }
 }

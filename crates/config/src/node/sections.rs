@@ -561,6 +561,24 @@ impl ShareConfig {
     }
 }
 
+/// The console in a browser.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ConsoleConfig {
+    /// `keld.console.enable`
+    pub is_enabled: bool,
+    /// `keld.console.hosts`: names by which it is reached, beside those of the listeners.
+    pub hosts: Vec<String>,
+}
+
+impl ConsoleConfig {
+    pub(super) fn new(parsed: &Parsed) -> Self {
+        Self {
+            is_enabled: parsed.boolean("keld.console.enable"),
+            hosts: parsed.list("keld.console.hosts").to_vec(),
+        }
+    }
+}
+
 /// Where something is served by HTTP.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpListener {

@@ -196,13 +196,7 @@ impl Ground<'_> {
                 }
             }
             if !after.pattern.is_empty() {
-                compile(&after.pattern).map_err(|reason| {
-                    let pattern = &after.pattern;
-                    let message = format!(
-                        "SubscribedTopicRegex `{pattern}` is not a valid regular expression: {reason}."
-                    );
-                    Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
-                })?;
+                compile(&after.pattern).map_err(|reason| invalid(&after.pattern, &reason))?;
                 in_use.insert(&after.pattern);
             }
         }
@@ -224,12 +218,18 @@ impl Ground<'_> {
             .into_iter()
             .filter(|pattern| is_due || !group.patterns.contains_key(*pattern))
             .collect();
-        // One that another version took and this one cannot read matches what it did.
+        // One that another version took and this one cannot read, or gives up, matches what it did.
         let (wanted, expressions): (Vec<_>, Vec<_>) = wanted
             .into_iter()
             .filter_map(|pattern| Some((pattern, compile(pattern).ok()?)))
             .unzip();
-        for (pattern, topics) in wanted.into_iter().zip(match_topics(&expressions, self.cluster)) {
+        for (pattern, topics) in wanted.into_iter().zip(match_topics(expressions, self.cluster)) {
+            let Some(topics) = topics else {
+                if *pattern == after.pattern && before.pattern != after.pattern {
+                    return Err(invalid(pattern, "matching it takes too long"));
+                }
+                continue;
+            };
             if group.patterns.get(pattern).is_none_or(|known| known.topics != topics) {
                 matched.has_changed = true;
                 let found = Pattern { topics, version, matched_at_ms: now_ms };
@@ -243,4 +243,10 @@ impl Ground<'_> {
         }
         Ok(matched)
     }
+}
+
+fn invalid(pattern: &str, reason: &str) -> Refusal {
+    let message =
+        format!("SubscribedTopicRegex `{pattern}` is not a valid regular expression: {reason}.");
+    Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
 }

@@ -90,6 +90,17 @@ impl GroupShard {
         self.step(now)
     }
 
+    /// Shows every committed offset.
+    pub fn see_offsets(&self, mut see: impl FnMut(&GroupId, &TopicName, PartitionIndex, Offset)) {
+        for (group, topics) in self.offsets.groups() {
+            for (topic, partitions) in topics {
+                for (partition, committed) in partitions {
+                    see(group, topic, *partition, committed.offset);
+                }
+            }
+        }
+    }
+
     /// Counted in UTF-16 units, as Java counts.
     pub(super) fn is_metadata_too_long(&self, metadata: &str) -> bool {
         let max = self.config.offset_metadata_length_max;

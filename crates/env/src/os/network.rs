@@ -3,20 +3,26 @@
 //! Every connection has `TCP_NODELAY` and keep-alive on, as Kafka's acceptor sets them.
 
 use crate::disk::File;
-use crate::network::{Address, Listener, Network, Stream, Tuning};
+use crate::network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 use crate::spawn::BoxFuture;
 use bytes::{BufMut as _, BytesMut};
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
 /// How much of a file is copied at once where `sendfile` cannot be used.
 const COPY_BYTES: usize = 64 * 1024;
+
+/// Fewer bytes are not waited for together: each may be the one that was missing.
+const AWAITED_MIN: usize = 4 * 1024;
+/// More are not either: while they come, those that are there can be worked on.
+const AWAITED_MAX: usize = 32 * 1024;
 
 /// The machine's network.
 #[derive(Debug, Default)]
@@ -29,7 +35,11 @@ struct OsListener {
 }
 
 #[derive(Debug)]
-struct OsStream(Registered<std::net::TcpStream, TcpStream>);
+struct OsStream {
+    socket: Registered<std::net::TcpStream, TcpStream>,
+    /// How many bytes have to be there until a reader is woken.
+    awaited: u32,
+}
 
 /// A socket that joins the reactor of whichever worker polls it first.
 #[derive(Debug)]
@@ -44,18 +54,11 @@ impl Network for OsNetwork {
             let named = |error: io::Error| {
                 io::Error::new(error.kind(), format!("cannot listen on {address}: {error}"))
             };
-            let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-            for candidate in resolve(&address).await.map_err(named)? {
-                match bind(candidate, backlog) {
-                    Ok(socket) => {
-                        let address = socket.local_addr().map_err(named)?;
-                        let socket = Registered::Idle(Some(socket));
-                        return Ok(Box::new(OsListener { address, socket }) as Box<dyn Listener>);
-                    }
-                    Err(error) => last = error,
-                }
-            }
-            Err(named(last))
+            let bound = at_first(&address, |at| std::future::ready(bind(at, backlog))).await;
+            let socket = bound.map_err(named)?;
+            let address = socket.local_addr().map_err(named)?;
+            let socket = Registered::Idle(Some(socket));
+            Ok(Box::new(OsListener { address, socket }) as Box<dyn Listener>)
         })
     }
 
@@ -64,33 +67,70 @@ impl Network for OsNetwork {
             let named = |error: io::Error| {
                 io::Error::new(error.kind(), format!("cannot connect to {address}: {error}"))
             };
-            let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-            for candidate in resolve(&address).await.map_err(named)? {
-                match TcpStream::connect(candidate).await {
-                    Ok(stream) => {
-                        prepare(&stream).map_err(named)?;
-                        return Ok(
-                            Box::new(OsStream(Registered::Active(stream))) as Box<dyn Stream>
-                        );
-                    }
-                    Err(error) => last = error,
-                }
-            }
-            Err(named(last))
+            let stream = at_first(&address, TcpStream::connect).await.map_err(named)?;
+            prepare(&stream).map_err(named)?;
+            Ok(Box::new(OsStream::new(Registered::Active(stream))) as Box<dyn Stream>)
+        })
+    }
+
+    fn datagrams(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Datagrams>>> {
+        Box::pin(async move {
+            let named = |error: io::Error| {
+                io::Error::new(error.kind(), format!("cannot take datagrams at {address}: {error}"))
+            };
+            let socket = at_first(&address, UdpSocket::bind).await.map_err(named)?;
+            let address = socket.local_addr().map_err(named)?;
+            Ok(Box::new(OsDatagrams { address, socket }) as Box<dyn Datagrams>)
         })
     }
 }
 
+/// Stays with the worker that opened it.
+#[derive(Debug)]
+struct OsDatagrams {
+    address: SocketAddr,
+    socket: UdpSocket,
+}
+
+impl Datagrams for OsDatagrams {
+    fn local_address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn poll_receive(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        let mut buffer = ReadBuf::new(buffer);
+        let sender = ready!(self.socket.poll_recv_from(context, &mut buffer))?;
+        Poll::Ready(Ok((buffer.filled().len(), sender)))
+    }
+}
+
 /// A loopback port that was free a moment ago. It is none of those that the system gives to outgoing
-/// connections, 32768 and up by default: one of them would take it before it is listened at.
+/// connections, 32768 and up by default: one of them would take it before it is listened at. Nor is
+/// it one that this process was given before, whose user may not listen yet.
 pub fn free_port() -> io::Result<u16> {
     const FIRST: u16 = 10_768;
     const COUNT: u16 = 22_000;
+    static NEXT: OnceLock<AtomicU16> = OnceLock::new();
+    let next = match NEXT.get() {
+        Some(next) => next,
+        None => {
+            // Each process begins elsewhere.
+            let drawn = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
+            NEXT.get_or_init(|| AtomicU16::new(drawn % COUNT))
+        }
+    };
     loop {
-        let drawn = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let port = FIRST + drawn.local_addr()?.port() % COUNT;
-        if std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return Ok(port);
+        let step = |last: u16| Some((last + 1) % COUNT);
+        let place = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, step);
+        let port = FIRST + place.unwrap_or_default();
+        match std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+            Ok(_) => return Ok(port),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            Err(error) => return Err(error),
         }
     }
 }
@@ -110,6 +150,21 @@ async fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
     Ok(tokio::net::lookup_host((address.host.as_str(), address.port)).await?.collect())
 }
 
+/// Opens something at the first address of a name where that can be done; else the last error.
+async fn at_first<T, F>(address: &Address, open: impl Fn(SocketAddr) -> F) -> io::Result<T>
+where
+    F: Future<Output = io::Result<T>>,
+{
+    let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for candidate in resolve(address).await? {
+        match open(candidate).await {
+            Ok(opened) => return Ok(opened),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
 fn bind(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // A restarted node takes its port back although old connections linger in TIME_WAIT.
@@ -122,6 +177,17 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     rustix::net::sockopt::set_socket_keepalive(stream, true)?;
     Ok(())
+}
+
+/// Has the system report a socket as readable only when that many bytes are there, or its end.
+#[expect(unsafe_code, reason = "no library in the tree sets SO_RCVLOWAT")]
+fn await_bytes(stream: &TcpStream, bytes: u32) -> io::Result<()> {
+    let (value, length) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+    // SAFETY: the value lives until the call returns, and the length is its own.
+    let status = unsafe {
+        libc::setsockopt(stream.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, length)
+    };
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 fn tune(stream: impl AsFd + Copy, tuning: &Tuning) -> io::Result<()> {
@@ -156,18 +222,22 @@ impl Listener for OsListener {
         };
         let (stream, peer) = ready!(listener.poll_accept(context))?;
         prepare(&stream)?;
-        let stream = OsStream(Registered::Idle(Some(stream.into_std()?)));
+        let stream = OsStream::new(Registered::Idle(Some(stream.into_std()?)));
         Poll::Ready(Ok((Box::new(stream), peer)))
     }
 }
 
 impl OsStream {
+    fn new(socket: Registered<std::net::TcpStream, TcpStream>) -> Self {
+        Self { socket, awaited: 1 }
+    }
+
     fn active(&mut self) -> io::Result<&mut TcpStream> {
-        if let Registered::Idle(socket) = &mut self.0 {
+        if let Registered::Idle(socket) = &mut self.socket {
             let socket = socket.take().ok_or(io::ErrorKind::NotConnected)?;
-            self.0 = Registered::Active(TcpStream::from_std(socket)?);
+            self.socket = Registered::Active(TcpStream::from_std(socket)?);
         }
-        match &mut self.0 {
+        match &mut self.socket {
             Registered::Active(stream) => Ok(stream),
             Registered::Idle(_) => Err(io::ErrorKind::NotConnected.into()),
         }
@@ -195,6 +265,16 @@ impl Stream for OsStream {
         buffer.reserve(limit);
         let mut room = buffer.limit(limit);
         pin!(self.active()?.read_buf(&mut room)).poll(context)
+    }
+
+    fn await_bytes(&mut self, bytes: usize) {
+        let bytes = if bytes < AWAITED_MIN { 1 } else { bytes.min(AWAITED_MAX) as u32 };
+        if bytes != self.awaited
+            && let Registered::Active(stream) = &self.socket
+            && await_bytes(stream, bytes).is_ok()
+        {
+            self.awaited = bytes;
+        }
     }
 
     fn poll_write(
@@ -240,7 +320,7 @@ impl Stream for OsStream {
     }
 
     fn tune(&self, tuning: &Tuning) -> io::Result<()> {
-        match &self.0 {
+        match &self.socket {
             Registered::Active(stream) => tune(stream, tuning),
             Registered::Idle(Some(stream)) => tune(stream, tuning),
             Registered::Idle(None) => Err(io::ErrorKind::NotConnected.into()),
@@ -248,7 +328,7 @@ impl Stream for OsStream {
     }
 
     fn descriptor_number(&self) -> Option<usize> {
-        let number = match &self.0 {
+        let number = match &self.socket {
             Registered::Active(stream) => stream.as_raw_fd(),
             Registered::Idle(stream) => stream.as_ref()?.as_raw_fd(),
         };

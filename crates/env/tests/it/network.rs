@@ -1,12 +1,16 @@
 //! The network seam: one conversation on both sides, then failures of the simulated links.
 
 use bytes::BytesMut;
-use keld_env::os::OsRuntime;
+use keld_env::os::{OsRuntime, free_port};
 use keld_env::sim::{Simulation, Stalled};
 use keld_env::{Address, Env, Listener, OpenMode, Stream};
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 fn address(host: &str, port: u16) -> Address {
@@ -32,16 +36,6 @@ async fn read_exact(stream: &mut Box<dyn Stream>, length: usize) -> io::Result<V
     Ok(out.into())
 }
 
-async fn write_all(stream: &mut Box<dyn Stream>, data: &[u8]) -> io::Result<()> {
-    let mut rest = data;
-    while !rest.is_empty() {
-        let slices = [IoSlice::new(rest)];
-        let written = poll_fn(|context| stream.poll_write(context, &slices)).await?;
-        rest = &rest[written..];
-    }
-    Ok(())
-}
-
 /// A client sends, the server answers with the same bytes and a file range, both close.
 async fn conversation(env: Env, dir: PathBuf) {
     let path = dir.join("range");
@@ -58,7 +52,7 @@ async fn conversation(env: Env, dir: PathBuf) {
             let (mut stream, _peer) =
                 poll_fn(|context| listener.poll_accept(context)).await.unwrap();
             let request = read_exact(&mut stream, 100_000).await.unwrap();
-            write_all(&mut stream, &request).await.unwrap();
+            stream.write_all(&request).await.unwrap();
             let (mut position, mut length) = (1000, 150_000);
             while length > 0 {
                 let sent =
@@ -77,7 +71,7 @@ async fn conversation(env: Env, dir: PathBuf) {
     );
     let mut stream = env.network.connect(address("127.0.0.1", port)).await.unwrap();
     let request: Vec<u8> = content[..100_000].to_vec();
-    write_all(&mut stream, &request).await.unwrap();
+    stream.write_all(&request).await.unwrap();
     assert_eq!(read_exact(&mut stream, 100_000).await.unwrap(), request);
     assert_eq!(read_exact(&mut stream, 150_000).await.unwrap(), &content[1000..151_000]);
     assert!(read_exact(&mut stream, 1).await.unwrap().is_empty(), "end of stream");
@@ -136,7 +130,7 @@ fn a_partition_holds_bytes_until_it_heals() {
     simulation.net().partition("client", "server");
     simulation
         .run(&client, async move {
-            write_all(&mut near, b"late").await.unwrap();
+            near.write_all(b"late").await.unwrap();
             near
         })
         .unwrap();
@@ -188,7 +182,73 @@ fn a_reset_is_seen_by_both_ends() {
     let (simulation, [client, server], [mut near, mut far]) = connected();
     simulation.net().reset("client", "server");
     let near = simulation.run(&client, async move { read_exact(&mut near, 1).await }).unwrap();
-    let far = simulation.run(&server, async move { write_all(&mut far, b"x").await }).unwrap();
+    let far = simulation.run(&server, async move { far.write_all(b"x").await }).unwrap();
     assert_eq!(near.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
     assert_eq!(far.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+}
+
+/// Counts how often a task is woken.
+#[derive(Default)]
+struct Wakes(AtomicUsize);
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Has the worker ask the system what came: it does when a task has to wait for a byte.
+async fn look_around(there: &mut Box<dyn Stream>, back: &mut Box<dyn Stream>) {
+    let waits = poll_fn(|context| Poll::Ready(back.poll_read(context, &mut [0]).is_pending()));
+    assert!(waits.await);
+    there.write_all(b"?").await.unwrap();
+    assert_eq!(read_exact(back, 1).await.unwrap(), b"?");
+}
+
+#[test]
+fn who_awaits_many_bytes_is_not_woken_for_each_crumb() {
+    const AWAITED: usize = 10_000;
+    let runtime = OsRuntime::start(1, 1).unwrap();
+    let env = runtime.env();
+    let talk = async move {
+        let mut listener = env.network.listen(address("127.0.0.1", 0), 10).await.unwrap();
+        let at = address("127.0.0.1", listener.local_address().port());
+        let mut near = env.network.connect(at.clone()).await.unwrap();
+        let mut far = accept(&mut listener).await;
+        let mut there = env.network.connect(at).await.unwrap();
+        let mut back = accept(&mut listener).await;
+
+        let wakes = Arc::new(Wakes::default());
+        let waker = Waker::from(Arc::clone(&wakes));
+        let mut buffer = BytesMut::new();
+        let mut read = |far: &mut Box<dyn Stream>| {
+            far.poll_read_buf(&mut Context::from_waker(&waker), &mut buffer, 2 * AWAITED)
+        };
+        for ends in [false, true] {
+            assert!(read(&mut far).is_pending());
+            far.await_bytes(AWAITED);
+            let before = wakes.0.load(Ordering::Relaxed);
+            for _ in 1..AWAITED / 100 {
+                near.write_all(&[7; 100]).await.unwrap();
+                look_around(&mut there, &mut back).await;
+            }
+            assert_eq!(wakes.0.load(Ordering::Relaxed), before, "woken for less");
+            if ends {
+                poll_fn(|context| near.poll_shutdown(context)).await.unwrap();
+            } else {
+                near.write_all(&[7; 100]).await.unwrap();
+            }
+            look_around(&mut there, &mut back).await;
+            assert!(wakes.0.load(Ordering::Relaxed) > before, "not woken");
+            let length = if ends { AWAITED - 100 } else { AWAITED };
+            assert!(matches!(read(&mut far), Poll::Ready(Ok(read)) if read == length));
+        }
+    };
+    runtime.block_on(talk).unwrap();
+}
+
+#[test]
+fn ports_are_given_to_one_asker_only() {
+    let ports: BTreeSet<u16> = (0..300).map(|_| free_port().unwrap()).collect();
+    assert_eq!(ports.len(), 300);
 }

@@ -97,8 +97,8 @@ impl Publisher {
             let Some(source) = sources.get(line.source) else { continue };
             let Some(text) = source.text.get(line.range.clone()) else { continue };
             let event = Event::parse(text, source.name());
-            let level = event.level.criticality();
-            let record = self.record(&event, text, line.number);
+            let level = event.criticality();
+            let record = self.record(&event, level, text, line.number);
             let value = record.value.clone().unwrap_or_default();
             let delivery = self.producers[level as usize].send(record).await?;
             waiting.push((level, value, delivery));
@@ -120,15 +120,20 @@ impl Publisher {
         Ok(())
     }
 
-    fn record(&self, event: &Event<'_>, text: &str, number: usize) -> ProducerRecord {
-        let level = event.level.criticality();
+    fn record(
+        &self,
+        event: &Event<'_>,
+        level: Criticality,
+        text: &str,
+        number: usize,
+    ) -> ProducerRecord {
         let mut record = ProducerRecord::new(
             TopicName::new(level.topic()),
             Bytes::copy_from_slice(text.as_bytes()),
         )
         .with_key(format!("{}/{}", event.source, number % KEYS));
         record.timestamp = Some(event.time_ms.unwrap_or(self.now_ms).min(self.now_ms));
-        record.headers.push(Header::new("level", event.level.as_str()));
+        record.headers.push(Header::new("level", event.level.name()));
         if let Some(word) = event.because {
             record.headers.push(Header::new("because", word.to_owned()));
         }

@@ -24,7 +24,9 @@ use rustix::process::{Pid, Signal, kill_process};
 pub(crate) const KELD: &str = env!("CARGO_BIN_EXE_keld");
 
 pub(crate) fn keld(arguments: &[&str]) -> Output {
-    Command::new(KELD).args(arguments).stdin(Stdio::null()).output().expect("keld runs")
+    let mut command = Command::new(KELD);
+    command.args(arguments).env(tasks::FREE_MIN, "0").stdin(Stdio::null());
+    command.output().expect("keld runs")
 }
 
 pub(crate) fn text(bytes: &[u8]) -> String {

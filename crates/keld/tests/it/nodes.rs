@@ -37,7 +37,7 @@ impl Nodes {
             let mut line = String::new();
             out.read_line(&mut line).expect("a line");
             assert!(!line.is_empty(), "keld dev ended");
-            // `  node 1  127.0.0.1:9092  process 4711  http://127.0.0.1:…/metrics`
+            // `  node 1  127.0.0.1:9092  process 4711  http://127.0.0.1:…/console/`
             let words: Vec<&str> = line.split_whitespace().collect();
             if let ["node", _, address, "process", process, _] = words[..] {
                 let process = Pid::from_raw(process.parse().expect("a number")).expect("a process");

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use crate::tasks::FREE_MIN;
 use crate::{KELD, free_port, text};
 
 /// Tries to find ports that follow each other.
@@ -60,6 +61,7 @@ fn three_nodes_by_hand_are_a_cluster() {
         .args(["-c", &script])
         .current_dir(dir.path())
         .env("PATH", path.expect("a path"))
+        .env(FREE_MIN, "0")
         .stdin(Stdio::null())
         .output()
         .expect("bash runs");

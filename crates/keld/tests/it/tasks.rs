@@ -4,6 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// The variable by which `keld cluster health` is asked to be content with any disk: how full that of this
+/// machine is says nothing about Keld.
+pub(crate) const FREE_MIN: &str = "KELD_FREE_MIN";
+
 /// A part of what a task must print, by its name; the others must just succeed.
 const PRINTED: [(&str, &str); 10] = [
     ("see what there is", "\n100\n"),
@@ -45,6 +49,7 @@ pub(crate) fn do_all(binary: &Path, folder: &Path, address: &str) {
             .current_dir(folder)
             .env("PATH", search_path(binary))
             .env("KELD_BOOTSTRAP_SERVERS", address)
+            .env(FREE_MIN, "0")
             .env("XDG_CONFIG_HOME", folder)
             .stdin(Stdio::null())
             .output()

@@ -45,6 +45,11 @@ impl Pace {
         self.of_round.min(PATIENCE_MAX)
     }
 
+    /// How long rounds take.
+    pub(super) fn round(&self) -> Duration {
+        self.of_round
+    }
+
     /// A wait is over: all came, or not.
     pub(super) fn note_wait(&mut self, all_came: bool) {
         if all_came {

@@ -20,6 +20,14 @@ impl AvroSchema {
         Ok(value)
     }
 
+    /// The same as Avro's own JSON has it, which names the branches of unions: `{"long": 7}`.
+    pub fn read_named(&self, bytes: &[u8]) -> Result<Json, SchemaError> {
+        let mut reader = Reader { names_branches: true, ..Reader::new(self, bytes) };
+        let value = reader.value(self.root(), "", 0)?;
+        reader.end()?;
+        Ok(value)
+    }
+
     /// The bytes of a value.
     pub fn write(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         let mut bytes = Vec::new();
@@ -33,11 +41,17 @@ pub(super) struct Reader<'a> {
     pub(super) schema: &'a AvroSchema,
     rest: &'a [u8],
     items_left: usize,
+    names_branches: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(schema: &'a AvroSchema, bytes: &'a [u8]) -> Self {
-        Self { schema, rest: bytes, items_left: bytes.len() + EMPTY_ITEMS_MAX }
+        Self {
+            schema,
+            rest: bytes,
+            items_left: bytes.len() + EMPTY_ITEMS_MAX,
+            names_branches: false,
+        }
     }
 
     /// Nothing may be left when the value is read.
@@ -118,7 +132,14 @@ impl<'a> Reader<'a> {
                 let place = self.length(path)?;
                 let reason = || SchemaError::new(path, format!("the union has no branch {place}"));
                 let branch = *branches.get(place).ok_or_else(reason)?;
-                self.value(branch, path, depth + 1)?
+                let value = self.value(branch, path, depth + 1)?;
+                let kind = &schema.get(branch).kind;
+                if !self.names_branches || matches!(kind, Kind::Null) {
+                    return Ok(value);
+                }
+                let word = || kind.word().to_owned();
+                let name = kind.named().map_or_else(word, |named| named.name.full());
+                Json::Object(Object::from_iter([(name, value)]))
             }
             Kind::Record(_, record) => {
                 let mut members = Object::new();

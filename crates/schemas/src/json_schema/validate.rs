@@ -7,7 +7,7 @@ use super::Draft;
 use super::check::is_of_specification;
 use super::documents::Node;
 use crate::json::Json;
-use regex::Regex;
+use regex::RegexBuilder;
 use std::cell::Cell;
 
 /// How many schemas may be applied within each other: references may go in circles.
@@ -18,6 +18,9 @@ const STEPS_MAX: usize = 1_000_000;
 
 /// The same for the few values that comparing schemas looks at.
 const QUICK_STEPS_MAX: usize = 5_000;
+
+/// Memory that one compiled pattern may take: what a character of a text costs grows with it.
+const PATTERN_BYTES_MAX: usize = 256 << 10;
 
 /// How far a validation has come.
 #[derive(Clone, Copy)]
@@ -117,9 +120,10 @@ pub(super) fn allowed<'a>(node: Node<'a>) -> Option<&'a [Json]> {
     }
 }
 
-/// Whether a text matches a pattern somewhere.
+/// Whether a text matches a pattern somewhere. One that would take long refuses nothing.
 pub(super) fn matches(pattern: &str, text: &str) -> bool {
-    Regex::new(pattern).map_or(true, |pattern| pattern.is_match(text))
+    let built = RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
+    built.map_or(true, |pattern| pattern.is_match(text))
 }
 
 fn short(value: &Json) -> String {

@@ -2,31 +2,35 @@
 
 /// A field as it came.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Raw<'a> {
+pub enum Raw<'a> {
+    /// A varint.
     Number(u64),
+    /// What has a length, and numbers of four or eight bytes.
     Bytes(&'a [u8]),
 }
 
 /// The bytes are no message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the bytes are no protobuf message")]
-pub(super) struct Malformed;
+pub struct Malformed;
 
 impl<'a> Raw<'a> {
-    pub(super) fn bytes(self) -> Result<&'a [u8], Malformed> {
+    /// The bytes.
+    pub fn bytes(self) -> Result<&'a [u8], Malformed> {
         match self {
             Self::Bytes(bytes) => Ok(bytes),
             Self::Number(_) => Err(Malformed),
         }
     }
 
-    pub(super) fn text(self) -> Result<String, Malformed> {
+    /// A text.
+    pub fn text(self) -> Result<String, Malformed> {
         let text = std::str::from_utf8(self.bytes()?);
         text.map(str::to_owned).map_err(|_| Malformed)
     }
 
     /// A number of 32 bits, which negative ones fill up to 64.
-    pub(super) fn int(self) -> Result<i32, Malformed> {
+    pub fn int(self) -> Result<i32, Malformed> {
         match self {
             #[allow(
                 clippy::cast_possible_truncation,
@@ -37,13 +41,14 @@ impl<'a> Raw<'a> {
         }
     }
 
-    pub(super) fn bool(self) -> Result<bool, Malformed> {
+    /// Whether it is not 0.
+    pub fn bool(self) -> Result<bool, Malformed> {
         Ok(self.int()? != 0)
     }
 }
 
 /// The fields of a message in their order.
-pub(super) fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
+pub fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
     let mut rest = bytes;
     let mut fields = Vec::new();
     while !rest.is_empty() {
@@ -94,8 +99,8 @@ pub(super) fn varint(rest: &mut &[u8]) -> Result<u64, Malformed> {
 }
 
 /// Writes a message.
-#[derive(Default)]
-pub(super) struct Writer(pub(super) Vec<u8>);
+#[derive(Debug, Default)]
+pub struct Writer(pub Vec<u8>);
 
 impl Writer {
     fn varint(&mut self, mut value: u64) {
@@ -106,7 +111,8 @@ impl Writer {
         self.0.push(u8::try_from(value).unwrap_or_default());
     }
 
-    pub(super) fn bytes(&mut self, number: u32, bytes: &[u8]) {
+    /// What has a length.
+    pub fn bytes(&mut self, number: u32, bytes: &[u8]) {
         self.varint(u64::from(number) << 3 | 2);
         self.varint(bytes.len() as u64);
         self.0.extend_from_slice(bytes);
@@ -116,13 +122,14 @@ impl Writer {
         self.bytes(number, text.as_bytes());
     }
 
-    pub(super) fn number(&mut self, number: u32, value: u64) {
+    /// A varint.
+    pub fn number(&mut self, number: u32, value: u64) {
         self.varint(u64::from(number) << 3);
         self.varint(value);
     }
 
     /// Four or eight bytes.
-    pub(super) fn fixed(&mut self, number: u32, bytes: &[u8]) {
+    pub fn fixed(&mut self, number: u32, bytes: &[u8]) {
         self.varint(u64::from(number) << 3 | if bytes.len() == 4 { 5 } else { 1 });
         self.0.extend_from_slice(bytes);
     }

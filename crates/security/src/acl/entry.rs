@@ -57,6 +57,15 @@ impl Acl {
         }
     }
 
+    /// Twelve letters by which this entry is known again, and no other.
+    pub fn fingerprint(&self) -> String {
+        let Self { resource_type, pattern, name, principal, host, operation, permission } = self;
+        let words = format!("{resource_type} {pattern} {operation} {permission}");
+        let text = [&words, name, principal, host].map(|part| format!("{}:{part}", part.len()));
+        let digest = ring::digest::digest(&ring::digest::SHA256, text.concat().as_bytes());
+        crate::base64::encode(digest.as_ref().get(..9).unwrap_or_default())
+    }
+
     /// The role that such an entry gives.
     pub fn role(&self) -> Option<&str> {
         let Self { resource_type, pattern, operation, permission, .. } = self;

@@ -86,6 +86,19 @@ impl AclFilter {
         permission: None,
     };
 
+    /// Just this entry.
+    pub fn just(acl: &Acl) -> Self {
+        Self {
+            resource_type: Some(acl.resource_type),
+            pattern: PatternFilter::Is(acl.pattern),
+            name: Some(acl.name.clone()),
+            principal: Some(acl.principal.clone()),
+            host: Some(acl.host.clone()),
+            operation: Some(acl.operation),
+            permission: Some(acl.permission),
+        }
+    }
+
     /// What a client asks for; `None` where it uses a number without a meaning.
     pub fn from_request(asked: &DescribeAclsRequest) -> Option<Self> {
         Some(Self {

@@ -2,15 +2,25 @@
 
 use super::{ApplicationError, Settings};
 use crate::plan::{Log, Part, Plan, Topic};
-use crate::store::Kind;
-use keld_client::{Admin, Client, ClusterMetadata, NewTopic};
+use crate::state::StoreId;
+use keld_client::{Admin, Client, ClusterMetadata, NewTopic, StreamsPart};
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeSet;
+use std::fmt::Write as _;
 use std::sync::Arc;
+use twox_hash::XxHash3_64;
 
 /// How much longer than its windows a changelog keeps them, as Kafka Streams has it: topics age by the
 /// clock, windows by the records' time.
 const CHANGELOG_EXTRA_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// The work on one partition of a part.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct TaskId {
+    /// The part, by its place.
+    pub(super) place: usize,
+    pub(super) partition: i32,
+}
 
 /// A part of the topology in the cluster.
 #[derive(Debug)]
@@ -42,6 +52,8 @@ pub(super) struct Layout {
     /// Where each store's changes are.
     pub(super) logs: Vec<TopicName>,
     pub(super) dead_letters: TopicName,
+    /// The application's own topics, by the part that reads them or keeps its state there.
+    own: Vec<(Vec<NewTopic>, Vec<NewTopic>)>,
 }
 
 impl Layout {
@@ -56,10 +68,14 @@ impl Layout {
         let sinks: Vec<TopicName> = plan.sinks.iter().map(|(topic, _)| name(topic)).collect();
         let read = plan.readers.iter().map(|reader| &reader.topic);
         let written = plan.sinks.iter().map(|(topic, _)| topic);
-        let all: BTreeSet<&Topic> = read.chain(written).collect();
+        let global: Vec<Topic> =
+            plan.globals.iter().map(|global| Topic::Outside(global.topic.clone())).collect();
+        let all: BTreeSet<&Topic> = read.chain(written).chain(&global).collect();
         let known = client.refresh_topics(all.iter().map(|topic| name(topic)), false).await?;
         let partitions = |topic: &Topic| partitions(&known, &name(topic));
-        let is_read = |topic: &Topic| plan.readers.iter().any(|reader| reader.topic == *topic);
+        let is_read = |topic: &Topic| {
+            plan.readers.iter().any(|reader| reader.topic == *topic) || global.contains(topic)
+        };
         let missing: BTreeSet<&str> = all
             .iter()
             .filter_map(|topic| match topic {
@@ -87,14 +103,109 @@ impl Layout {
         let places: Vec<Place> = parts.into_iter().zip(counts).map(place).collect();
         let logs = plan.stores.iter().map(|store| match store.log {
             Log::Changelog => TopicName::new(format!("{application}-{}-changelog", store.name)),
-            Log::Source(_) => TopicName::new(&*store.name),
+            Log::Source => TopicName::new(&*store.name),
         });
         let dead_letters = settings.dead_letters.clone();
         let dead_letters = dead_letters.unwrap_or_else(|| format!("{application}-dead-letters"));
         let dead_letters = TopicName::new(dead_letters);
-        let layout = Self { logs: logs.collect(), sinks, dead_letters, places, plan };
+        let (logs, own) = (logs.collect(), Vec::new());
+        let mut layout = Self { logs, sinks, dead_letters, places, plan, own };
+        layout.own = layout.places.iter().map(|place| layout.own_topics(place, settings)).collect();
         layout.make_topics(client, settings).await?;
         Ok(layout)
+    }
+
+    /// The topics by which a part gets records from others, and those that keep its state.
+    fn own_topics(&self, place: &Place, settings: &Settings) -> (Vec<NewTopic>, Vec<NewTopic>) {
+        let new = |name: &TopicName| {
+            let mut topic = NewTopic::new(name.clone()).with_partitions(place.partitions);
+            topic.replication_factor = settings.replication_factor;
+            topic
+        };
+        let own = place.topics.iter().filter(|(topic, ..)| matches!(topic, Topic::Repartition(_)));
+        let repartitions = own.map(|(_, name, _)| {
+            // What was read is deleted; nothing else may be.
+            let topic = new(name).with_config("cleanup.policy", "delete");
+            topic.with_config("retention.ms", "-1")
+        });
+        let logged = place.part.stores.iter().filter(|store| !self.is_table(**store));
+        let changelogs = logged.map(|store| {
+            let topic = new(&self.logs[store.0]);
+            match self.plan.stores[store.0].shape.kind.retention() {
+                None => topic.with_config("cleanup.policy", "compact"),
+                Some(retention) => {
+                    let kept = retention.saturating_add(CHANGELOG_EXTRA_MS).to_string();
+                    let topic = topic.with_config("cleanup.policy", "compact,delete");
+                    topic.with_config("retention.ms", kept)
+                }
+            }
+        });
+        (repartitions.collect(), changelogs.collect())
+    }
+
+    /// Topics of others that the application reads or writes.
+    pub(super) fn outside(&self) -> impl Iterator<Item = TopicName> {
+        let read = self.plan.readers.iter().map(|reader| &reader.topic);
+        let topics = read.chain(self.plan.sinks.iter().map(|(topic, _)| topic));
+        let named = topics.filter_map(|topic| match topic {
+            Topic::Outside(name) => Some(TopicName::new(&**name)),
+            Topic::Repartition(_) => None,
+        });
+        named.chain(self.plan.globals.iter().map(|global| TopicName::new(&*global.topic)))
+    }
+
+    /// Whether a store's changes are the topic that it is a table of.
+    pub(super) fn is_table(&self, store: StoreId) -> bool {
+        self.plan.stores[store.0].log == Log::Source
+    }
+
+    /// The place of the part that has a store.
+    pub(super) fn place_of(&self, store: StoreId) -> Option<usize> {
+        self.places.iter().position(|place| place.part.stores.contains(&store))
+    }
+
+    /// How many tasks keep something.
+    pub(super) fn stateful_tasks(&self) -> usize {
+        let stateful = self.places.iter().filter(|place| !place.part.stores.is_empty());
+        stateful.map(|place| usize::try_from(place.partitions).unwrap_or(0)).sum()
+    }
+
+    /// What another program has to have in common with this one to share its work.
+    pub(super) fn fingerprint(&self) -> String {
+        let mut text = String::new();
+        for place in &self.places {
+            for (_, name, _) in &place.topics {
+                // Writing to a string does not fail.
+                let _ = write!(text, "{name} ");
+            }
+            for store in &place.part.stores {
+                let _ = write!(text, "{} ", self.logs[store.0]);
+            }
+            text.push('\n');
+        }
+        format!("{:016x}", XxHash3_64::oneshot(text.as_bytes()))
+    }
+
+    /// The topology as the broker needs to know it.
+    pub(super) fn for_broker(&self) -> Vec<StreamsPart> {
+        let places = self.places.iter().zip(&self.own).enumerate();
+        let parts = places.map(|(number, (place, (repartitions, changelogs)))| {
+            let outside = place.topics.iter().filter(|(it, ..)| matches!(it, Topic::Outside(_)));
+            let written = self.plan.sinks.iter().zip(&self.sinks).filter(|((topic, node), _)| {
+                matches!(topic, Topic::Repartition(_)) && place.part.nodes.contains(node)
+            });
+            let mut changelogs = changelogs.clone();
+            // As many as the part has tasks.
+            changelogs.iter_mut().for_each(|topic| topic.partitions = None);
+            StreamsPart {
+                id: number.to_string(),
+                sources: outside.map(|(_, name, _)| name.clone()).collect(),
+                repartitions: repartitions.clone(),
+                changelogs,
+                written: written.map(|(_, name)| name.clone()).collect(),
+            }
+        });
+        parts.collect()
     }
 
     /// Makes the application's own topics where they are missing.
@@ -110,34 +221,11 @@ impl Layout {
         let mut wanted: Vec<NewTopic> =
             written.into_iter().map(|name| NewTopic::new(name.clone())).collect();
         wanted.push(NewTopic::new(self.dead_letters.clone()).with_partitions(1));
-        for place in &self.places {
-            for (topic, name, partitions) in &place.topics {
-                if let Topic::Repartition(_) = topic {
-                    // What was read is deleted; nothing else may be.
-                    let topic = NewTopic::new(name.clone()).with_partitions(*partitions);
-                    let topic = topic.with_config("cleanup.policy", "delete");
-                    wanted.push(topic.with_config("retention.ms", "-1"));
-                }
-            }
-            for store in &place.part.stores {
-                let plan = &self.plan.stores[store.0];
-                if let Log::Source(_) = plan.log {
-                    continue;
-                }
-                let topic = NewTopic::new(self.logs[store.0].clone());
-                let topic = topic.with_partitions(place.partitions);
-                wanted.push(match plan.kind {
-                    Kind::Keys | Kind::Buffer => topic.with_config("cleanup.policy", "compact"),
-                    Kind::Windows { retention } | Kind::Sessions { retention } => {
-                        let kept = retention.saturating_add(CHANGELOG_EXTRA_MS).to_string();
-                        let topic = topic.with_config("cleanup.policy", "compact,delete");
-                        topic.with_config("retention.ms", kept)
-                    }
-                });
-            }
-        }
         for topic in &mut wanted {
             topic.replication_factor = settings.replication_factor;
+        }
+        for (repartitions, changelogs) in &self.own {
+            wanted.extend(repartitions.iter().chain(changelogs).cloned());
         }
         let names = wanted.iter().map(|topic| topic.name.clone());
         let known = client.refresh_topics(names, false).await?;

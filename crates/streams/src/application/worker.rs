@@ -7,38 +7,51 @@
 //!                  +-- the producer or the membership is lost: everything anew
 //! ```
 
+mod commit;
 mod input;
+mod seat;
 
-use super::layout::Layout;
-use super::restore::restore;
-use super::{ApplicationError, Settings, Shared};
-use crate::plan::{Log, Topic};
-use crate::state::{Counts, Source, Written};
+use super::ApplicationError;
+use super::layout::TaskId;
+use super::process::{Process, Question};
+use super::restore::{Copy, Restored};
+use crate::plan::Topic;
+use crate::state::{Counts, StateError, StoreId};
 use crate::task::Task;
+use commit::Transaction;
 use input::{Input, Inputs};
 use keld_client::{
-    Admin, Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord,
-    OffsetAndMetadata, OffsetReset, OffsetSpec, ProducerConfig, ProducerRecord, RebalanceEvent,
+    Admin, Client, ClientError, Consumer, ConsumerRecord, OffsetSpec, ProducerConfig,
     TransactionConfig, TransactionError, TransactionalProducer,
 };
-use keld_env::{Env, Monotonic};
+use keld_env::Monotonic;
 use keld_transport::timer;
-use keld_types::{
-    GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition, TransactionalId,
-};
+use keld_types::{ErrorCode, IsolationLevel, Offset, TopicName, TopicPartition, TransactionalId};
+use seat::Seat;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long a thread waits for records before it looks at the clock and at who wants it to stop.
+/// How long a thread waits for records before it looks at the clock.
 const PATIENCE: Duration = Duration::from_millis(100);
 /// The same while tasks are restored or wait for a slower topic.
 const IMPATIENCE: Duration = Duration::from_millis(10);
 /// How often what was read from topics between parts is deleted there, as Kafka Streams does it.
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
+/// How often what has changed is written to the disk, so that a restart has little to read.
+const SAVE_INTERVAL: Duration = Duration::from_secs(30);
+/// How often one thread looks whether the topics that the application works on are still there.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long leaving may take.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
+/// Records that are worked on before those who send, and tell that this member lives, have their turn.
+const TURN_RECORDS: usize = 256;
+/// The same where records take long; it is looked at after every few.
+const TURN_MAX: Duration = Duration::from_secs(1);
+const FEW_RECORDS: usize = 8;
+/// Transactions that fail one after the other before the application gives up.
+const ABORTS_MAX: u32 = 30;
 
 /// What a thread does after a failure.
 #[derive(Debug)]
@@ -47,6 +60,10 @@ enum Trouble {
     Again(String),
     /// Only what the cluster has is known for certain: begin as a new member.
     Anew(String),
+    /// The same, as long as the group may have members of another topology that are dead.
+    Refused(String),
+    /// The same, and what the disk has is of no use.
+    Damaged(String),
     /// Nothing will help.
     Over(ApplicationError),
 }
@@ -68,6 +85,12 @@ impl From<TransactionError> for Trouble {
             TransactionError::Fenced(error) | TransactionError::Unanswered(error) => {
                 Self::Anew(error.to_string())
             }
+            // The coordinator has ended the transaction, and its leader died before it could say so.
+            TransactionError::Fatal(error)
+                if error.code() == Some(ErrorCode::INVALID_TXN_STATE) =>
+            {
+                Self::Anew(error.to_string())
+            }
             error => Self::Over(error.into()),
         }
     }
@@ -75,9 +98,20 @@ impl From<TransactionError> for Trouble {
 
 impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
-        match error.is_retriable() {
-            true => Self::Anew(error.to_string()),
-            false => Self::Over(error.into()),
+        match error.code() {
+            Some(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) => Self::Refused(error.to_string()),
+            _ if error.is_retriable() => Self::Anew(error.to_string()),
+            _ => Self::Over(error.into()),
+        }
+    }
+}
+
+impl From<StateError> for Trouble {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Disk { .. } => Self::Damaged(error.to_string()),
+            StateError::Type { .. } => Self::Over(error.into()),
+            StateError::Elsewhere(_) => Self::Again(error.to_string()),
         }
     }
 }
@@ -87,69 +121,112 @@ impl From<ClientError> for Trouble {
 struct Work {
     inputs: Inputs,
     phase: Phase,
+    /// Where the changes of each store go on, and the id of their topic.
+    logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
 }
 
 #[derive(Debug)]
 enum Phase {
-    Restoring(oneshot::Receiver<Result<Task, ApplicationError>>),
+    Restoring(oneshot::Receiver<Result<Restored, ApplicationError>>),
     /// With what was counted of it so far.
     Running(Box<Task>, Counts),
 }
 
+impl Work {
+    fn is_within(&self, assigned: &BTreeSet<TopicPartition>) -> bool {
+        self.inputs.partitions().all(|partition| assigned.contains(partition))
+    }
+
+    fn task(&mut self) -> Option<&mut Task> {
+        match &mut self.phase {
+            Phase::Running(task, _) => Some(task),
+            Phase::Restoring(_) => None,
+        }
+    }
+}
+
+/// A copy of a task's state; dropped, it ends.
+#[derive(Debug)]
+struct Copying {
+    wanted: oneshot::Sender<()>,
+    ended: oneshot::Receiver<Result<Option<Copy>, ApplicationError>>,
+}
+
 /// See the module's documentation.
 pub(super) struct Worker {
-    env: Env,
+    process: Arc<Process>,
+    thread: usize,
     client: Client,
-    settings: Settings,
-    layout: Arc<Layout>,
-    shared: Arc<Shared>,
     consumer: Consumer,
-    producer: TransactionalProducer,
-    /// Whether a transaction has begun.
-    is_open: bool,
+    transaction: Transaction,
+    seat: Seat,
     commit_at: Monotonic,
     purge_at: Monotonic,
-    /// By the part's place and the partition's number.
-    works: BTreeMap<(usize, i32), Work>,
+    save_at: Monotonic,
+    look_at: Monotonic,
+    /// A topic that was not there when they were looked at last.
+    missing: Option<TopicName>,
+    works: BTreeMap<TaskId, Work>,
+    copies: BTreeMap<TaskId, Copying>,
+    /// Transactions that were aborted since the last that was committed.
+    aborts: u32,
 }
 
 impl Worker {
     /// Works until it is told to stop, or cannot go on.
-    pub(super) async fn run(
-        env: Env,
-        settings: Settings,
-        layout: Arc<Layout>,
-        shared: Arc<Shared>,
-    ) -> Result<(), ApplicationError> {
+    pub(super) async fn run(process: Arc<Process>, thread: usize) -> Result<(), ApplicationError> {
+        let mut are_globals_there = process.are_globals_there.subscribe();
+        // The sender is the process's, which lives as long as this.
+        are_globals_there.wait_for(|are_there| *are_there).await.ok();
+        let clock = Arc::clone(&process.env.clock);
+        let mut refused_since = None;
         loop {
-            let begun = Self::begin(&env, &settings, &layout, &shared).await;
-            let reason = match begun {
+            let mut damaged = Vec::new();
+            let trouble = match Self::begin(&process, thread).await {
                 Ok(mut worker) => match worker.work().await {
                     Ok(()) => return worker.leave().await,
                     Err(Trouble::Over(error)) => return Err(error),
-                    Err(Trouble::Again(reason) | Trouble::Anew(reason)) => {
+                    Err(trouble) => {
+                        if let Trouble::Damaged(_) = trouble {
+                            damaged = std::mem::take(&mut worker.works).into_keys().collect();
+                        }
                         // What it has open is aborted at once if it can be reached.
                         worker.leave().await.ok();
-                        reason
+                        trouble
                     }
                 },
-                Err(Trouble::Over(error)) => return Err(error),
-                Err(Trouble::Again(reason) | Trouble::Anew(reason)) => reason,
+                Err(trouble) => trouble,
             };
-            if shared.is_stopping() {
+            let is_refused = matches!(trouble, Trouble::Refused(_));
+            let reason = match trouble {
+                Trouble::Over(error) => return Err(error),
+                Trouble::Again(reason)
+                | Trouble::Anew(reason)
+                | Trouble::Refused(reason)
+                | Trouble::Damaged(reason) => reason,
+            };
+            process.set_home(thread, std::iter::empty());
+            if process.is_stopping() {
                 return Ok(());
             }
+            // Members of another topology may be dead, and the group not have missed them yet.
+            let now = clock.monotonic();
+            refused_since = refused_since.filter(|_| is_refused).or(is_refused.then_some(now));
+            let patience = process.settings.session_timeout + CLOSE_MAX;
+            if refused_since.is_some_and(|since| now.saturating_sub(since) > patience) {
+                return Err(ApplicationError::Topics(format!(
+                    "another topology runs under this application id: choose another id, or stop those \
+                     programs ({reason})"
+                )));
+            }
+            process.discard(&damaged)?;
             tracing::warn!(reason, "a thread of the application begins anew");
-            timer::sleep(&*env.clock, settings.client.retry_backoff).await;
+            timer::sleep(&*clock, process.settings.client.retry_backoff).await;
         }
     }
 
-    async fn begin(
-        env: &Env,
-        settings: &Settings,
-        layout: &Arc<Layout>,
-        shared: &Arc<Shared>,
-    ) -> Result<Self, Trouble> {
+    async fn begin(process: &Arc<Process>, thread: usize) -> Result<Self, Trouble> {
+        let (env, settings) = (&process.env, &process.settings);
         let client = Client::connect(env.clone(), settings.client.clone()).await?;
         let id = format!("{}-{}", settings.application, env.random.uuid());
         let mut transactions = TransactionConfig::new(TransactionalId::new(id));
@@ -160,41 +237,34 @@ impl Worker {
             ..ProducerConfig::default()
         };
         let producer = TransactionalProducer::init(&client, config, transactions).await?;
-        let mut consumer = Consumer::new(
-            &client,
-            ConsumerConfig {
-                group: Some(GroupId::new(&*settings.application)),
-                assignors: vec![Assignor::Colocated],
-                auto_commit: false,
-                offset_reset: OffsetReset::Earliest,
-                isolation: IsolationLevel::ReadCommitted,
-                session_timeout: settings.session_timeout,
-                heartbeat_interval: (settings.session_timeout / 3).min(Duration::from_secs(3)),
-                poll_records_max: 2_000,
-                create_topics: false,
-                ..ConsumerConfig::default()
-            },
-        )?;
-        let topics = layout.places.iter().flat_map(|place| &place.topics);
-        consumer.subscribe(topics.map(|(_, name, _)| name.clone()))?;
+        let (consumer, seat) = seat::take(process, &client, thread)?;
         let now = env.clock.monotonic();
         Ok(Self {
-            env: env.clone(),
+            process: Arc::clone(process),
+            thread,
             client,
-            settings: settings.clone(),
-            layout: Arc::clone(layout),
-            shared: Arc::clone(shared),
             consumer,
-            producer,
-            is_open: false,
+            transaction: Transaction::new(producer),
+            seat,
             commit_at: now,
             purge_at: now + PURGE_INTERVAL,
+            save_at: now + SAVE_INTERVAL,
+            look_at: now + LOOK_INTERVAL,
+            missing: None,
             works: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            aborts: 0,
         })
     }
 
     async fn leave(self) -> Result<(), ApplicationError> {
-        let closed = self.producer.close(CLOSE_MAX).await;
+        let closed = self.transaction.producer.close(CLOSE_MAX).await;
+        if let Seat::Streams(member) = self.seat {
+            let clock = &*self.process.env.clock;
+            let deadline = clock.monotonic() + CLOSE_MAX;
+            let left = timer::until(clock, deadline, member.leave()).await;
+            left.unwrap_or(Ok(()))?;
+        }
         self.consumer.close(CLOSE_MAX).await?;
         Ok(closed?)
     }
@@ -206,7 +276,14 @@ impl Worker {
                 Ok(true) => return Ok(()),
                 Err(Trouble::Again(reason)) => {
                     tracing::info!(reason, "a transaction is aborted and done again");
+                    self.aborts += 1;
+                    if self.aborts > ABORTS_MAX {
+                        return Err(Trouble::Over(ApplicationError::Stuck(reason)));
+                    }
                     self.roll_back().await?;
+                    let settings = &self.process.settings.client;
+                    let pause = settings.retry_backoff * self.aborts.saturating_sub(1).min(10);
+                    timer::sleep(&*self.process.env.clock, pause).await;
                 }
                 Err(trouble) => return Err(trouble),
             }
@@ -215,79 +292,103 @@ impl Worker {
 
     /// Reads, works and writes once; whether that was the last time.
     async fn turn(&mut self) -> Result<bool, Trouble> {
-        if self.shared.is_stopping() {
+        if self.process.is_stopping() {
             self.commit().await?;
+            self.save(|_| true).await?;
             return Ok(true);
         }
-        let now = self.env.clock.monotonic();
+        let clock = Arc::clone(&self.process.env.clock);
+        let now = clock.monotonic();
+        if self.thread == 0 && now >= self.look_at {
+            self.look_at = now + LOOK_INTERVAL;
+            self.find_topics().await?;
+        }
         let is_idle = self
             .works
             .values()
             .all(|work| matches!(work.phase, Phase::Running(..)) && work.inputs.is_empty());
         let patience = if is_idle { PATIENCE } else { IMPATIENCE };
         let patience = patience.min(self.commit_at.saturating_sub(now).max(IMPATIENCE));
-        let records = self.consumer.poll(patience).await?;
-        let events = self.consumer.take_events();
-        if !events.is_empty() {
-            self.reassign(&events, &records).await?;
-        }
-        for record in records {
-            let mut works = self.works.values_mut();
-            if let Some(input) = works.find_map(|work| work.inputs.get_mut(&record.partition)) {
-                input.queue.push_back(record);
-            }
-        }
+        let records = tokio::select! {
+            biased;
+            records = self.consumer.poll(patience) => records?,
+            () = self.process.call(self.thread) => Vec::new(),
+        };
+        // First to those who are there already: what is committed is where the consumer is.
+        let records = self.sort_in(records);
+        self.keep_share(&records).await?;
+        self.sort_in(records);
+        self.keep_pace()?;
         self.take_restored()?;
-        self.process().await?;
-        if self.env.clock.monotonic() >= self.commit_at {
+        self.answer();
+        self.process_records().await?;
+        if clock.monotonic() >= self.commit_at {
             self.commit().await?;
             self.purge();
+            self.keep_memory().await?;
         }
         Ok(false)
     }
 
-    /// Gives up what others have, and takes what is new.
-    async fn reassign(
-        &mut self,
-        events: &[RebalanceEvent],
-        records: &[ConsumerRecord],
-    ) -> Result<(), Trouble> {
-        let is_lost = events.iter().any(|event| matches!(event, RebalanceEvent::Lost(_)));
-        if is_lost {
-            return Err(Trouble::Anew("the group has missed this member".to_owned()));
+    /// Ends the application when one of its topics is gone: nothing would come of it any more, and nobody
+    /// would know why.
+    async fn find_topics(&mut self) -> Result<(), Trouble> {
+        let layout = &self.process.layout;
+        // Who cannot be asked now is asked again.
+        let Ok(known) = self.client.refresh_topics(layout.outside(), false).await else {
+            return Ok(());
+        };
+        let is_gone = |name: &TopicName| {
+            let refused = known.refused.get(name);
+            refused.is_some_and(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        };
+        let missing = layout.outside().find(is_gone);
+        // A broker that has just come may not know all topics yet.
+        if missing.is_some() && missing == self.missing {
+            let name = missing.as_ref().map_or("", TopicName::as_str);
+            return Err(Trouble::Over(ApplicationError::Topics(format!(
+                "topic {name} is gone, which the application reads or writes: make it again, then start \
+                 the application"
+            ))));
         }
-        if events.iter().any(|event| matches!(event, RebalanceEvent::Revoked(_))) {
-            // Nobody gets the partitions before this member joins again.
-            self.commit().await.map_err(Trouble::anew)?;
-        }
-        let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
-        self.works.retain(|_, work| work.inputs.partitions().all(|it| assigned.contains(it)));
-        let layout = Arc::clone(&self.layout);
-        for (place, part) in layout.places.iter().enumerate() {
-            for number in 0..part.partitions {
-                let inputs: Vec<(Topic, TopicPartition)> = part.inputs(number).collect();
-                if self.works.contains_key(&(place, number)) {
-                    continue;
+        self.missing = missing;
+        Ok(())
+    }
+
+    /// Gives records to the tasks that read them, and back those that no task reads.
+    fn sort_in(&mut self, records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
+        let mut left = Vec::new();
+        let mut records = records.into_iter().peekable();
+        while let Some(first) = records.next() {
+            let partition = first.partition.clone();
+            let mut works = self.works.values_mut();
+            let mut input = works.find_map(|work| work.inputs.get_mut(&partition));
+            let mut next = Some(first);
+            while let Some(record) = next {
+                match &mut input {
+                    Some(input) => input.push(record),
+                    None => left.push(record),
                 }
-                if inputs.iter().all(|(_, partition)| assigned.contains(partition)) {
-                    self.begin_task((place, number), inputs, records).await?;
-                    continue;
-                }
-                // The rest of the task's partitions is still somebody else's.
-                for (_, partition) in inputs.iter().filter(|(_, it)| assigned.contains(it)) {
-                    if let Some(first) = records.iter().find(|it| it.partition == *partition) {
-                        self.consumer.seek(partition, first.offset)?;
-                    }
-                    self.consumer.pause(std::slice::from_ref(partition))?;
-                }
+                next = records.next_if(|next| next.partition == partition);
             }
+        }
+        left
+    }
+
+    /// Has the consumer leave out partitions that are far ahead of those that their tasks wait for.
+    fn keep_pace(&mut self) -> Result<(), Trouble> {
+        for work in self.works.values_mut().filter(|work| matches!(work.phase, Phase::Running(..)))
+        {
+            let (paused, resumed) = work.inputs.pauses();
+            self.consumer.pause(&paused)?;
+            self.consumer.resume(&resumed)?;
         }
         Ok(())
     }
 
     async fn begin_task(
         &mut self,
-        at: (usize, i32),
+        at: TaskId,
         partitions: Vec<(Topic, TopicPartition)>,
         records: &[ConsumerRecord],
     ) -> Result<(), Trouble> {
@@ -301,7 +402,8 @@ impl Worker {
                 None => self.consumer.position(&partition).await?,
             };
             starts.insert(topic.clone(), start);
-            inputs.add(partition, Input::new(topic, start));
+            let readers = self.process.layout.plan.readers_of(&topic);
+            inputs.add(Input::new((topic, partition), readers, start));
         }
         if inputs.partitions().count() > 1 {
             let wanted = inputs.partitions().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
@@ -310,64 +412,99 @@ impl Worker {
                 admin.list_offsets(&wanted, IsolationLevel::ReadCommitted).await?
             {
                 if let (Some(input), Ok(listed)) = (inputs.get_mut(&partition), listed) {
-                    input.until = listed.offset;
+                    input.wait_until(listed.offset);
                 }
             }
         }
         let partitions: Vec<TopicPartition> = inputs.partitions().cloned().collect();
         self.consumer.pause(&partitions)?;
         let (done, restored) = oneshot::channel();
-        let (client, layout) = (self.client.clone(), Arc::clone(&self.layout));
-        let task = async move {
-            // The worker may have given the task up.
-            done.send(restore(client, &layout, at, &starts).await).ok();
+        let (client, process) = (self.client.clone(), Arc::clone(&self.process));
+        let copying = self.copies.remove(&at);
+        let restore = async move {
+            let copy = match copying {
+                // Its task is gone if it failed: nobody is told, and another begins.
+                Some(Copying { wanted, ended }) => match wanted.send(()) {
+                    Ok(()) => ended.await.ok().transpose()?.flatten(),
+                    Err(()) => None,
+                },
+                None => None,
+            };
+            let copy = match copy {
+                Some(copy) => copy,
+                None => Copy::begin(process, client, at).await?,
+            };
+            copy.finish(&starts).await
         };
-        self.env.spawn.spawn("streams restore", Box::pin(task));
-        self.works.insert(at, Work { inputs, phase: Phase::Restoring(restored) });
+        // The worker may have given the task up.
+        let task = async move { drop(done.send(restore.await)) };
+        self.process.env.spawn.spawn("streams restore", Box::pin(task));
+        let phase = Phase::Restoring(restored);
+        self.works.insert(at, Work { inputs, phase, logs: BTreeMap::new() });
         Ok(())
+    }
+
+    /// Keeps a copy of the state of a task that runs elsewhere.
+    fn begin_copy(&mut self, at: TaskId) {
+        let (wanted, is_wanted) = oneshot::channel();
+        let (done, ended) = oneshot::channel();
+        let (client, process) = (self.client.clone(), Arc::clone(&self.process));
+        let copy = async move { Copy::begin(process, client, at).await?.wait(is_wanted).await };
+        let task = async move {
+            let copied = copy.await;
+            if let Err(error) = &copied {
+                tracing::warn!(%error, "a copy of a task's state ended");
+            }
+            drop(done.send(copied));
+        };
+        self.process.env.spawn.spawn("streams copy", Box::pin(task));
+        self.copies.insert(at, Copying { wanted, ended });
     }
 
     /// Has the tasks run whose state is there.
     fn take_restored(&mut self) -> Result<(), Trouble> {
         for work in self.works.values_mut() {
             let Phase::Restoring(restored) = &mut work.phase else { continue };
-            let mut task = match restored.try_recv() {
-                Ok(Ok(task)) => task,
+            let Restored { task, logs } = match restored.try_recv() {
+                Ok(Ok(restored)) => restored,
                 Ok(Err(ApplicationError::Client(error))) => return Err(error.into()),
+                Ok(Err(ApplicationError::Stuck(reason))) => return Err(Trouble::Anew(reason)),
                 Ok(Err(error)) => return Err(Trouble::Over(error)),
                 Err(oneshot::error::TryRecvError::Empty) => continue,
                 Err(oneshot::error::TryRecvError::Closed) => {
                     return Err(Trouble::Over(ApplicationError::Panic));
                 }
             };
-            task.set_ahead_max(self.settings.ahead_max);
             let partitions: Vec<TopicPartition> = work.inputs.partitions().cloned().collect();
             self.consumer.resume(&partitions)?;
+            work.logs = logs;
             work.phase = Phase::Running(Box::new(task), Counts::default());
         }
         Ok(())
     }
 
     /// Has each task work on what there is for it.
-    async fn process(&mut self) -> Result<(), Trouble> {
-        let wall_ms = self.env.clock.wall_ms();
-        let over = |error: crate::state::StateError| Trouble::Over(error.into());
+    async fn process_records(&mut self) -> Result<(), Trouble> {
+        let wall_ms = self.process.env.clock.wall_ms();
         let positions = self.consumer.next_offsets();
+        let clock = Arc::clone(&self.process.env.clock);
+        let (mut left, mut until) = (TURN_RECORDS, clock.monotonic() + TURN_MAX);
         for work in self.works.values_mut() {
             let Phase::Running(task, _) = &mut work.phase else { continue };
+            work.inputs.see(|partition| positions.get(partition).map(|it| it.offset));
             loop {
-                let next =
-                    work.inputs.next(|partition| positions.get(partition).map(|it| it.offset));
+                let next = work.inputs.next();
                 let is_last = next.is_none();
-                if let Some((topic, record)) = next {
-                    task.process(&topic, source(record), wall_ms).map_err(over)?;
+                if let Some((readers, source)) = next {
+                    task.process(readers, source, wall_ms)?;
                 }
-                task.punctuate(wall_ms).map_err(over)?;
-                for written in task.take_written() {
-                    if !std::mem::replace(&mut self.is_open, true) {
-                        self.producer.begin()?;
-                    }
-                    self.producer.send(sent(&self.layout, written)).await?;
+                task.punctuate(wall_ms)?;
+                self.transaction.send(&self.process.layout, task.written()).await?;
+                left -= 1;
+                let is_long = left.is_multiple_of(FEW_RECORDS) && clock.monotonic() >= until;
+                if left == 0 || is_long {
+                    tokio::task::yield_now().await;
+                    (left, until) = (TURN_RECORDS, clock.monotonic() + TURN_MAX);
                 }
                 if is_last {
                     break;
@@ -377,146 +514,16 @@ impl Worker {
         Ok(())
     }
 
-    /// Makes what was done since the last commit last: what was written, what changed, how far was read.
-    async fn commit(&mut self) -> Result<(), Trouble> {
-        self.commit_at = self.env.clock.monotonic() + self.settings.commit_interval;
-        let positions = self.consumer.next_offsets();
-        let mut offsets = BTreeMap::new();
-        for work in self.works.values() {
-            if let Phase::Running(..) = work.phase {
-                let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
-                offsets.extend(work.inputs.progress(position));
-            }
+    /// Answers questions about the state as it was committed last.
+    fn answer(&mut self) {
+        for Question { task, store, wanted, answer } in self.process.take_questions(self.thread) {
+            let task = self.works.get_mut(&task).and_then(Work::task);
+            let found = task.and_then(|task| {
+                let found = wanted.find_in(task.state_mut().store_mut(store));
+                found.inspect_err(|error| tracing::warn!(%error, "a question is not answered")).ok()
+            });
+            // Whoever asked may have gone.
+            answer.send(found).ok();
         }
-        let is_changed = self.works.values().any(|work| match &work.phase {
-            Phase::Running(task, _) => task.is_changed(),
-            Phase::Restoring(_) => false,
-        });
-        if offsets.is_empty() && !self.is_open && !is_changed {
-            return Ok(());
-        }
-        if !std::mem::replace(&mut self.is_open, true) {
-            self.producer.begin()?;
-        }
-        for ((_, number), work) in &self.works {
-            let Phase::Running(task, _) = &work.phase else { continue };
-            for (store, changed) in task.changes() {
-                if let Log::Source(_) = self.layout.plan.stores[store.0].log {
-                    continue;
-                }
-                let (timestamp, value) = changed.entry.map(|it| (it.time, it.value)).unzip();
-                let record = ProducerRecord {
-                    topic: self.layout.logs[store.0].clone(),
-                    partition: Some(PartitionIndex::new(*number)),
-                    timestamp: timestamp.map(|time| time.max(0)),
-                    key: Some(changed.key),
-                    value,
-                    headers: Vec::new(),
-                };
-                self.producer.send(record).await?;
-            }
-        }
-        let committed = offsets.iter().map(|(partition, offset)| {
-            let offset = OffsetAndMetadata { offset: *offset, metadata: String::new() };
-            (partition.clone(), offset)
-        });
-        let member = self.consumer.group_metadata();
-        let member = member.map_err(|error| Trouble::Again(error.to_string()))?;
-        self.producer.send_offsets(&committed.collect(), &member).await?;
-        self.end(true).await?;
-        for work in self.works.values_mut() {
-            work.inputs.commit(&offsets);
-            if let Phase::Running(task, counted) = &mut work.phase {
-                task.commit();
-                self.shared.count(std::mem::replace(counted, task.counts()), task.counts());
-            }
-        }
-        Ok(())
-    }
-
-    /// Ends the transaction, asking until the answer is known.
-    async fn end(&mut self, is_commit: bool) -> Result<(), Trouble> {
-        let mut attempts = 0;
-        loop {
-            let ended = match is_commit {
-                true => self.producer.commit().await,
-                false => self.producer.abort().await,
-            };
-            match ended {
-                Err(TransactionError::Unanswered(error)) if attempts < 10 => {
-                    attempts += 1;
-                    tracing::debug!(%error, "the end of a transaction is not known yet");
-                    timer::sleep(&*self.env.clock, self.settings.client.retry_backoff).await;
-                }
-                ended => {
-                    ended?;
-                    self.is_open = false;
-                    return Ok(());
-                }
-            }
-        }
-    }
-
-    /// Takes everything back to the last commit, and reads on from there.
-    async fn roll_back(&mut self) -> Result<(), Trouble> {
-        if self.is_open {
-            self.end(false).await.map_err(Trouble::anew)?;
-        }
-        let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
-        self.works.retain(|_, work| work.inputs.partitions().all(|it| assigned.contains(it)));
-        for work in self.works.values_mut() {
-            for (partition, offset) in work.inputs.roll_back() {
-                self.consumer.seek(&partition, offset)?;
-            }
-            if let Phase::Running(task, _) = &mut work.phase {
-                task.roll_back();
-            }
-        }
-        Ok(())
-    }
-
-    /// Deletes what was read from the application's own topics, now and then.
-    fn purge(&mut self) {
-        let now = self.env.clock.monotonic();
-        if now < self.purge_at {
-            return;
-        }
-        self.purge_at = now + PURGE_INTERVAL;
-        let read: BTreeMap<TopicPartition, Offset> =
-            self.works.values().flat_map(|work| work.inputs.read_of_own()).collect();
-        if read.is_empty() {
-            return;
-        }
-        let admin = Admin::new(self.client.clone());
-        let task = async move {
-            if let Err(error) = admin.delete_records(&read).await {
-                tracing::debug!(%error, "what was read is not deleted yet");
-            }
-        };
-        self.env.spawn.spawn("streams purge", Box::pin(task));
-    }
-}
-
-fn source(record: ConsumerRecord) -> Source {
-    Source {
-        topic: record.partition.topic,
-        partition: record.partition.partition.get(),
-        offset: record.offset.get(),
-        timestamp: record.timestamp,
-        key: record.key,
-        value: record.value,
-        headers: record.headers,
-    }
-}
-
-fn sent(layout: &Layout, written: Written) -> ProducerRecord {
-    let topic: &TopicName = written.sink.map_or(&layout.dead_letters, |sink| &layout.sinks[sink.0]);
-    ProducerRecord {
-        topic: topic.clone(),
-        partition: None,
-        timestamp: Some(written.timestamp),
-        key: written.key,
-        value: written.value,
-        headers: written.headers,
     }
 }

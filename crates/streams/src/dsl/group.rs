@@ -2,15 +2,14 @@
 
 use super::Topology;
 use super::stream::Stream;
-use super::table::Table;
-use super::windowed::{GroupedSessions, GroupedWindows};
-use crate::data::{Data, encode};
+use super::table::{Table, tell_rows};
+use super::windowed::{GroupedSessions, GroupedWindows, Place, SessionPlace};
+use crate::data::Data;
 use crate::flow::{Change, Outlet, Record, Update};
 use crate::plan::NodeId;
 use crate::state::StoreId;
-use crate::store::Kind;
-use crate::window::{Sessions, Windows};
-use bytes::Bytes;
+use crate::store::{Kind, Shape};
+use crate::window::{Sessions, Windowed, Windows};
 use std::fmt;
 use std::sync::Arc;
 
@@ -87,8 +86,9 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
         let stream = self.stream.by_key(name);
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
-        let store = topology.store(name, Kind::Keys, node);
+        let store = topology.store::<K, A>(name, Shape::new(Kind::Keys { kept: None }), node);
         let (table, out) = Table::of_store(topology, node, store);
+        tell_rows(topology, store, &out);
         feed(&stream, store, out, add);
         table
     }
@@ -131,23 +131,33 @@ fn feed<K: Data, V: Data, A: Data>(
     add: impl Fn(&K, &V, &mut Option<A>) + Send + Sync + 'static,
 ) {
     stream.attach(move |state, Record { key, value, timestamp }| {
-        let bytes = Bytes::from(encode(key)?);
-        let (time, old) = state.get::<A>(store, &bytes)?.unzip();
+        let at = state.raw(key)?;
+        let (time, mut new) = state.get::<A>(store, &at)?.unzip();
         let timestamp = time.map_or(timestamp, |time| timestamp.max(time));
-        let mut new = old.clone();
+        let old = if state.manners.is_patient { None } else { new.clone() };
         add(key, value, &mut new);
         if let Some(new) = &new {
-            state.put(store, bytes, timestamp, new)?;
+            state.put(store, &at, timestamp, new)?;
+        }
+        if state.manners.is_patient {
+            return Ok(());
         }
         out.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
     });
 }
 
-/// Where the streams of a [`Cogrouped`] meet: their state, what comes out, how a value begins.
-type Meeting<K, A> = (StoreId, Arc<Outlet<Update<K, A>>>, Arc<dyn Fn() -> A + Send + Sync>);
+/// Where the streams of a [`Cogrouped`] meet.
+enum Meeting<K, A> {
+    Keys(StoreId, Arc<Outlet<Update<K, A>>>),
+    Windows(Place<K, A>),
+    Sessions(SessionPlace<K, A>),
+}
+
+/// How a value begins.
+type Start<A> = Arc<dyn Fn() -> A + Send + Sync>;
 
 /// Leads a stream to the meeting.
-type Lead<'t, K, A> = Box<dyn FnOnce(Meeting<K, A>) + 't>;
+type Lead<'t, K, A> = Box<dyn FnOnce(&Meeting<K, A>, Start<A>) + 't>;
 
 /// Brings a stream's records to the partitions of their keys, by a topic of this name if need be; gives
 /// the last step of it.
@@ -177,14 +187,31 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         self.members.push(Box::new(move |name| {
             let stream = stream.by_key(name);
             let node = stream.node;
-            let lead: Lead<'t, K, A> = Box::new(move |(store, out, start)| {
-                feed(&stream, store, out, move |key, value, sum| {
+            let lead: Lead<'t, K, A> = Box::new(move |meeting, start| {
+                let add = move |key: &K, value: &V, sum: &mut Option<A>| {
                     add(key, value, sum.get_or_insert_with(|| start()));
-                });
+                };
+                match meeting {
+                    Meeting::Keys(store, out) => feed(&stream, *store, Arc::clone(out), add),
+                    Meeting::Windows(place) => place.feed(&stream, add),
+                    Meeting::Sessions(place) => place.feed(&stream, add),
+                }
             });
             (node, lead)
         }));
         self
+    }
+
+    /// Divides the records by time.
+    #[must_use]
+    pub fn windowed(self, windows: Windows) -> CogroupedWindows<'t, K, A> {
+        CogroupedWindows { group: self, windows, is_final: false }
+    }
+
+    /// Divides the records where none came for a while.
+    #[must_use]
+    pub fn sessions(self, sessions: Sessions) -> CogroupedSessions<'t, K, A> {
+        CogroupedSessions { group: self, sessions }
     }
 
     /// The values, each beginning with `start`. The name is that of the state.
@@ -193,16 +220,88 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         name: &str,
         start: impl Fn() -> A + Send + Sync + 'static,
     ) -> Table<'t, K, A> {
+        let topology = self.topology;
+        self.meet(name, Arc::new(start), |node| {
+            let shape = Shape::new(Kind::Keys { kept: None });
+            let store = topology.store::<K, A>(name, shape, node);
+            let (table, out) = Table::of_store(topology, node, store);
+            tell_rows(topology, store, &out);
+            (table, Meeting::Keys(store, out))
+        })
+    }
+
+    fn meet<T>(
+        self,
+        name: &str,
+        start: Start<A>,
+        make: impl FnOnce(NodeId) -> (T, Meeting<K, A>),
+    ) -> T {
         let members = self.members.into_iter().enumerate();
         let members = members.map(|(place, member)| member(&format!("{name}-{place}")));
         let (nodes, leads): (Vec<NodeId>, Vec<Lead<'t, K, A>>) = members.unzip();
-        let node = self.topology.step(&format!("cogroup {name}"), &nodes);
-        let store = self.topology.store(name, Kind::Keys, node);
-        let (table, out) = Table::of_store(self.topology, node, store);
-        let start: Arc<dyn Fn() -> A + Send + Sync> = Arc::new(start);
-        for lead in leads {
-            lead((store, Arc::clone(&out), Arc::clone(&start)));
-        }
+        let (table, meeting) = make(self.topology.step(&format!("cogroup {name}"), &nodes));
+        leads.into_iter().for_each(|lead| lead(&meeting, Arc::clone(&start)));
         table
+    }
+}
+
+/// Several streams that add to one value a key and window.
+#[derive(Debug)]
+pub struct CogroupedWindows<'t, K, A> {
+    group: Cogrouped<'t, K, A>,
+    windows: Windows,
+    is_final: bool,
+}
+
+impl<'t, K: Data, A: Data> CogroupedWindows<'t, K, A> {
+    /// Tells each window's result once, when the window closes, instead of at every record.
+    #[must_use]
+    pub fn on_close(self) -> Self {
+        Self { is_final: true, ..self }
+    }
+
+    /// The values, each beginning with `start`. The name is that of the state.
+    pub fn aggregate(
+        self,
+        name: &str,
+        start: impl Fn() -> A + Send + Sync + 'static,
+    ) -> Table<'t, Windowed<K>, A> {
+        let Self { group, windows, is_final } = self;
+        let topology = group.topology;
+        group.meet(name, Arc::new(start), |node| {
+            let (table, place) = Place::new(topology, node, name, windows, is_final);
+            (table, Meeting::Windows(place))
+        })
+    }
+}
+
+/// Several streams that add to one value a key and session.
+#[derive(Debug)]
+pub struct CogroupedSessions<'t, K, A> {
+    group: Cogrouped<'t, K, A>,
+    sessions: Sessions,
+}
+
+impl<'t, K: Data, A: Data> CogroupedSessions<'t, K, A> {
+    /// The values, each beginning with `start`; `merge` adds another session's value, when a record has joined
+    /// them. The name is that of the state.
+    pub fn aggregate(
+        self,
+        name: &str,
+        start: impl Fn() -> A + Send + Sync + 'static,
+        merge: impl Fn(&K, &mut A, A) + Send + Sync + 'static,
+    ) -> Table<'t, Windowed<K>, A> {
+        let Self { group, sessions } = self;
+        let topology = group.topology;
+        let start: Start<A> = Arc::new(start);
+        let begin = Arc::clone(&start);
+        let merge = move |key: &K, sum: &mut Option<A>, other: A| {
+            merge(key, sum.get_or_insert_with(|| begin()), other);
+        };
+        group.meet(name, start, |node| {
+            let sessions = (sessions, false);
+            let (table, place) = SessionPlace::new(topology, node, name, sessions, Arc::new(merge));
+            (table, Meeting::Sessions(place))
+        })
     }
 }

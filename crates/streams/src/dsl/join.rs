@@ -2,10 +2,10 @@
 
 use super::stream::Stream;
 use super::table::{Row, Table};
-use crate::data::{Data, encode};
+use crate::data::Data;
 use crate::flow::{Change, Done, Outlet, Record, Step};
 use crate::state::{State, StateError, StoreId};
-use crate::store::{Entry, Kind, window_key};
+use crate::store::{Kind, Raw, Shape, window_key};
 use crate::window::{JoinWindows, millis};
 use bytes::Bytes;
 use std::fmt;
@@ -98,7 +98,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
     ) -> Stream<'t, K, O> {
         let stream = self.by_key(name);
         let node = self.topology.step(&format!("join {name}"), &[stream.node, table.node]);
-        let outlet: Arc<Outlet<Step<K, O>>> = Arc::default();
+        let outlet: Arc<Outlet<Step<K, O>>> = Outlet::of(node.0);
         let (out, view) = (Arc::clone(&outlet), table.view());
         stream.attach(move |state, Record { key, value, timestamp }| {
             let row = view(state, key)?;
@@ -125,14 +125,16 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
     let node = topology.step(&format!("join {name}"), &[left.node, right.node]);
     let [before, after, grace] = [windows.before, windows.after, windows.grace].map(millis);
     let retention = before + after + grace;
-    let kept = Kind::Windows { retention };
-    let own = topology.store(&format!("{name}-this-join-store"), kept, node);
-    let others = topology.store(&format!("{name}-other-join-store"), kept, node);
+    let kept = Shape::new(Kind::Windows { retention }).sorted();
+    let own = topology.store::<Bytes, A>(&format!("{name}-this-join-store"), kept, node);
+    let others = topology.store::<Bytes, B>(&format!("{name}-other-join-store"), kept, node);
     let waiting = (alone != Alone::NONE).then(|| {
         let side = if alone == Alone::BOTH { "outer" } else { "left" };
-        topology.store(&format!("{name}-{side}-shared-join-store"), Kind::Keys, node)
+        let shape = Shape::new(Kind::Keys { kept: None }).sorted();
+        let name = format!("{name}-{side}-shared-join-store");
+        topology.store::<Bytes, Vec<Bytes>>(&name, shape, node)
     });
-    let outlet: Arc<Outlet<Step<K, O>>> = Arc::default();
+    let outlet: Arc<Outlet<Step<K, O>>> = Outlet::of(node.0);
     let join = Arc::new(Join {
         stores: [own, others],
         waiting,
@@ -190,21 +192,20 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
     ) -> Done {
         let Record { key, value, timestamp } = record;
         let other = 1 - side;
-        let bytes = encode(key)?;
-        let value = Bytes::from(encode(value)?);
+        let at = state.raw(key)?;
+        let bytes = state.raw(value)?;
         let (_, now) = state.store_mut(self.stores[LEFT]).see(timestamp);
         if timestamp == now {
             self.tell_waiting(state, now)?;
         }
         let (from, to) = (timestamp - self.reach[other], timestamp + self.reach[side]);
-        let partners = state.store(self.stores[other]).windows(&bytes, from, to);
-        let partners: Vec<(i64, Bytes)> =
-            partners.map(|(time, entry)| (time, entry.value.clone())).collect();
+        let partners = state.store_mut(self.stores[other]).windows(&at, from, to);
+        let partners = state.checked(self.stores[other], partners)?;
         for (time, partner) in &partners {
             if let Some(waiting) = self.waiting {
-                state.store_mut(waiting).remove(&waiting_key(*time, other, &bytes));
+                state.store_mut(waiting).remove(&waiting_key(*time, other, &at));
             }
-            if let Some(value) = made(state, Some(partner))? {
+            if let Some(value) = made(state, Some(&partner.value))? {
                 let timestamp = timestamp.max(*time);
                 self.out.send(state, Record { key, value: &value, timestamp })?;
             }
@@ -212,10 +213,10 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         if partners.is_empty() && is_kept_alone {
             match self.waiting {
                 Some(waiting) if to >= now => {
-                    let at = waiting_key(timestamp, side, &bytes);
+                    let at = waiting_key(timestamp, side, &at);
                     let mut values = state.get::<Vec<Bytes>>(waiting, &at)?.unwrap_or_default().1;
-                    values.push(value.clone());
-                    state.put(waiting, at, timestamp, &values)?;
+                    values.push(Bytes::copy_from_slice(&bytes));
+                    state.put(waiting, &at, timestamp, &values)?;
                 }
                 _ => {
                     if let Some(value) = made(state, None)? {
@@ -226,7 +227,7 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         }
         let store = state.store_mut(self.stores[side]);
         let number = store.next_number();
-        store.put(window_key(&bytes, timestamp, number), Entry { time: timestamp, value });
+        store.put(&window_key(&at, timestamp, number), timestamp, &bytes);
         Ok(())
     }
 
@@ -235,12 +236,13 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         let Some(waiting) = self.waiting else { return Ok(()) };
         let is_open = |time: i64, reach: i64| time + reach + self.grace >= now;
         let shortest = self.reach[LEFT].min(self.reach[RIGHT]);
-        let over = state.store(waiting).iter().map_while(|(at, _)| {
-            let (time, side, _) = waiting_of(at)?;
-            (!is_open(time, shortest)).then(|| (at.clone(), is_open(time, self.reach[side])))
-        });
-        let over: Vec<Bytes> = over.filter(|(_, is_open)| !is_open).map(|(at, _)| at).collect();
-        for at in over {
+        // Before the first key of the first time that may be open.
+        let end = (now - shortest - self.grace).max(0).to_be_bytes();
+        for (at, _) in state.range(waiting, &[], &end)? {
+            let is_over = |(time, side, _)| !is_open(time, self.reach[side]);
+            if !waiting_of(&at).is_some_and(is_over) {
+                continue;
+            }
             let values = state.get::<Vec<Bytes>>(waiting, &at)?.unwrap_or_default().1;
             state.store_mut(waiting).remove(&at);
             let Some((timestamp, side, key)) = waiting_of(&at) else { continue };
@@ -267,12 +269,12 @@ impl<K, A, B, O> fmt::Debug for Join<K, A, B, O> {
     }
 }
 
-fn waiting_key(time: i64, side: usize, key: &[u8]) -> Bytes {
-    let mut bytes = Vec::with_capacity(key.len() + 9);
+fn waiting_key(time: i64, side: usize, key: &[u8]) -> Raw {
+    let mut bytes = Raw::with_capacity(key.len() + 9);
     bytes.extend_from_slice(&time.to_be_bytes());
     bytes.push(u8::from(side == LEFT));
     bytes.extend_from_slice(key);
-    bytes.into()
+    bytes
 }
 
 /// The time, side and key of a record that waits.
@@ -329,7 +331,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let (left, right, make) = (self.view(), other.view(), Arc::new(make));
         let view = {
             let (left, right, make) = (Arc::clone(&left), Arc::clone(&right), Arc::clone(&make));
-            move |state: &State, key: &K| -> Row<O> {
+            move |state: &mut State, key: &K| -> Row<O> {
                 let (left_time, left) = left(state, key)?.unzip();
                 let (right_time, right) = right(state, key)?.unzip();
                 let made = make(key, left.as_ref(), right.as_ref());

@@ -1,12 +1,11 @@
 //! Steps of your own, with state and called as time passes.
 
 use super::stream::Stream;
-use crate::data::{BadData, Data, encode};
+use crate::data::{BadData, Data};
 use crate::flow::{Done, Outlet, Record, Step};
 use crate::plan::{Every, Tick};
 use crate::state::{Failure, State, StateError, StoreId};
-use crate::store::{Entry, Kind};
-use bytes::Bytes;
+use crate::store::{Entry, KEYS_END, Kind, Raw, Shape};
 use std::fmt;
 use std::sync::Arc;
 
@@ -132,27 +131,30 @@ impl<P: Processor> fmt::Debug for Context<'_, P> {
 
 impl<P: Processor> Context<'_, P> {
     /// What is kept by a key.
-    pub fn get(&self, key: &P::StateKey) -> Result<Option<P::StateValue>, ProcessError> {
-        let found = self.state.get(self.store, &encode(key)?)?;
+    pub fn get(&mut self, key: &P::StateKey) -> Result<Option<P::StateValue>, ProcessError> {
+        let key = self.state.raw(key)?;
+        let found = self.state.get(self.store, &key)?;
         Ok(found.map(|(_, value)| value))
     }
 
     /// Keeps a value by a key.
     pub fn put(&mut self, key: &P::StateKey, value: &P::StateValue) -> Result<(), ProcessError> {
-        Ok(self.state.put(self.store, encode(key)?.into(), self.time, value)?)
+        let key = self.state.raw(key)?;
+        Ok(self.state.put(self.store, &key, self.time, value)?)
     }
 
     /// Forgets what is kept by a key.
     pub fn remove(&mut self, key: &P::StateKey) -> Result<(), ProcessError> {
-        self.state.store_mut(self.store).remove(&encode(key)?.into());
+        let key = self.state.raw(key)?;
+        self.state.store_mut(self.store).remove(&key);
         Ok(())
     }
 
     /// Everything that is kept, in the order of the keys' bytes.
     pub fn all(&self) -> Result<Kept<P>, ProcessError> {
-        let all = self.state.store(self.store).iter();
-        let read = |(key, entry): (&Bytes, &Entry)| {
-            Ok((self.state.read(self.store, key)?, self.state.read(self.store, &entry.value)?))
+        let all = self.state.range(self.store, &[], KEYS_END)?.into_iter();
+        let read = |(key, entry): (Raw, Entry)| {
+            Ok((self.state.read(self.store, &key)?, self.state.read(self.store, &entry.value)?))
         };
         all.map(read).collect()
     }
@@ -184,7 +186,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         processor: P,
     ) -> Stream<'t, P::OutKey, P::OutValue> {
         let (next, out) = self.next::<P::OutKey, P::OutValue>(&format!("process {name}"));
-        let store = self.topology.store(name, Kind::Keys, next.node);
+        let shape = Shape::new(Kind::Keys { kept: None });
+        let store = self.topology.store::<P::StateKey, P::StateValue>(name, shape, next.node);
         let (processor, outlet) = (Arc::new(processor), Arc::clone(&out));
         if let Some(every) = processor.every() {
             let processor = Arc::clone(&processor);

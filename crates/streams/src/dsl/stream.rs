@@ -47,7 +47,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     /// A stream behind this one, and where its records are sent to.
     pub(super) fn next<K2: 'static, V2: 'static>(&self, name: &str) -> Next<'t, K2, V2> {
         let node = self.topology.step(name, &[self.node]);
-        let outlet = Arc::default();
+        let outlet = Outlet::of(node.0);
         let next = Stream {
             topology: self.topology,
             node,
@@ -190,7 +190,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     /// The records of both, in no order between them.
     pub fn merge(&self, other: &Stream<'t, K, V>) -> Stream<'t, K, V> {
         let node = self.topology.step("merge", &[self.node, other.node]);
-        let outlet: Arc<Outlet<Step<K, V>>> = Arc::default();
+        let outlet: Arc<Outlet<Step<K, V>>> = Outlet::of(node.0);
         for stream in [self, other] {
             let out = Arc::clone(&outlet);
             stream.attach(move |state, record| out.send(state, record));
@@ -214,8 +214,10 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         V: Field,
     {
         let sink = self.topology.sink(topic, self.node);
+        let place = self.topology.plan().sinks[sink.0].1.0;
         self.attach(move |state, Record { key, value, timestamp }| {
             let (key, value) = (key.to_field()?, value.to_field()?);
+            state.count_step(place);
             state.write(sink, key, value, timestamp);
             Ok(())
         });

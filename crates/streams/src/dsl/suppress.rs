@@ -1,12 +1,11 @@
 //! Changes that are held back, so that of several only the last is told.
 
 use super::table::{Delta, Row, Table};
-use crate::data::{Data, encode};
+use crate::data::Data;
 use crate::flow::Change;
 use crate::state::State;
-use crate::store::Kind;
+use crate::store::{Kind, Shape};
 use crate::window::{Windowed, millis};
-use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,10 +46,11 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         is_final: bool,
     ) -> Table<'t, K, V> {
         let node = self.topology.step(&format!("suppress {name}"), &[self.node]);
-        let store = self.topology.store(name, Kind::Buffer, node);
+        let store = self.topology.store::<K, Held<V>>(name, Shape::new(Kind::Buffer), node);
         let behind = self.view();
-        let view = move |state: &State, key: &K| -> Row<V> {
-            match state.get::<Held<V>>(store, &encode(key)?)? {
+        let view = move |state: &mut State, key: &K| -> Row<V> {
+            let at = state.raw(key)?;
+            match state.get::<Held<V>>(store, &at)? {
                 Some((_, (time, held))) => Ok(held.old.map(|old| (time, old))),
                 None => behind(state, key),
             }
@@ -60,14 +60,14 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         self.attach(move |state, key, change| {
             let came = change.timestamp;
             let (_, now) = state.store_mut(store).see(came);
-            let bytes = Bytes::from(encode(key)?);
-            let (since, old) = match state.get::<Held<V>>(store, &bytes)? {
+            let at = state.raw(key)?;
+            let (since, old) = match state.get::<Held<V>>(store, &at)? {
                 Some((since, (_, held))) => (since, held.old),
                 None => (since(key, came), change.old.cloned()),
             };
             let held: Held<V> = (came, Delta { old, new: change.new.cloned() });
-            state.put(store, bytes, since, &held)?;
-            for (key, entry) in state.store(store).between(i64::MIN, now - wait) {
+            state.put(store, &at, since, &held)?;
+            for (key, entry) in state.store_mut(store).between(i64::MIN, now - wait) {
                 state.store_mut(store).remove(&key);
                 let (timestamp, held): Held<V> = state.read(store, &entry.value)?;
                 // Nobody was told of a window that is empty at its end.

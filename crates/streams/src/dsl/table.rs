@@ -7,10 +7,9 @@ use super::Topology;
 use super::stream::Stream;
 use crate::data::{BadData, Data, Field, encode};
 use crate::flow::{Change, Done, Outlet, Record, Update};
-use crate::plan::{Log, NodeId};
-use crate::state::{Failure, State, StoreId};
-use crate::store::Kind;
-use bytes::Bytes;
+use crate::plan::{Log, NodeId, StorePlan, Types};
+use crate::state::{Failure, State, StateError, StoreId};
+use crate::store::{Changed, Entry, Kind, Shape};
 use std::fmt;
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use std::sync::Arc;
 pub(super) type Row<V> = Result<Option<(i64, V)>, Failure>;
 
 /// Looks a key up.
-pub(super) type View<K, V> = dyn Fn(&State, &K) -> Row<V> + Send + Sync;
+pub(super) type View<K, V> = dyn Fn(&mut State, &K) -> Row<V> + Send + Sync;
 
 /// Of each key the newest value.
 pub struct Table<'t, K, V> {
@@ -49,7 +48,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         node: NodeId,
         view: Arc<View<K, V>>,
     ) -> (Self, Arc<Outlet<Update<K, V>>>) {
-        let outlet = Arc::default();
+        let outlet = Outlet::of(node.0);
         let table = Self { topology, node, outlet: Arc::clone(&outlet), view, closes_after: None };
         (table, outlet)
     }
@@ -71,7 +70,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         let node = self.topology.step("filter", &[self.node]);
         let (keep, all) = (Arc::new(keep), self.view());
         let kept = Arc::clone(&keep);
-        let view = Arc::new(move |state: &State, key: &K| -> Row<V> {
+        let view = Arc::new(move |state: &mut State, key: &K| -> Row<V> {
             Ok(all(state, key)?.filter(|(_, value)| kept(key, value)))
         });
         let (mut table, out) = Table::new(self.topology, node, view);
@@ -97,7 +96,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         let node = self.topology.step("map_values", &[self.node]);
         let (make, all) = (Arc::new(make), self.view());
         let made = Arc::clone(&make);
-        let view = Arc::new(move |state: &State, key: &K| -> Row<V2> {
+        let view = Arc::new(move |state: &mut State, key: &K| -> Row<V2> {
             Ok(all(state, key)?.map(|(time, value)| (time, made(key, &value))))
         });
         let (mut table, out) = Table::new(self.topology, node, view);
@@ -117,7 +116,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         V: Clone,
     {
         let node = self.topology.step("to_stream", &[self.node]);
-        let outlet = Arc::default();
+        let outlet = Outlet::of(node.0);
         let stream = Stream::new(self.topology, node, Arc::clone(&outlet));
         self.attach(move |state, key, Change { new, timestamp, .. }| {
             outlet.send(state, Record { key, value: &new.cloned(), timestamp })
@@ -142,7 +141,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         make: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
     ) -> GroupedTable<'t, K2, V2> {
         let node = self.topology.step("group_by", &[self.node]);
-        let outlet = Arc::default();
+        let outlet = Outlet::of(node.0);
         let deltas = Stream::new(self.topology, node, Arc::clone(&outlet));
         self.attach(move |state, key, Change { old, new, timestamp }| {
             let made = |value: Option<&V>| value.map(|value| make(key, value)).unzip();
@@ -151,7 +150,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
                 outlet.send(state, Record { key, value: &Delta { old, new }, timestamp })
             };
             match (old_key, new_key) {
-                (Some(old_key), Some(new_key)) if encode(&old_key)? == encode(&new_key)? => {
+                (Some(old_key), Some(new_key)) if same(&old_key, &new_key)? => {
                     send(&new_key, old, new)
                 }
                 (old_key, new_key) => {
@@ -171,7 +170,10 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         node: NodeId,
         store: StoreId,
     ) -> (Self, Arc<Outlet<Update<K, V>>>) {
-        let view = move |state: &State, key: &K| -> Row<V> { Ok(state.get(store, &encode(key)?)?) };
+        let view = move |state: &mut State, key: &K| -> Row<V> {
+            let key = state.raw(key)?;
+            Ok(state.get(store, &key)?)
+        };
         Self::new(topology, node, Arc::new(view))
     }
 
@@ -179,14 +181,16 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     pub(super) fn of_stream(rows: &Stream<'t, K, Option<V>>, name: &str, log: Log) -> Self {
         let topology = rows.topology;
         let node = topology.step(&format!("table {name}"), &[rows.node]);
-        let store = topology.plan().store(name, Kind::Keys, log, node);
+        let shape = Shape::new(Kind::Keys { kept: None });
+        let store = StorePlan::new(name, shape, Types::of::<K, V>(), node);
+        let store = topology.plan().store(StorePlan { log, ..store });
         let (table, out) = Self::of_store(topology, node, store);
         rows.attach(move |state, Record { key, value, timestamp }| {
-            let bytes = Bytes::from(encode(key)?);
-            let old = state.get::<V>(store, &bytes)?.map(|(_, old)| old);
+            let at = state.raw(key)?;
+            let old = state.get::<V>(store, &at)?.map(|(_, old)| old);
             match value {
-                Some(value) => state.put(store, bytes, timestamp, value)?,
-                None => state.store_mut(store).remove(&bytes),
+                Some(value) => state.put(store, &at, timestamp, value)?,
+                None => state.store_mut(store).remove(&at),
             }
             let change = Change { old: old.as_ref(), new: value.as_ref(), timestamp };
             out.send(state, key, change)
@@ -207,6 +211,41 @@ impl<'t, K: Data, V: Data> Stream<'t, K, Option<V>> {
     pub fn to_table(&self, name: &str) -> Table<'t, K, V> {
         Table::of_stream(&self.by_key(name), name, Log::Changelog)
     }
+}
+
+fn same(one: &impl Data, other: &impl Data) -> Result<bool, BadData> {
+    Ok(encode(one)? == encode(other)?)
+}
+
+/// Has the changes of a store whose keys are the table's told at commits, where they are told no sooner.
+pub(super) fn tell_rows<K: Data, V: Data>(
+    topology: &Topology,
+    store: StoreId,
+    out: &Arc<Outlet<Update<K, V>>>,
+) {
+    tell_changes(topology, store, out, move |state, key| state.read(store, key).map(Some));
+}
+
+/// The same of any store: `key_of` makes the table's keys of those that it has.
+pub(super) fn tell_changes<K: 'static, V: Data>(
+    topology: &Topology,
+    store: StoreId,
+    out: &Arc<Outlet<Update<K, V>>>,
+    key_of: impl Fn(&State, &[u8]) -> Result<Option<K>, StateError> + Send + Sync + 'static,
+) {
+    let out = Arc::clone(out);
+    topology.tell(
+        store,
+        Arc::new(move |state, Changed { key, before, now }| {
+            let Some(key) = key_of(state, &key)? else { return Ok(()) };
+            let timestamp = now.as_ref().or(before.as_ref()).map_or(0, |entry| entry.time);
+            let read = |entry: Option<Entry>| {
+                entry.map(|entry| state.read::<V>(store, &entry.value)).transpose()
+            };
+            let (old, new) = (read(before)?, read(now)?);
+            out.send(state, &key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
+        }),
+    );
 }
 
 /// What is taken off a group, and what is added to it.
@@ -295,11 +334,12 @@ impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
         let topology = self.deltas.topology;
         let deltas = self.deltas.repartition(name);
         let node = topology.step(&format!("aggregate {name}"), &[deltas.node]);
-        let store = topology.store(name, Kind::Keys, node);
+        let store = topology.store::<K, A>(name, Shape::new(Kind::Keys { kept: None }), node);
         let (table, out) = Table::of_store(topology, node, store);
+        tell_rows(topology, store, &out);
         deltas.attach(move |state, Record { key, value: delta, timestamp }| {
-            let bytes = Bytes::from(encode(key)?);
-            let (time, old) = state.get::<A>(store, &bytes)?.unzip();
+            let at = state.raw(key)?;
+            let (time, old) = state.get::<A>(store, &at)?.unzip();
             let timestamp = time.map_or(timestamp, |time| timestamp.max(time));
             let mut new = old.clone();
             if let (Some(sum), Some(gone)) = (&mut new, &delta.old) {
@@ -309,7 +349,10 @@ impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
                 add(key, value, &mut new);
             }
             if let Some(new) = &new {
-                state.put(store, bytes, timestamp, new)?;
+                state.put(store, &at, timestamp, new)?;
+            }
+            if state.manners.is_patient {
+                return Ok(());
             }
             out.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
         });

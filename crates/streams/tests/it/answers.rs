@@ -4,9 +4,10 @@
 //! `tests/java/Topologies.java` has the other side. Records are random, many of them late, and keys and
 //! values are null now and then; `KELD_TEST_SEED` repeats a run.
 
+use crate::support::seed;
 use crate::topologies::{Nulls, TOPOLOGIES};
 use keld_streams::{TestDriver, Topology};
-use keld_testkit::{now_ms, setup};
+use keld_testkit::setup;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -16,10 +17,10 @@ const ROUNDS: u64 = 2;
 const RECORDS: u64 = 80;
 
 /// Numbers that follow from a seed.
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         // SplitMix64.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.0;
@@ -49,6 +50,7 @@ fn inputs(random: &mut Random, name: &str, nulls: Nulls) -> Vec<Input> {
     let late_max = match name {
         "sliding on close" | "left join" | "outer join" => 5,
         "outer join without grace" => 1,
+        "cogroup tumbling" | "cogroup sessions" => 7,
         _ => 25,
     };
     // Half of the runs begin with 1970, where windows are cut off.
@@ -99,14 +101,20 @@ fn ours(build: fn(&Topology), inputs: &[Input]) -> Vec<String> {
     records.into_iter().map(line).collect()
 }
 
-/// What Kafka Streams makes of each case's records.
-fn theirs(input: String) -> Vec<Vec<String>> {
+/// The program that has the other side.
+pub(crate) fn java() -> Command {
     let jars = [setup::kafka_jars(), setup::program_jars()].map(|jars| jars.expect("Kafka's jars"));
     let classes = setup::topologies().expect("the program");
     let [kafka, streams] = jars.each_ref().map(|jars| jars.join("*"));
     let path = format!("{}:{}:{}", classes.display(), kafka.display(), streams.display());
-    let mut java = Command::new("java")
-        .args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &path, "Topologies"])
+    let mut java = Command::new("java");
+    java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &path, "Topologies"]);
+    java
+}
+
+/// What Kafka Streams makes of each case's records.
+fn theirs(input: String) -> Vec<Vec<String>> {
+    let mut java = java()
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -126,10 +134,7 @@ fn theirs(input: String) -> Vec<Vec<String>> {
 
 #[test]
 fn answers_are_those_of_kafka_streams() {
-    let seed = std::env::var("KELD_TEST_SEED")
-        .map_or_else(|_| now_ms(), |seed| seed.parse().expect("a number"));
-    println!("KELD_TEST_SEED={seed}");
-    let mut random = Random(seed.cast_unsigned());
+    let mut random = Random(seed());
     let rounds = (0..ROUNDS).flat_map(|_| TOPOLOGIES);
     let cases: Vec<_> = rounds
         .map(|(name, nulls, build)| {

@@ -1,9 +1,10 @@
 //! What a later process finds of an earlier one, and what is refused.
 
-use crate::killed::{connect, read_all, start_node};
+use crate::support::{connect, read_all, start_node, topics, write};
 use keld_client::{Admin, Client, NewTopic, Producer, ProducerConfig, ProducerRecord};
 use keld_env::os::OsRuntime;
 use keld_streams::{Application, JoinWindows, Settings, Topology, Windows};
+use keld_testkit::now_ms;
 use keld_types::TopicName;
 use std::time::Duration;
 
@@ -34,16 +35,32 @@ fn uneven() -> Topology {
     topology
 }
 
-fn start(topology: Topology, bootstrap: &str) -> Result<Application, String> {
-    let settings = Settings::new("keeping", bootstrap).expect("an address");
+/// Counts by the minute.
+fn minutes() -> Topology {
+    let topology = Topology::new();
+    let minutes = Windows::Tumbling { size: HOUR / 60, grace: Duration::ZERO };
+    let visits = topology.stream::<String, String>("odd").group_by_key();
+    let counts = visits.windowed(minutes).count("minutes").to_stream();
+    counts.map(|at, count| (at.key.clone(), count.map(|it| it.to_string()))).to("visits");
+    topology
+}
+
+fn start(id: &str, topology: Topology, bootstrap: &str) -> Result<Application, String> {
+    let mut settings = Settings::new(id, bootstrap).expect("an address");
+    // All of it comes from the cluster.
+    settings.directory = None;
+    settings.session_timeout = Duration::from_secs(1);
+    settings.keep_late = true;
     Application::start(topology, settings).map_err(|error| error.to_string())
 }
 
-async fn write(client: &Client, topic: &str, records: &[(&str, &[u8])]) {
+/// Writes a record of one key for each time.
+async fn visit(client: &Client, visits: &[(i64, &'static str)]) {
     let producer = Producer::new(client, ProducerConfig::default()).expect("good settings");
-    for (key, value) in records {
-        let record = ProducerRecord::new(TopicName::new(topic), value.to_vec());
-        producer.send(record.with_key(key.to_string())).await.expect("taken");
+    for (timestamp, value) in visits {
+        let record = ProducerRecord::new(TopicName::new("odd"), *value).with_key("ann");
+        let record = ProducerRecord { timestamp: Some(*timestamp), ..record };
+        producer.send(record).await.expect("taken");
     }
     producer.close(Duration::from_secs(30)).await.expect("written");
 }
@@ -58,14 +75,16 @@ fn tables_and_sums_are_there_for_the_next_process() {
         let client = connect(env.clone(), bootstrap.clone()).await;
         let begin = || {
             let bootstrap = bootstrap.clone();
-            env.block("start", move || start(orders(), &bootstrap))
+            env.block("start", move || start("keeping", orders(), &bootstrap))
         };
         let missing = begin().await.expect("no panic").expect_err("no topics");
         assert!(missing.contains("there is no topic customers, orders: make it"), "{missing}");
 
-        let topics = [("customers", 2), ("orders", 2), ("odd", 3)]
-            .map(|(name, count)| NewTopic::new(TopicName::new(name)).with_partitions(count));
-        let made = Admin::new(client.clone()).create_topics(&topics, false).await;
+        topics(&client, &[("customers", 2), ("orders", 2)]).await;
+        // It takes records of next year.
+        let odd = NewTopic::new(TopicName::new("odd")).with_partitions(3);
+        let odd = odd.with_config("message.timestamp.after.max.ms", i64::MAX.to_string());
+        let made = Admin::new(client.clone()).create_topics(&[odd], false).await;
         assert!(made.expect("an answer").values().all(Result::is_ok));
         write(&client, "customers", &[("1", b"ann"), ("2", b"bob"), ("3", b"cyd")]).await;
         let cents = |cents: i64| cents.to_be_bytes();
@@ -83,9 +102,28 @@ fn tables_and_sums_are_there_for_the_next_process() {
         assert!(read_all(&client, "sums", 5).await.contains(&"43".to_owned()));
         assert_eq!(read_all(&client, "keeping-dead-letters", 1).await, ["no number"]);
         assert_eq!(second.counts().dead, 1);
-        env.block("stop", move || second.stop()).await.expect("no panic").expect("it stops");
 
-        let refused = env.block("start", move || start(uneven(), &bootstrap)).await;
+        // Records of the past and of next year, and another topology by the id of one that runs.
+        let at = bootstrap.clone();
+        let other = env.block("start", move || {
+            let visits = start("visits", minutes(), &at)?;
+            Ok::<_, String>((visits, start("keeping", minutes(), &at)?))
+        });
+        let (visits, stranger) = other.await.expect("no panic").expect("they start");
+        let (now, hour) = (now_ms(), 3_600_000);
+        let times = [(now, "now"), (now - hour, "past"), (now + 9_000 * hour, "next year")];
+        visit(&client, &times).await;
+        visit(&client, &[(now, "now")]).await;
+        assert_eq!(read_all(&client, "visits", 2).await, ["1", "2"]);
+        assert_eq!(read_all(&client, "visits-dead-letters", 2).await, ["next year", "past"]);
+        assert_eq!((visits.counts().late, visits.counts().dead), (1, 1));
+        let told = env.block("wait", move || stranger.wait()).await.expect("no panic");
+        let told = told.expect_err("it is refused").to_string();
+        assert!(told.contains("another topology runs under this application id"), "{told}");
+        let stop = move || visits.stop().and_then(|()| second.stop());
+        env.block("stop", stop).await.expect("no panic").expect("they stop");
+
+        let refused = env.block("start", move || start("uneven", uneven(), &bootstrap)).await;
         let refused = refused.expect("no panic").expect_err("they differ");
         assert!(
             refused.contains("has 3 partitions") && refused.contains(".repartition"),

@@ -1,154 +1,223 @@
-//! Instances that come and die at random moments: every record counts once.
+//! Processes that come, die and stand still at random moments: every record counts once.
 //!
-//! An instance that is dropped says nothing to anybody: its membership and its transaction are left as they
-//! are, as by a killed process.
+//! `KELD_TEST_MINUTES` has it go on for so long, `KELD_TEST_SEED` repeats a run.
 
-use bytes::Bytes;
-use keld_client::{
-    Admin, Client, ClientConfig, Consumer, ConsumerConfig, NewTopic, OffsetReset, Producer,
-    ProducerConfig, ProducerRecord, parse_addresses,
+use crate::answers::Random;
+use crate::support::{
+    PATIENCE, WATCHFUL, connect, read_on, reader, seed, start_node, topics, write_lines,
 };
-use keld_env::Env;
+use keld_client::Client;
 use keld_env::os::OsRuntime;
-use keld_streams::{Application, Settings, Topology};
-use keld_testkit::{Broker, NodeOptions, TestNode, now_ms};
-use keld_types::{GroupId, IsolationLevel, TopicName};
+use keld_env::{Env, Monotonic};
+use keld_streams::{Application, GroupProtocol, Settings, Topology};
+use keld_testkit::{ClusterPlan, TestCluster, eventually_within, free_port, now_ms};
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
 use std::time::Duration;
 
 const PARTITIONS: i32 = 4;
-const ROUNDS: u64 = 5;
 const RECORDS: u64 = 1_500;
-const POLL: Duration = Duration::from_millis(200);
+const PROCESSES_MAX: usize = 3;
+
+/// By which a process of this test knows what it is to do.
+const ORDERS: &str = "KELD_TEST_INSTANCE";
 
 /// Counts the words of lines: they get new keys, so there are two parts with a topic between them.
-fn words() -> Topology {
+fn words(name: &str) -> Topology {
     let topology = Topology::new();
     topology
-        .stream::<(), String>("lines")
+        .stream::<(), String>(&format!("lines-{name}"))
         .flat_map_values(|(), line| line.split(' ').map(str::to_owned).collect::<Vec<_>>())
         .group_by(|(), word| word.clone())
         .count("words")
-        .to("counts");
+        .to(&format!("counts-{name}"));
     topology
 }
 
-fn instance(bootstrap: &str) -> Application {
-    let mut settings = Settings::new("words", bootstrap).expect("an address");
+/// By itself it looks for a cluster where there is none; the other test starts it as a process of its own.
+#[test]
+fn a_process_that_finds_no_cluster_says_so() {
+    let Ok(orders) = std::env::var(ORDERS) else {
+        let nowhere = format!("127.0.0.1:{}", free_port().expect("a port"));
+        let mut settings = Settings::new("classic", &nowhere).expect("an address");
+        settings.client.api_timeout = Duration::from_millis(300);
+        let error = Application::start(words("classic"), settings).expect_err("nobody is there");
+        return assert!(error.to_string().contains("no bootstrap broker answered"), "{error}");
+    };
+    tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
+    let [bootstrap, name, directory] = orders.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("three words are wanted, not `{orders}`")
+    };
+    let mut settings = Settings::new(name, bootstrap).expect("an address");
     settings.session_timeout = Duration::from_secs(1);
     settings.transaction_timeout = Duration::from_secs(1);
-    Application::start(words(), settings).unwrap_or_else(|error| panic!("{error}"))
-}
-
-pub(crate) async fn connect(env: Env, bootstrap: String) -> Client {
-    let config = ClientConfig::new(parse_addresses(&bootstrap).expect("an address"));
-    Client::connect(env, config).await.expect("the node answers")
-}
-
-/// A node that soon notices who is gone.
-pub(crate) fn start_node() -> TestNode {
-    let options = NodeOptions::default()
-        .with("group.min.session.timeout.ms", "500")
-        .with("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200");
-    TestNode::started(Broker::under_test(), options).unwrap_or_else(|error| panic!("{error:#}"))
-}
-
-fn reader(client: &Client, topic: &str) -> Consumer {
-    let config = ConsumerConfig {
-        group: Some(GroupId::new(format!("readers-of-{topic}-{}", now_ms()))),
-        isolation: IsolationLevel::ReadCommitted,
-        offset_reset: OffsetReset::Earliest,
-        ..ConsumerConfig::default()
-    };
-    let mut consumer = Consumer::new(client, config).expect("good settings");
-    consumer.subscribe([TopicName::new(topic)]).expect("it has a group");
-    consumer
-}
-
-/// The values of a topic that has so many, in their own order.
-pub(crate) async fn read_all(client: &Client, topic: &str, count: usize) -> Vec<String> {
-    let mut consumer = reader(client, topic);
-    let mut values = Vec::new();
-    while values.len() < count {
-        let records = consumer.poll(POLL).await.expect("readable").into_iter();
-        let value = |value: Bytes| String::from_utf8(value.to_vec()).expect("text");
-        values.extend(records.map(|record| record.value.map(value).unwrap_or_default()));
+    settings.directory = Some(directory.into());
+    if name == "streams" {
+        settings.protocol = GroupProtocol::Streams;
     }
-    consumer.close(POLL).await.expect("leaves");
-    values.sort_unstable();
-    values
+    let application = Application::start(words(name), settings);
+    let ended = application.and_then(|application| application.wait());
+    panic!("it ended by itself: {ended:?}");
 }
 
-/// Writes lines of two words, and notes how often each was written.
-async fn write(client: &Client, round: u64, written: &mut BTreeMap<String, u64>) {
-    let producer = Producer::new(client, ProducerConfig::default()).expect("good settings");
-    for number in 0..RECORDS {
-        let words = [number % 17, (number + round) % 5].map(|number| format!("word-{number}"));
-        let record = ProducerRecord::new(TopicName::new("lines"), words.join(" "));
-        producer.send(record).await.expect("taken");
-        for word in words {
-            *written.entry(word).or_default() += 1;
+/// A process of the application; killed when dropped, and its last words are shown when the test failed.
+struct Instance {
+    child: Child,
+    log: PathBuf,
+    is_paused: bool,
+}
+
+impl Instance {
+    fn start(bootstrap: &str, name: &str, directory: &Path) -> Self {
+        let orders = format!("{bootstrap} {name} {}", directory.display());
+        let log = directory.join(format!("{name}-{}.txt", now_ms()));
+        let child = Command::new(std::env::current_exe().expect("this test"))
+            .args(["killed::a_process_that_finds_no_cluster_says_so", "--exact", "--nocapture"])
+            .env(ORDERS, orders)
+            .stdout(Stdio::null())
+            .stderr(File::create(&log).expect("a file"))
+            .spawn()
+            .expect("it starts");
+        Self { child, log, is_paused: false }
+    }
+
+    fn signal(&self, signal: Signal) {
+        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("an id");
+        kill_process(pid, signal).expect("it lives");
+    }
+
+    /// Has it stand still, or go on as if nothing had happened.
+    fn pause(&mut self) {
+        self.is_paused = !self.is_paused;
+        self.signal(if self.is_paused { Signal::STOP } else { Signal::CONT });
+    }
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        // It may have ended by itself; both calls then say so, and that is fine.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        if thread::panicking() {
+            let said = fs::read_to_string(&self.log).unwrap_or_default();
+            let lines: Vec<&str> = said.lines().collect();
+            let last = lines[lines.len().saturating_sub(60)..].join("\n");
+            eprintln!("--- last lines of {}:\n{last}", self.log.display());
         }
     }
-    producer.close(Duration::from_secs(30)).await.expect("written");
 }
 
-/// Reads on until so many counts have come; each must be one more than the one before.
-async fn read(consumer: &mut Consumer, counted: &mut BTreeMap<String, u64>, total: u64) {
-    while counted.values().sum::<u64>() < total {
-        for record in consumer.poll(POLL).await.expect("readable") {
-            let word = String::from_utf8(record.key.expect("a key").to_vec()).expect("text");
-            let count = record.value.expect("a value")[..].try_into().map(u64::from_be_bytes).ok();
-            let before = counted.entry(word.clone()).or_default();
-            assert_eq!(count, Some(*before + 1), "{word}");
-            *before += 1;
-        }
+/// Does something to the processes, none of which may have ended by itself; one at least works on.
+fn meddle(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u64) {
+    for instance in instances.iter_mut() {
+        let ended = instance.child.try_wait().expect("a process");
+        assert!(ended.is_none(), "a process has ended by itself");
     }
+    let working = instances.iter().filter(|instance| !instance.is_paused).count();
+    let place = usize::try_from(random >> 8).unwrap_or(0) % instances.len().max(1);
+    match random % 4 {
+        _ if working == 0 => instances.push(start()),
+        0 | 1 if instances.len() < PROCESSES_MAX => instances.push(start()),
+        2 if working > 1 || instances[place].is_paused => drop(instances.swap_remove(place)),
+        3 if working > 1 || instances[place].is_paused => instances[place].pause(),
+        _ => {}
+    }
+}
+
+/// Counts words by one of the protocols, for some rounds and until a time.
+async fn count(
+    (env, client, bootstrap): (&Env, &Client, &str),
+    (name, folder): (&str, &Path),
+    (rounds, until, mut random): (u64, Monotonic, Random),
+    done: &AtomicU64,
+) {
+    let [lines, counts] = ["lines", "counts"].map(|topic| format!("{topic}-{name}"));
+    topics(client, &[(&lines, PARTITIONS), (&counts, 1)]).await;
+    let mut consumer = reader(client, &counts);
+    let (mut written, mut counted) = (BTreeMap::new(), BTreeMap::new());
+    let start = || Instance::start(bootstrap, name, folder);
+    let mut instances = vec![start()];
+    for round in 0.. {
+        if round >= rounds && env.clock.monotonic() >= until {
+            break;
+        }
+        write_lines(client, &lines, (round, RECORDS), &mut written).await;
+        // Some of it is counted, and then something happens in the middle of the rest.
+        let total: u64 = written.values().sum();
+        read_on(&mut consumer, &mut counted, total - random.below(RECORDS)).await;
+        done.fetch_add(1, Ordering::Relaxed);
+        meddle(&mut instances, start, random.below(1 << 40));
+    }
+    for paused in instances.iter_mut().filter(|instance| instance.is_paused) {
+        paused.pause();
+    }
+    read_on(&mut consumer, &mut counted, written.values().sum()).await;
+    assert_eq!(counted, written, "{name}");
+}
+
+/// Counts by both protocols at once; `rounds_done` has the rounds of both.
+fn count_all(bootstrap: String, rounds: u64, seed: u64, rounds_done: Arc<AtomicU64>) {
+    let minutes = std::env::var("KELD_TEST_MINUTES")
+        .map_or(0, |minutes| minutes.parse::<u64>().expect("a number"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let runtime = OsRuntime::start(1, 1).expect("threads");
+    let env = runtime.env();
+    let done = runtime.block_on(async move {
+        let client = connect(env.clone(), bootstrap.clone()).await;
+        let until = env.clock.monotonic() + Duration::from_secs(60 * minutes);
+        let count = |name, seed| {
+            let place = (&env, &client, &*bootstrap);
+            count(place, (name, folder.path()), (rounds, until, Random(seed)), &rounds_done)
+        };
+        tokio::join!(count("classic", seed), count("streams", !seed));
+    });
+    assert!(done.is_some(), "it panicked");
 }
 
 #[test]
-fn every_record_counts_once_though_instances_die() {
+fn every_record_counts_once_though_processes_die_and_stand_still() {
     let node = start_node();
-    let seed = std::env::var("KELD_TEST_SEED")
-        .map_or_else(|_| now_ms(), |seed| seed.parse().expect("a number"));
-    println!("KELD_TEST_SEED={seed}");
-    let runtime = OsRuntime::start(1, 1).expect("threads");
-    let env = runtime.env();
-    let bootstrap = node.bootstrap();
-    let done = runtime.block_on(async move {
-        let client = connect(env.clone(), bootstrap.clone()).await;
-        let topics = [("lines", PARTITIONS), ("counts", 1)]
-            .map(|(name, count)| NewTopic::new(TopicName::new(name)).with_partitions(count));
-        let made = Admin::new(client.clone()).create_topics(&topics, false).await;
-        assert!(made.expect("an answer").values().all(Result::is_ok));
-        let mut consumer = reader(&client, "counts");
-        let (mut written, mut counted) = (BTreeMap::new(), BTreeMap::new());
-        let mut instances = Vec::new();
-        let start = || {
-            env.block("start", {
-                let bootstrap = bootstrap.clone();
-                move || instance(&bootstrap)
-            })
-        };
-        for round in 0..ROUNDS {
-            instances.push(start().await.expect("it starts"));
-            write(&client, round, &mut written).await;
-            // Some of it is counted, and then somebody dies in the middle of the rest.
-            let total: u64 = written.values().sum();
-            let random = seed.cast_unsigned().wrapping_mul(2 * round + 1) >> 7;
-            read(&mut consumer, &mut counted, total - random % RECORDS).await;
-            if round % 2 == 1 {
-                let dead = instances.swap_remove((random % instances.len() as u64) as usize);
-                env.block("kill", move || drop(dead)).await;
+    count_all(node.bootstrap(), 6, seed(), Arc::default());
+}
+
+#[test]
+fn every_record_counts_once_though_leaders_die_too() {
+    let plan = ClusterPlan::keld(3)
+        .with("transaction.state.log.replication.factor", "3")
+        .with("transaction.state.log.min.isr", "2");
+    let plan = WATCHFUL.iter().fold(plan, |plan, (name, value)| plan.with(name, value));
+    let mut cluster = TestCluster::start(plan).unwrap_or_else(|error| panic!("{error:#}"));
+    let (bootstrap, seed) = (cluster.bootstrap(), seed());
+    let mut random = Random(seed / 2);
+    thread::scope(|scope| {
+        let rounds_done = Arc::new(AtomicU64::new(0));
+        let done = Arc::clone(&rounds_done);
+        let counting = scope.spawn(move || count_all(bootstrap, 2, seed, done));
+        let led = ["__transaction_state", "__consumer_offsets", "lines-streams", "counts-classic"];
+        let mut seen = 0;
+        loop {
+            // Between two deaths something is counted.
+            eventually_within("words are counted", PATIENCE, || {
+                let is_on = rounds_done.load(Ordering::Relaxed) > seen || counting.is_finished();
+                is_on.then_some(()).ok_or("not yet")
+            });
+            if counting.is_finished() {
+                break;
             }
+            seen = rounds_done.load(Ordering::Relaxed);
+            let topic = led[usize::try_from(random.below(4)).expect("small")];
+            let leader = cluster.await_leader(topic, 0, None);
+            cluster.kill(leader);
+            cluster.await_leader(topic, 0, Some(leader));
+            cluster.restart(leader);
+            led.iter().for_each(|topic| drop(cluster.await_whole(topic)));
         }
-        let total = written.values().sum();
-        read(&mut consumer, &mut counted, total).await;
-        assert_eq!(counted, written);
-        for instance in instances {
-            let stopped = env.block("stop", move || instance.stop()).await;
-            stopped.expect("no panic").unwrap_or_else(|error| panic!("{error}"));
-        }
+        counting.join().expect("it counts");
     });
-    assert!(done.is_some(), "it panicked");
 }

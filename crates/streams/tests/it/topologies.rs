@@ -8,6 +8,7 @@
 //! | hands a record without a key on from left joins, alone | such a record becomes a dead letter | read the key as an `Option` where it may be missing |
 //! | tells of records without a partner when a later one is due, too | tells of each when its window has closed | nobody has to wait for it |
 //! | with windows that are told of once, drops some before, unless they are kept for longer | tells of all | results would be missing |
+//! | closes the windows of several streams together by the time of each alone | has one time for all | a window would be closed for one stream and open for another |
 //! | takes the value that an aggregation begins with for one that was there before | a key that was not there was not there | a filtered table would delete keys that nobody was told of |
 
 use keld_streams::{
@@ -83,6 +84,12 @@ fn number(text: &str) -> i64 {
 
 fn is_even(text: &str) -> bool {
     number(text) % 2 == 0
+}
+
+/// One of the keys of the records, or none.
+fn foreign(value: &str) -> Option<String> {
+    let number = usize::try_from(number(value)).expect("positive");
+    (number != 5).then(|| ["x", "y", "xy"][number % 3].to_owned())
 }
 
 fn append(sum: &mut String, next: &str) {
@@ -251,6 +258,16 @@ pub(crate) const TOPOLOGIES: &[(&str, Nulls, Build)] = &[
         let sum = sum.cogroup(&b(it).group_by_key(), |_, next, sum| sum.push_str(next));
         out(&sum.aggregate("s", || "1".to_owned()));
     }),
+    ("cogroup tumbling", Keys, |it| {
+        let sum = a(it).group_by_key().cogroup(|_, next, sum: &mut i64| *sum += number(next));
+        let sum = sum.cogroup(&b(it).group_by_key(), |_, next, sum| *sum -= number(next));
+        out(&sum.windowed(tumbling(10, 7)).aggregate("s", || 0));
+    }),
+    ("cogroup sessions", Keys, |it| {
+        let sum = a(it).group_by_key().cogroup(|_, next, sum: &mut i64| *sum += number(next));
+        let sum = sum.cogroup(&b(it).group_by_key(), |_, next, sum| *sum -= number(next));
+        out(&sum.sessions(sessions(5, 10)).aggregate("s", || 0, |_, sum, other| *sum += other));
+    }),
     ("count and map", Any, |it| {
         out(&a(it).group_by_key().count("n").map_values(|_, count| format!("n{count}")));
     }),
@@ -353,6 +370,23 @@ pub(crate) const TOPOLOGIES: &[(&str, Nulls, Build)] = &[
         let table = table.map_values(|_, value| "e".to_owned() + value);
         a(it).left_join_table("j", &table, one).to("out");
     }),
+    ("join global table", Any, |it| {
+        let stream = it.stream::<Text, String>("a");
+        // Nothing has this key.
+        let key = |_: &Text, value: &String| foreign(value).unwrap_or_default();
+        stream
+            .join_global(&it.global_table("b"), key, |_, one, other: &String| one.clone() + other)
+            .to("out");
+    }),
+    ("left join global table", Any, |it| {
+        let stream = it.stream::<Text, String>("a");
+        let rows = it.global_table::<String, String>("b");
+        let key = |_: &Text, value: &String| "x".to_owned() + value;
+        let make = |_: &Text, one: &String, other: Option<&String>| {
+            one.clone() + other.map_or("null", |other| other)
+        };
+        stream.left_join_global(&rows, key, make).to("out");
+    }),
     ("table", Any, |it| out(&it.table::<String, String>("a"))),
     ("table filter", Any, |it| {
         out(&it.table::<String, String>("a").filter(|_, value| is_even(value)));
@@ -374,6 +408,19 @@ pub(crate) const TOPOLOGIES: &[(&str, Nulls, Build)] = &[
         out(&one
             .join(&other, both)
             .left_join(&even, |_, x: &String, y| format!("{x},{}", y.map_or("null", |y| y))));
+    }),
+    ("tables join by value", Any, |it| {
+        let (one, other) = (it.table("a"), it.table::<String, String>("b"));
+        out(&one.join_by("f", |_, value: &String| foreign(value), &other, both));
+    }),
+    ("tables left join by value", Any, |it| {
+        let (one, other) = (it.table("a"), it.table::<String, String>("b"));
+        out(&one.left_join_by("f", |_, value: &String| foreign(value), &other, self::one));
+    }),
+    ("tables join by value and count", Any, |it| {
+        let even = it.table::<String, String>("b").filter(|_, value| is_even(value));
+        let joined = it.table("a").join_by("f", |_, value: &String| foreign(value), &even, both);
+        out(&joined.group_by(|key, value| (value.clone(), key.clone())).count("n"));
     }),
     ("table group count", Any, |it| {
         let table = it.table::<String, String>("a");

@@ -72,6 +72,16 @@ impl ClusterPlan {
         self
     }
 
+    /// The same of one node.
+    #[must_use]
+    pub fn with_own(mut self, id: i32, name: &str, value: &str) -> Self {
+        let index = usize::try_from(id - 1).unwrap_or(usize::MAX);
+        if let Some(node) = self.nodes.get_mut(index) {
+            node.properties.push((name.to_owned(), value.to_owned()));
+        }
+        self
+    }
+
     /// Puts the data of a node on a small volume.
     #[must_use]
     pub fn with_small_disk(mut self, id: i32, disk: SmallDisk) -> Self {

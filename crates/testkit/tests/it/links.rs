@@ -17,8 +17,14 @@ use std::process::Command;
 /// A node of a cluster of its own.
 #[track_caller]
 pub(crate) fn alone(id: &str) -> TestNode {
+    alone_with(id, NodeOptions::default())
+}
+
+/// The same with options.
+#[track_caller]
+pub(crate) fn alone_with(id: &str, options: NodeOptions) -> TestNode {
     let started = || {
-        let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default())?;
+        let mut node = TestNode::prepared(Broker::Keld, options)?;
         let (status, said) = node.format(&["-t", id])?;
         anyhow::ensure!(status.success(), "{said}");
         node.start()?;
@@ -44,8 +50,14 @@ pub(crate) fn shell(lines: &str, addresses: &[(&str, &str)]) -> String {
 
 /// `keld link …` at a node, as JSON.
 #[track_caller]
-fn link(node: &TestNode, words: &str) -> Value {
-    let said = shell(&format!("keld link {words} -b $AT -o json"), &[("AT", &node.bootstrap())]);
+pub(crate) fn link(node: &TestNode, words: &str) -> Value {
+    link_at(&node.bootstrap(), words)
+}
+
+/// The same at an address.
+#[track_caller]
+pub(crate) fn link_at(at: &str, words: &str) -> Value {
+    let said = shell(&format!("keld link {words} -b $AT -o json"), &[("AT", at)]);
     serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))
 }
 
@@ -98,11 +110,21 @@ pub(crate) fn stored(
 /// Waits until two clusters have the same bytes of a topic.
 #[track_caller]
 fn until_equal(one: &TestNode, other: &TestNode, topic: &str, partitions: i32) {
+    until_same((one, topic), (other, topic), partitions);
+}
+
+/// Waits until two topics have the same bytes.
+#[track_caller]
+pub(crate) fn until_same(
+    (one, topic): (&TestNode, &str),
+    (other, mirror): (&TestNode, &str),
+    partitions: i32,
+) {
     for partition in 0..partitions {
         eventually(&format!("{topic}-{partition} is the same in both clusters"), || {
             let (one, other) = (
                 stored(&one.bootstrap(), topic, partition, 0)?,
-                stored(&other.bootstrap(), topic, partition, 0)?,
+                stored(&other.bootstrap(), mirror, partition, 0)?,
             );
             let at = one.iter().zip(&other).position(|(one, other)| one != other);
             let is_equal = at.is_none() && one.len() == other.len();
@@ -227,6 +249,8 @@ fn a_cluster_takes_over_under_load_and_gives_back() {
     west.kill();
     let handed = link(&east, "failover west");
     assert_eq!(handed[0]["topic"], json!(topic), "{handed}");
+    let took = link(&east, "describe west")["failovers"][0]["took_s"].clone();
+    assert!(took.as_f64().is_some_and(|took| took > 0.0 && took < 60.0), "{took}");
     let mut at_east = start(Client::ConfluentPython, &east.bootstrap());
     let ends: Vec<i64> = (0..3).map(|partition| end(&mut at_east, &topic, partition)).collect();
     // The first cluster comes back, and its producers go on there, as if nobody had told them.
@@ -325,6 +349,17 @@ fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
             && what(taken).contains("which clients write to");
         if is_told { Ok(()) } else { Err(described.clone()) }
     });
+    // Two links that claim one topic, and one that leads back to where it is.
+    link(mirror, &format!("create second --from {from} --topics {expired}"));
+    link(mirror, &format!("create circle --from {} --topics {taken}", mirror.bootstrap()));
+    for (name, place, words) in [
+        ("second", "/topics/0/what", "a mirror by link troubled"),
+        ("circle", "/what", "the source is this cluster itself"),
+    ] {
+        let described = link(mirror, &format!("describe {name}"));
+        let what = described.pointer(place).and_then(Value::as_str);
+        assert_eq!(what, Some(words), "{described}");
+    }
     eventually("the rest is mirrored", || {
         let rest = stored(&mirror.bootstrap(), expired, 0, 15)?;
         if rest == stored(&source.bootstrap(), expired, 0, 15)? {

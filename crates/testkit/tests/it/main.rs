@@ -7,7 +7,9 @@ mod bad_input;
 mod clients;
 mod cluster;
 mod compaction;
+mod console;
 mod consumer_groups;
+mod dashboards;
 mod differential;
 mod faults_fetch;
 mod fuzz;
@@ -16,11 +18,13 @@ mod killing;
 mod links;
 mod matrix;
 mod moving;
+mod pipes;
 mod programs;
 mod quorum;
 mod raw;
 mod registry;
 mod released;
+mod rest;
 mod rights;
 #[path = "../../../../xtask/src/schema.rs"]
 mod schema;
@@ -34,8 +38,10 @@ mod streams_groups;
 mod support;
 #[path = "../../../keld/tests/it/tasks.rs"]
 mod tasks;
+mod telemetry;
 mod tools;
 mod transactions;
 #[allow(dead_code, reason = "the tests of `wire` use more of it")]
 #[path = "../../../wire/tests/it/value.rs"]
 mod value;
+mod why;

@@ -118,16 +118,16 @@ fn kafkas_copier_copies_exactly_while_its_coordinators_die() {
     }
 }
 
-#[test]
-fn streams_counts_exactly_though_it_is_killed() {
+/// Has a program count the words of a topic in another one, and kills it while it does: it gets the node's
+/// address, both topics and a folder.
+fn count_though_killed(run: impl Fn([&str; 4]) -> Program) {
     let options = NodeOptions::default().with("group.min.session.timeout.ms", "1000");
     let node = TestNode::started(Broker::under_test(), options).expect("a node");
     let mut driver = start(Client::FranzGo, &node.bootstrap());
     let (words, counts) = (create(&mut driver, "words", 2), create(&mut driver, "counts", 1));
-    let state = tempfile::tempdir().expect("a folder");
-    let (name, bootstrap) = (unique("word-count"), node.bootstrap());
+    let (state, bootstrap) = (tempfile::tempdir().expect("a folder"), node.bootstrap());
     let state = state.path().to_str().expect("UTF-8");
-    let run = || program("WordCount", &[&bootstrap, &name, &words, &counts, state]);
+    let run = || run([&bootstrap, &words, &counts, state]);
     let mut written: BTreeMap<String, usize> = BTreeMap::new();
     let mut running = run();
     for round in 0..=rounds() {
@@ -146,7 +146,8 @@ fn streams_counts_exactly_though_it_is_killed() {
         if round == rounds() {
             break;
         }
-        eventually_within("words are counted", PATIENCE, || {
+        // Flink compiles for a quarter of a minute of processor time before it begins.
+        eventually_within("words are counted", 4 * PATIENCE, || {
             let found = end(&node, &counts, 0, IsolationLevel::ReadCommitted);
             (found > before).then_some(()).ok_or("not yet")
         });
@@ -167,6 +168,56 @@ fn streams_counts_exactly_though_it_is_killed() {
     let expected: BTreeMap<String, Vec<usize>> =
         written.into_iter().map(|(word, count)| (word, (1..=count).collect())).collect();
     assert_eq!(counted, expected);
+}
+
+#[test]
+fn streams_counts_exactly_though_it_is_killed() {
+    let name = unique("word-count");
+    count_though_killed(|[bootstrap, words, counts, state]| {
+        program("WordCount", &[bootstrap, &name, words, counts, state])
+    });
+}
+
+#[test]
+fn the_smoke_test_of_streams_passes() {
+    let node = TestNode::under_test().expect("a node");
+    let mut driver = start(Client::FranzGo, &node.bootstrap());
+    for topic in ["in-article", "in-comment", "out-augmented-article", "out-augmented-comment"] {
+        driver.call("create_topic", json!({ "topic": topic, "partitions": 2 }));
+    }
+    let state = tempfile::tempdir().expect("a folder");
+    let state = state.path().to_str().expect("UTF-8");
+    let mut smoke = program("Smoke", &[&node.bootstrap(), "smoke", "streams", state]);
+    let status = smoke.wait(4 * PATIENCE).unwrap_or_else(|error| panic!("{error:#}"));
+    assert!(status.success(), "{status}");
+}
+
+#[test]
+fn flink_counts_exactly_from_its_checkpoints() {
+    count_though_killed(|[bootstrap, words, counts, state]| {
+        let statements = [
+            format!(
+                "CREATE TABLE words (word STRING, seen AS PROCTIME()) WITH (
+                    'connector' = 'kafka', 'topic' = '{words}', 'format' = 'raw',
+                    'properties.bootstrap.servers' = '{bootstrap}',
+                    'scan.startup.mode' = 'earliest-offset')"
+            ),
+            format!(
+                "CREATE TABLE counts (word STRING, times STRING) WITH (
+                    'connector' = 'kafka', 'topic' = '{counts}',
+                    'key.format' = 'raw', 'key.fields' = 'word',
+                    'value.format' = 'raw', 'value.fields-include' = 'EXCEPT_KEY',
+                    'properties.bootstrap.servers' = '{bootstrap}',
+                    'sink.delivery-guarantee' = 'exactly-once',
+                    'sink.transactional-id-prefix' = 'counts',
+                    'properties.transaction.timeout.ms' = '60000')"
+            ),
+            "INSERT INTO counts SELECT word, CAST(COUNT(*) OVER (PARTITION BY word ORDER BY seen \
+             ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW) AS STRING) FROM words"
+                .to_owned(),
+        ];
+        Program::flink(state, &statements).unwrap_or_else(|error| panic!("{error:#}"))
+    });
 }
 
 /// Sends JSON to the worker of Kafka Connect; the status of its answer.

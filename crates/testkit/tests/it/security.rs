@@ -2,9 +2,11 @@
 //! certificates of clients, and every mechanism of SASL.
 
 mod cluster;
+mod console;
 mod delegation;
 mod hostile;
 mod keys;
+mod links;
 mod own;
 mod place;
 mod siege;
@@ -12,8 +14,8 @@ mod siege;
 use crate::support::{numbered, offsets, unique};
 use crate::transactions::coordinated;
 use keld_testkit::{Client, Driver, eventually, setup};
-pub(crate) use place::provider;
 use place::{Place, keld};
+pub(crate) use place::{certify, provider};
 use serde_json::{Value, json};
 use std::thread;
 

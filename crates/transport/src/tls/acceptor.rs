@@ -32,6 +32,11 @@ impl TlsAcceptor {
         Ok(Self { env: env.clone(), config: Renewed::new(env, options, config)? })
     }
 
+    /// The same for HTTP, of which those who connect choose the version.
+    pub fn for_http(env: &Env, options: &SslOptions) -> Result<Self, InvalidProtection> {
+        Ok(Self { env: env.clone(), config: Renewed::new(env, options, http_config)? })
+    }
+
     /// Carries out the handshake. How long it may take is for the caller.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<TlsStream> {
         let config = self.config.get().await;
@@ -72,6 +77,17 @@ impl TlsAcceptor {
             () = clock.sleep_until(clock.monotonic() + LINGER) => {}
         }
     }
+}
+
+fn http_config(
+    env: &Env,
+    options: &SslOptions,
+    files: &Files,
+) -> Result<Arc<ServerConfig>, InvalidProtection> {
+    let mut config = config(env, options, files)?;
+    // Who knows both speaks the first.
+    Arc::make_mut(&mut config).alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
+    Ok(config)
 }
 
 fn config(

@@ -4,6 +4,7 @@
 //! does with a socket that takes none, and they are not encrypted twice. So at most what one write took
 //! waits here, and the peer's slowness is felt where it is felt without TLS.
 
+use super::records::Records;
 use super::refused::explained;
 use bytes::{Buf as _, BytesMut};
 use keld_env::{File, Monotonic, Stream, Tuning};
@@ -30,6 +31,8 @@ pub struct TlsStream {
     tls: Connection,
     /// Received, not yet decrypted.
     incoming: BytesMut,
+    /// What `rustls` has of a record that is not whole.
+    records: Records,
     /// Bytes of the caller that are encrypted, while some of them have not left.
     taken: usize,
 }
@@ -66,7 +69,7 @@ impl io::Write for Outgoing<'_, '_> {
 impl TlsStream {
     /// Before the handshake.
     pub(super) fn new(inner: Box<dyn Stream>, tls: Connection) -> Self {
-        Self { inner, tls, incoming: BytesMut::new(), taken: 0 }
+        Self { inner, tls, incoming: BytesMut::new(), records: Records::default(), taken: 0 }
     }
 
     /// The certificate that the other side showed, and those above it.
@@ -121,6 +124,7 @@ impl TlsStream {
         let mut rest: &[u8] = &self.incoming;
         self.tls.read_tls(&mut rest)?;
         let taken = self.incoming.len() - rest.len();
+        self.records.received(&self.incoming[..taken]);
         self.incoming.advance(taken);
         let processed = self.tls.process_new_packets();
         if self.tls.wants_write() {
@@ -208,6 +212,11 @@ impl Stream for TlsStream {
             buffer.extend_from_slice(&plain[..length]);
             length
         })
+    }
+
+    /// Encrypted they are more, and some of them may be here in a record that is not whole.
+    fn await_bytes(&mut self, bytes: usize) {
+        self.inner.await_bytes(bytes.saturating_sub(self.records.begun()));
     }
 
     fn poll_write(

@@ -5,6 +5,8 @@ use crate::context::RequestContext;
 use crate::refusal::INVALID_REQUEST;
 use crate::reply::Reply;
 use keld_config::describe::{self, ConfigEntry};
+use keld_figures::Question;
+use keld_links::{DigestQuery, link_of_status};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_types::{ErrorCode, TopicName};
 use keld_wire::Str;
@@ -23,6 +25,12 @@ pub(crate) fn handle(
     _context: &RequestContext,
     request: DescribeConfigsRequest,
 ) -> Reply {
+    if let Some(query) = digest_query(api, &request) {
+        return digest(Arc::clone(api), query, request);
+    }
+    if let Some(question) = own_name(api, &request).and_then(Question::parse) {
+        return figures(Arc::clone(api), question, request);
+    }
     let unexpected = request.resources.iter().find(|resource| {
         matches!(
             ConfigResourceType::from_id(resource.resource_type),
@@ -41,6 +49,29 @@ pub(crate) fn handle(
     });
     let results = results.collect();
     DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() }.into()
+}
+
+/// The answer takes as long as reading that much of the log.
+fn digest(api: Arc<AdminApi>, query: DigestQuery, request: DescribeConfigsRequest) -> Reply {
+    Reply::later(async move {
+        let name = query.to_string();
+        say(&request, lines(&name, api.links.digest(query).await.into_iter()))
+    })
+}
+
+/// The same for as long as somebody wants it looked at.
+fn figures(api: Arc<AdminApi>, question: Question, request: DescribeConfigsRequest) -> Reply {
+    Reply::later(async move {
+        let name = question.to_string();
+        let told = Arc::clone(&api.figures).answer(question).await;
+        say(&request, lines(&name, told.into_iter()))
+    })
+}
+
+fn say(request: &DescribeConfigsRequest, found: Vec<ConfigEntry>) -> DescribeConfigsResponse {
+    let results = request.resources.iter();
+    let results = results.map(|resource| result(resource, Ok(found.clone()), false, false));
+    DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() }
 }
 
 fn describe_resource(
@@ -64,7 +95,11 @@ fn describe_resource(
             if image.topic(&topic).is_none() {
                 return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, String::new()));
             }
-            Ok(describe::topic(&layers, &config, &overrides()))
+            // Who asks for one option of ten thousand topics is not kept waiting for all of each.
+            let names = resource.configuration_keys.as_deref().unwrap_or_default();
+            let is_wanted =
+                |option: &str| names.is_empty() || names.iter().any(|name| name.as_str() == option);
+            Ok(describe::topic(&layers, &config, &overrides(), is_wanted))
         }
         ConfigResourceType::Broker if name.is_empty() => {
             let options = describe::broker_defaults(&layers).into_iter();
@@ -96,14 +131,32 @@ fn describe_resource(
     }
 }
 
-/// How a link does, for who asks for nothing else: an entry of the same name for each line.
+/// How a link does, for who asks for nothing else.
 fn link_report(api: &AdminApi, resource: &DescribeConfigsResource) -> Option<Vec<ConfigEntry>> {
     let [name] = resource.configuration_keys.as_deref()? else { return None };
-    let link = name.strip_prefix("keld.link.")?.strip_suffix(".status")?;
-    let lines = api.links.report(link)?;
-    let entry = |line: keld_links::Report| ConfigEntry {
-        name: name.to_string(),
-        value: Some(line.to_string()),
+    let report = api.links.report(link_of_status(name)?)?;
+    Some(lines(name, report.into_iter().map(|line| line.to_string())))
+}
+
+/// What this node's replica adds up to, if that is all that a request is about.
+fn digest_query(api: &AdminApi, request: &DescribeConfigsRequest) -> Option<DigestQuery> {
+    DigestQuery::parse(own_name(api, request)?)
+}
+
+/// The only name that this node is asked for, where a request is about nothing else.
+fn own_name<'a>(api: &AdminApi, request: &'a DescribeConfigsRequest) -> Option<&'a str> {
+    let [resource] = &request.resources[..] else { return None };
+    let [name] = resource.configuration_keys.as_deref()? else { return None };
+    let is_own = resource.resource_type == ConfigResourceType::Broker.id()
+        && check_own_id(api, &resource.resource_name, "").is_ok();
+    is_own.then_some(name.as_str())
+}
+
+/// An entry of the same name for each line.
+fn lines(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> {
+    let entry = |line: String| ConfigEntry {
+        name: name.to_owned(),
+        value: Some(line),
         source: describe::ConfigSource::DynamicBroker,
         is_sensitive: false,
         is_read_only: true,
@@ -111,7 +164,7 @@ fn link_report(api: &AdminApi, resource: &DescribeConfigsResource) -> Option<Vec
         type_id: 0,
         documentation: None,
     };
-    Some(lines.into_iter().map(entry).collect())
+    lines.map(entry).collect()
 }
 
 fn invalid(message: String) -> Refusal {

@@ -10,6 +10,7 @@ use self::round::{Found, Outcome, Room, Round};
 use super::RecordsApi;
 use super::fetch_sessions::{FetchContext, Forgotten, Interest, SessionRequest};
 use super::leader_hint::{LeaderEndpoints, LeaderHint};
+use crate::answered::Waited;
 use crate::context::RequestContext;
 use crate::refusal::{absent_code, error_code};
 use crate::reply::{FileRange, Ranged, Reply};
@@ -52,8 +53,11 @@ struct Fetch {
     follower: Option<FollowerFetch>,
     bytes_min: usize,
     bytes_max: usize,
+    /// When it began to look for records.
+    since: Monotonic,
     deadline: Monotonic,
     may_wait: bool,
+    waited: Waited,
 }
 
 pub(crate) fn handle(
@@ -92,6 +96,7 @@ pub(crate) fn handle(
     let only_leader =
         replica_id >= 0 || (replica_id == CONSUMER && version < FOLLOWERS_SERVE_SINCE);
     let is_sent_to_its_rack = !only_leader && config.replication.selects_replica_by_rack;
+    let since = api.facts.env.clock.monotonic();
     let mut fetch = Fetch {
         api: Arc::clone(api),
         context: context.clone(),
@@ -115,8 +120,10 @@ pub(crate) fn handle(
         }),
         bytes_min: bound(request.min_bytes).min(bytes_max),
         bytes_max,
-        deadline: api.facts.env.clock.monotonic() + max_wait,
+        since,
+        deadline: since + max_wait,
         may_wait: request.max_wait_ms > 0,
+        waited: Waited::Nothing,
     };
     let interests = fetch.take_interests();
     let round = fetch.read(interests);
@@ -388,7 +395,12 @@ impl Fetch {
         let clock = Arc::clone(&self.api.facts.env.clock);
         let mut timer = clock.sleep_until(self.deadline);
         let mut round = round;
-        self.warm_up(&mut round).await;
+        let (since, mut read) = (self.since, self.since);
+        if !round.cold.is_empty() {
+            self.warm_up(&mut round).await;
+            read = clock.monotonic();
+        }
+        self.waited = Waited::Records { since, read, until: read };
         if let Some(follower) = &mut self.follower {
             // Where the replica is was noted; from here on it is only read again.
             follower.arrived_ms = None;
@@ -407,7 +419,9 @@ impl Fetch {
                     () = self.until_allowed(&held_back) => {}
                 }
             }
-            let is_late = clock.monotonic() >= self.deadline;
+            let until = clock.monotonic();
+            self.waited = Waited::Records { since, read, until };
+            let is_late = until >= self.deadline;
             let mut changes = waiter.take_changes();
             changes.places.extend(held_back);
             // The last answer tells of log starts too, which move without a word to anybody.
@@ -463,7 +477,7 @@ impl Fetch {
             let data = self.partition_data(&outcome, &mut ranges, &mut endpoints);
             results.push((outcome.interest, data));
         }
-        let api = Arc::clone(&self.api);
+        let (api, waited) = (Arc::clone(&self.api), self.waited);
         let mut draw = || api.facts.env.random.next_u64();
         let answer = api.fetch_sessions.finish(self.session, results, &mut draw);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
@@ -491,7 +505,7 @@ impl Fetch {
             node_endpoints: endpoints.named(),
             ..FetchResponse::default()
         };
-        Ranged { response: response.into(), ranges }
+        Ranged { response: response.into(), ranges, waited }
     }
 
     fn partition_data(

@@ -3,11 +3,10 @@
 use super::TransactionsApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_coordinator::{TransactionInfo, TransactionStatus};
+use keld_coordinator::{Expression, TransactionInfo, TransactionStatus};
 use keld_types::{ErrorCode, TransactionalId};
 use keld_wire::messages::list_transactions_response::TransactionState;
 use keld_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use regex::Regex;
 use std::sync::Arc;
 
 pub(crate) fn handle(
@@ -17,18 +16,19 @@ pub(crate) fn handle(
 ) -> Reply {
     let error =
         |error_code| ListTransactionsResponse { error_code, ..ListTransactionsResponse::default() };
-    let Ok(pattern) = pattern(request.transactional_id_pattern.as_deref()) else {
+    let pattern = request.transactional_id_pattern.as_deref().filter(|given| !given.is_empty());
+    let Ok(mut pattern) = pattern.map(Expression::new).transpose() else {
         return error(ErrorCode::INVALID_REGULAR_EXPRESSION).into();
     };
     let now_ms = api.facts.env.clock.wall_ms();
-    let is_wanted = |id: &TransactionalId, info: &TransactionInfo| {
+    let mut is_wanted = |id: &TransactionalId, info: &TransactionInfo| {
         let state = info.status.name();
         let (states, producers) = (&request.state_filters, &request.producer_id_filters);
         let has_state = states.is_empty() || states.iter().any(|wanted| &**wanted == state);
         let has_id = producers.is_empty() || producers.contains(&info.producer.id.get());
         let age_ms = now_ms.saturating_sub(info.started_ms);
         let is_old = request.duration_filter < 0 || age_ms > request.duration_filter;
-        has_state && has_id && is_old && pattern.as_ref().is_none_or(|it| it.is_match(id.as_str()))
+        has_state && has_id && is_old && pattern.as_mut().is_none_or(|it| it.matches(id.as_str()))
     };
     let listed = api.transactions.list(|id, info| {
         is_wanted(id, &info).then(|| TransactionState {
@@ -42,6 +42,9 @@ pub(crate) fn handle(
         Ok(listed) => listed,
         Err(error_code) => return error(error_code).into(),
     };
+    if pattern.is_some_and(|it| it.is_given_up()) {
+        return error(ErrorCode::INVALID_REGULAR_EXPRESSION).into();
+    }
     let states = request.state_filters.iter();
     ListTransactionsResponse {
         unknown_state_filters: states
@@ -52,12 +55,4 @@ pub(crate) fn handle(
         ..ListTransactionsResponse::default()
     }
     .into()
-}
-
-/// A pattern that must match the whole name.
-fn pattern(given: Option<&str>) -> Result<Option<Regex>, regex::Error> {
-    let Some(given) = given.filter(|given| !given.is_empty()) else { return Ok(None) };
-    // Alone first: what is around it must not complete it.
-    Regex::new(given)?;
-    Regex::new(&format!("^(?:{given})$")).map(Some)
 }

@@ -6,7 +6,7 @@
 //! holds a request back ends that request: nobody waits for another partition's long poll.
 
 use super::request::{self, Terms};
-use super::session::{Session, Wish};
+use super::session::{self, Session, Wish};
 use super::shared::{Key, Shared, key_of};
 use crate::facts::Facts;
 use futures_util::future::join_all;
@@ -100,7 +100,7 @@ struct Task {
     shared: Arc<Shared>,
     fetcher: Arc<Fetcher>,
     peer: Option<Peer>,
-    session: Session,
+    session: Session<Key, FollowerPosition>,
     tracked: BTreeMap<Key, Tracked>,
     interrupted_at: Monotonic,
     /// Nobody listened when it was asked last.
@@ -369,7 +369,12 @@ impl Task {
         }
     }
 
-    async fn ask(&mut self, peer: &Peer, wish: Wish, terms: Terms) -> Outcome {
+    async fn ask(
+        &mut self,
+        peer: &Peer,
+        wish: Wish<Key, FollowerPosition>,
+        terms: Terms,
+    ) -> Outcome {
         let wait = Duration::from_millis(u64::try_from(terms.max_wait_ms).unwrap_or(0));
         let timeout = self.answer_timeout() + wait;
         let unsupported = || PeerError::Unsupported { peer: peer.address().clone(), api: "Fetch" };
@@ -409,10 +414,7 @@ impl Task {
     async fn take_answer(&mut self, peer: &Peer, response: FetchResponse) {
         if !self.session.take(response.error_code, response.session_id) {
             let code = response.error_code;
-            let is_session = code == ErrorCode::FETCH_SESSION_ID_NOT_FOUND
-                || code == ErrorCode::INVALID_FETCH_SESSION_EPOCH
-                || code == ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR;
-            if !is_session {
+            if !session::is_lost(code) {
                 tracing::warn!(leader = %self.fetcher.leader, ?code, "fetch refused");
                 self.delay_all(self.tracked.keys().copied().collect());
             }

@@ -1,6 +1,6 @@
 //! A follower's requests, and what is in the answers.
 
-use super::session::Wish;
+use super::session::{Wish, by_topic};
 use super::shared::Key;
 use keld_replication::FollowerPosition;
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, PartitionIndex, TopicId};
@@ -34,16 +34,12 @@ pub(super) struct Terms {
     pub(super) throttled: BTreeMap<Key, i32>,
 }
 
-fn by_topic<T>(items: impl IntoIterator<Item = (Key, T)>) -> Vec<(TopicId, Vec<T>)> {
-    let mut topics: BTreeMap<TopicId, Vec<T>> = BTreeMap::new();
-    for ((id, _), item) in items {
-        topics.entry(id).or_default().push(item);
-    }
-    topics.into_iter().collect()
-}
-
 /// The request for a session's wish, at a version.
-pub(super) fn fetch(terms: &Terms, wish: &Wish, version: i16) -> FetchRequest {
+pub(super) fn fetch(
+    terms: &Terms,
+    wish: &Wish<Key, FollowerPosition>,
+    version: i16,
+) -> FetchRequest {
     let partition = |(key, at): &(Key, FollowerPosition)| {
         let partition = FetchPartition {
             partition: key.1.get(),
@@ -57,7 +53,7 @@ pub(super) fn fetch(terms: &Terms, wish: &Wish, version: i16) -> FetchRequest {
                 .map_or(terms.partition_max_bytes, |max| terms.partition_max_bytes.min(*max)),
             ..FetchPartition::default()
         };
-        (*key, partition)
+        (key.0, partition)
     };
     let topic = |(id, partitions): (TopicId, Vec<FetchPartition>)| FetchTopic {
         topic_id: id.uuid(),
@@ -75,11 +71,12 @@ pub(super) fn fetch(terms: &Terms, wish: &Wish, version: i16) -> FetchRequest {
         max_bytes: terms.max_bytes,
         session_id: wish.session_id,
         session_epoch: wish.epoch,
-        topics: by_topic(wish.named.iter().map(partition)).into_iter().map(topic).collect(),
-        forgotten_topics_data: by_topic(wish.forgotten.iter().map(|key| (*key, key.1.get())))
-            .into_iter()
-            .map(forgotten)
-            .collect(),
+        topics: by_topic(wish.named.iter().map(partition)).map(topic).collect(),
+        forgotten_topics_data: by_topic(
+            wish.forgotten.iter().map(|(id, index)| (*id, index.get())),
+        )
+        .map(forgotten)
+        .collect(),
         ..FetchRequest::default()
     };
     if version >= REPLICA_STATE_SINCE {

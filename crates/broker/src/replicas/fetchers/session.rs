@@ -1,47 +1,52 @@
 //! The fetching side of an incremental fetch session (KIP-227): what the leader knows of our wishes.
 
-use super::shared::Key;
-use keld_replication::FollowerPosition;
 use keld_types::ErrorCode;
 use std::collections::BTreeMap;
 
 /// The epoch of a request that names everything.
 const INITIAL_EPOCH: i32 = 0;
 
-/// A session with one leader.
-#[derive(Debug, Default)]
-pub(super) struct Session {
+/// A session with one leader, which knows partitions by `K` and wants each from a position `P` on.
+#[derive(Debug)]
+pub(crate) struct Session<K, P> {
     id: i32,
     epoch: i32,
     /// What the leader was told of each partition.
-    told: BTreeMap<Key, FollowerPosition>,
+    told: BTreeMap<K, P>,
 }
 
 /// What a request says.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Wish {
-    pub(super) session_id: i32,
-    pub(super) epoch: i32,
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Wish<K, P> {
+    pub(crate) session_id: i32,
+    pub(crate) epoch: i32,
     /// Partitions that are new or whose position changed.
-    pub(super) named: Vec<(Key, FollowerPosition)>,
+    pub(crate) named: Vec<(K, P)>,
     /// Partitions that are no longer wanted.
-    pub(super) forgotten: Vec<Key>,
+    pub(crate) forgotten: Vec<K>,
 }
 
-impl Session {
+impl<K, P> Default for Session<K, P> {
+    fn default() -> Self {
+        Self { id: 0, epoch: INITIAL_EPOCH, told: BTreeMap::new() }
+    }
+}
+
+impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
     /// The next request, for all that is wanted now.
-    pub(super) fn next(&mut self, wanted: &BTreeMap<Key, FollowerPosition>) -> Wish {
-        let is_new = |key: &Key, at: &FollowerPosition| self.told.get(key) != Some(at);
+    pub(crate) fn next(&mut self, wanted: &BTreeMap<K, P>) -> Wish<K, P> {
+        let is_new = |key: &K, at: &P| self.told.get(key) != Some(at);
         let is_full = self.epoch == INITIAL_EPOCH;
-        let mut wish = Wish { session_id: self.id, epoch: self.epoch, ..Wish::default() };
+        let (session_id, epoch) = (self.id, self.epoch);
+        let mut wish = Wish { session_id, epoch, named: Vec::new(), forgotten: Vec::new() };
         for (key, at) in wanted {
             if is_full || is_new(key, at) {
-                wish.named.push((*key, *at));
+                wish.named.push((key.clone(), at.clone()));
             }
         }
         if !is_full {
             let gone = self.told.keys().filter(|key| !wanted.contains_key(*key));
-            wish.forgotten.extend(gone.copied());
+            wish.forgotten.extend(gone.cloned());
         }
         for key in &wish.forgotten {
             self.told.remove(key);
@@ -49,13 +54,13 @@ impl Session {
         if is_full {
             self.told.clear();
         }
-        self.told.extend(wish.named.iter().copied());
+        self.told.extend(wish.named.iter().cloned());
         wish
     }
 
     /// Takes an answer's session part. False when the leader knows the session no more: what the
     /// answer has of partitions counts for nothing, and the next request names everything.
-    pub(super) fn take(&mut self, error_code: ErrorCode, session_id: i32) -> bool {
+    pub(crate) fn take(&mut self, error_code: ErrorCode, session_id: i32) -> bool {
         if !error_code.is_none() {
             self.restart();
             if error_code == ErrorCode::FETCH_SESSION_ID_NOT_FOUND {
@@ -74,15 +79,36 @@ impl Session {
     }
 
     /// The next request names everything; it ends the session it names.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.epoch = INITIAL_EPOCH;
         self.told.clear();
     }
 
     /// What the leader was told of a partition.
-    pub(super) fn told(&self, key: &Key) -> Option<&FollowerPosition> {
+    pub(crate) fn told(&self, key: &K) -> Option<&P> {
         self.told.get(key)
     }
+}
+
+/// Whether a leader has only lost the session: the next request, which names everything, begins another.
+pub(crate) fn is_lost(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::FETCH_SESSION_ID_NOT_FOUND
+            | ErrorCode::INVALID_FETCH_SESSION_EPOCH
+            | ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR
+    )
+}
+
+/// What a request says of each topic.
+pub(crate) fn by_topic<K: Ord, T>(
+    items: impl IntoIterator<Item = (K, T)>,
+) -> impl Iterator<Item = (K, Vec<T>)> {
+    let mut topics: BTreeMap<K, Vec<T>> = BTreeMap::new();
+    for (topic, item) in items {
+        topics.entry(topic).or_default().push(item);
+    }
+    topics.into_iter()
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ const MIN_ISR: usize = 2;
 
 /// What is known for good.
 pub(super) struct Oracle {
-    plan: Plan,
+    pub(super) plan: Plan,
     /// The newest state of the cluster that any node had.
     image: Arc<ClusterImage>,
     truths: BTreeMap<Key, Truth>,
@@ -136,7 +136,7 @@ impl Oracle {
             self.metadata.compare(slots)?;
             self.replicas.values_mut().for_each(|seen| seen.verified = 0);
         }
-        for key in self.keys() {
+        for key in self.plan.keys() {
             self.look_at(key, slots)
                 .map_err(|wrong| format!("{}-{}: {wrong}", self.plan.topics[key.0].name, key.1))?;
         }
@@ -153,13 +153,6 @@ impl Oracle {
             truth.told_end = truth.told_end.max(*end);
         }
         Ok(())
-    }
-
-    fn keys(&self) -> Vec<Key> {
-        let topics = self.plan.topics.iter().enumerate();
-        topics
-            .flat_map(|(at, topic)| (0..topic.replicas.len()).map(move |i| (at, i as i32)))
-            .collect()
     }
 
     fn registration(&self, key: Key) -> Option<&Arc<PartitionRegistration>> {
@@ -348,9 +341,38 @@ impl Oracle {
         Ok(())
     }
 
+    /// Holds what a mirror has of a partition from a batch on against what is committed. How many more
+    /// batches are equal: those that are not known to be committed yet come later.
+    pub(super) fn compare_mirror(
+        &self,
+        key: Key,
+        verified: usize,
+        node: &Node,
+    ) -> Result<usize, String> {
+        let Some(truth) = self.truths.get(&key) else { return Ok(0) };
+        let expected = truth.batches.get(verified..).unwrap_or_default();
+        let Some(from) = expected.first().map(|batch| batch.base) else { return Ok(0) };
+        let name = self.plan.topics[key.0].name.as_str();
+        let Some(replica) = replica_in(node, name, key.1) else { return Ok(0) };
+        let to = replica.log_end.min(truth.end);
+        if to <= from {
+            return Ok(0);
+        }
+        let found = replica.read(from, to)?;
+        for (found, committed) in found.iter().zip(expected) {
+            if found != committed {
+                return Err(format!(
+                    "the mirror of {name}-{} has {found:?} where {committed:?} was committed",
+                    key.1
+                ));
+            }
+        }
+        Ok(found.len())
+    }
+
     /// Whether every replica has everything, and knows it.
     pub(super) fn is_replicated(&self, slots: &[Slot]) -> bool {
-        self.keys().into_iter().all(|key| {
+        self.plan.keys().into_iter().all(|key| {
             let topic = &self.plan.topics[key.0];
             let replicas = slots.iter().filter_map(|slot| replica_of(slot, &topic.name, key.1));
             let end = self.truths.get(&key).map_or(0, |truth| truth.end);
@@ -366,7 +388,7 @@ impl Oracle {
         self.metadata.compare(slots)?;
         // What transactions wrote is looked at by who wrote them.
         let plain = |key: &Key| !self.plan.topics[key.0].is_transactional;
-        for key in self.keys().into_iter().filter(plain) {
+        for key in self.plan.keys().into_iter().filter(plain) {
             let name = self.plan.topics[key.0].name.clone();
             let replica = slots.iter().find_map(|slot| replica_of(slot, &name, key.1));
             let values = replica.ok_or("no replica")?.values()?;
@@ -413,7 +435,7 @@ impl Oracle {
     /// All replicas, for whoever reads a failure.
     pub(super) fn describe(&self, slots: &[Slot]) -> String {
         let mut out = String::new();
-        for key in self.keys() {
+        for key in self.plan.keys() {
             let name = &self.plan.topics[key.0].name;
             let end = self.truths.get(&key).map_or(0, |truth| truth.end);
             writeln!(out, "{name}-{}: committed {end}", key.1).unwrap();
@@ -498,7 +520,11 @@ fn check_superset(
 }
 
 fn replica_of(slot: &Slot, topic: &str, index: i32) -> Option<Replica> {
-    let node = slot.node()?;
+    let replica = replica_in(slot.node()?, topic, index)?;
+    Some(Replica { life: slot.life, ..replica })
+}
+
+fn replica_in(node: &Node, topic: &str, index: i32) -> Option<Replica> {
     let partition = node.partitions.partition(topic, PartitionIndex::new(index))?;
     let (log_end, high_watermark, durable, log_start) = partition.with_log(|log| {
         (
@@ -509,10 +535,9 @@ fn replica_of(slot: &Slot, topic: &str, index: i32) -> Option<Replica> {
         )
     })?;
     let (role, is_online) = (partition.role(), partition.is_online());
-    let (node, life) = (slot.id, slot.life);
     Some(Replica {
-        node,
-        life,
+        node: node.config().node_id.get(),
+        life: 0,
         partition,
         role,
         log_end,

@@ -11,6 +11,9 @@ use std::io::ErrorKind;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+/// The one node of the second cluster, where there is one.
+pub(super) const SECOND: i32 = 9;
+
 /// How long a clean stop may take before the process is killed.
 const STOP_MAX: Duration = Duration::from_secs(20);
 
@@ -64,9 +67,10 @@ pub(super) fn host(id: i32) -> String {
 fn properties(id: i32, plan: &Plan) -> Properties {
     let mut properties = Properties::new();
     let own = host(id);
-    let voters: Vec<String> =
-        (1..=plan.voters).map(|voter| format!("{voter}@{}:9093", host(voter))).collect();
-    let (roles, listeners) = if id <= plan.voters {
+    let voters = if id == SECOND { SECOND..=SECOND } else { 1..=plan.voters };
+    let is_voter = voters.contains(&id);
+    let voters: Vec<String> = voters.map(|voter| format!("{voter}@{}:9093", host(voter))).collect();
+    let (roles, listeners) = if is_voter {
         ("broker,controller", format!("PLAINTEXT://{own}:9092,CONTROLLER://{own}:9093"))
     } else {
         ("broker", format!("PLAINTEXT://{own}:9092"))
@@ -92,6 +96,11 @@ fn properties(id: i32, plan: &Plan) -> Properties {
     ] {
         properties.set(name, value);
     }
+    if id == SECOND {
+        for name in ["default.replication.factor", "offsets.topic.replication.factor"] {
+            properties.set(name, "1");
+        }
+    }
     if plan.has_transactions() {
         for (name, value) in [
             ("offsets.topic.num.partitions", "2"),
@@ -106,17 +115,16 @@ fn properties(id: i32, plan: &Plan) -> Properties {
 
 /// The places, without a process yet.
 pub(super) fn slots() -> Vec<Slot> {
-    let slot = |id| Slot {
-        id,
-        machine: Arc::default(),
-        life: 0,
-        state: State::Down { disk: formatted(id), until: Duration::ZERO },
-        heals_at: None,
-    };
-    (1..=NODES).map(slot).collect()
+    (1..=NODES).map(|id| Slot::new(id, formatted(id))).collect()
 }
 
 impl Slot {
+    /// A place with the disk of a formatted node.
+    pub(super) fn new(id: i32, disk: SimDisk) -> Self {
+        let state = State::Down { disk, until: Duration::ZERO };
+        Self { id, machine: Arc::default(), life: 0, state, heals_at: None }
+    }
+
     pub(super) fn life(&self) -> Option<&Life> {
         match &self.state {
             State::Up(life) => Some(life),

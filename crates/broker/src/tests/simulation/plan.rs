@@ -76,6 +76,14 @@ impl Plan {
         self.topics.iter().any(|topic| topic.is_transactional)
     }
 
+    /// Every partition, by its topic's place and its index.
+    pub(super) fn keys(&self) -> Vec<(usize, i32)> {
+        let topics = self.topics.iter().enumerate();
+        topics
+            .flat_map(|(at, topic)| (0..topic.replicas.len()).map(move |i| (at, i as i32)))
+            .collect()
+    }
+
     pub(super) fn new(random: &mut SplitMix, has_transactions: bool) -> Self {
         let voters = if random.below(2) == 0 { 3 } else { 5 };
         // A third of the seeds has topics as Kafka's, in memory of several machines first.

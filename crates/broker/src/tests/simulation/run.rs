@@ -3,7 +3,8 @@
 
 use super::checks::Oracle;
 use super::clients::{Clients, Topic};
-use super::nodes::{Slot, State, host, slots};
+use super::mirror::Mirror;
+use super::nodes::{SECOND, Slot, State, host, slots};
 use super::plan::{Fault, NODES, Plan};
 use super::transactors::Transactors;
 use keld_env::sim::{Crash, DiskOperation, Process, Simulation, SplitMix};
@@ -21,6 +22,9 @@ const STEP: Duration = Duration::from_millis(10);
 const FULL_EVERY: u32 = 300;
 /// Of so many seeds one has transactions: they cost a third more.
 const TRANSACTIONS_EVERY: u64 = 5;
+/// Of so many seeds one has a second cluster that mirrors the first.
+const MIRROR_EVERY: u64 = 25;
+const MIRRORED: u64 = 6;
 /// How long a cluster without faults may take to come up, or to come to rest.
 const REST_MAX: Duration = Duration::from_secs(90);
 
@@ -54,6 +58,7 @@ struct World {
     oracle: Oracle,
     clients: Option<Arc<Clients>>,
     transactors: Option<Arc<Transactors>>,
+    mirror: Option<Mirror>,
     /// Links that are cut, until a time.
     cuts: Vec<(Vec<(String, String)>, Monotonic)>,
     looks: u32,
@@ -96,6 +101,9 @@ impl World {
         for slot in &mut self.slots {
             slot.end(&Crash::Killed, Duration::ZERO);
         }
+        if let Some(mirror) = &mut self.mirror {
+            mirror.slot.end(&Crash::Killed, Duration::ZERO);
+        }
         self.client.kill();
     }
 
@@ -112,6 +120,7 @@ impl World {
             oracle: Oracle::new(&plan),
             clients: None,
             transactors: None,
+            mirror: (seed % MIRROR_EVERY == MIRRORED).then(Mirror::new),
             cuts: Vec::new(),
             looks: 0,
             faults: 0,
@@ -146,6 +155,18 @@ impl World {
                 next = self.now() + Duration::from_millis(1 + self.random.below(2 * mean));
                 self.fault();
             }
+        }
+        if self.mirror.is_some() {
+            let has_all = |world: &Self| {
+                world.mirror.as_ref().is_some_and(|mirror| mirror.has_all(&world.plan))
+            };
+            self.wait("there are mirrors", has_all)?;
+        }
+        if let Some(mirror) = &mut self.mirror {
+            mirror.take_over(&mut self.simulation, &self.client, &self.plan)?;
+            self.note(format_args!("the mirrors were taken from their source"));
+            // What clients write there now is nobody's mirror.
+            self.end_mirror();
         }
         self.heal();
         if let Some(clients) = &self.clients {
@@ -262,9 +283,19 @@ impl World {
         let is_full = self.looks.is_multiple_of(FULL_EVERY);
         let history = self.clients.as_ref().map(|clients| clients.history());
         self.oracle.look(&self.slots, history.as_deref(), is_full)?;
+        if let (Some(mirror), Some(history)) = (&mut self.mirror, &history) {
+            let now = self.simulation.clock().monotonic();
+            mirror.look(&self.oracle, &history.acknowledged_end, now, self.looks)?;
+        }
         match history.as_ref().and_then(|history| history.wrong.clone()) {
             Some(wrong) => Err(wrong),
             None => Ok(()),
+        }
+    }
+
+    fn end_mirror(&mut self) {
+        if let Some(mut mirror) = self.mirror.take() {
+            mirror.slot.end(&Crash::Killed, Duration::ZERO);
         }
     }
 
@@ -294,6 +325,11 @@ impl World {
             if self.slots[at].start(&mut self.simulation, &self.plan) {
                 self.note(format_args!("node {id} starts"));
             }
+        }
+        if let Some(mirror) = &mut self.mirror
+            && self.clients.is_some()
+        {
+            mirror.tend(&mut self.simulation, &self.plan, &self.client)?;
         }
         let before = self.cuts.len();
         self.cuts.retain(|(_, until)| *until > now);
@@ -344,7 +380,26 @@ impl World {
         !is_lossy_now && partitions.all(|known| known.isr.len() == known.replicas.len())
     }
 
+    /// A fault of the second cluster, or of the way between the two.
+    fn fault_of_mirror(&mut self) {
+        let until = self.now() + self.lasting(50, 5000);
+        if self.random.below(2) == 0 {
+            let ways =
+                (1..=NODES).flat_map(|id| [(host(id), host(SECOND)), (host(SECOND), host(id))]);
+            self.cuts.push((ways.collect(), until));
+            self.cut_links();
+            self.note(format_args!("the clusters are apart until {:.3}", until.as_secs_f64()));
+        } else if let Some(mirror) = &mut self.mirror
+            && let Some(fault) = mirror.fault(&mut self.random, until)
+        {
+            self.note(format_args!("{fault} of the mirrors until {:.3}", until.as_secs_f64()));
+        }
+    }
+
     fn fault(&mut self) {
+        if self.mirror.is_some() && self.random.below(4) == 0 {
+            return self.fault_of_mirror();
+        }
         let at = self.random.below(self.plan.faults.len() as u64) as usize;
         let fault = self.plan.faults[at];
         let now = self.now();

@@ -4,25 +4,20 @@
 use std::fmt;
 
 use keld_client::{ConfigResource, ConfigResourceType, NewTopic};
+use keld_config::Scope;
+use keld_config::describe::is_secret;
 use keld_security::acl::Acl;
 use keld_security::sasl::scram::ScramHash;
 use keld_types::TopicName;
 
 use super::super::confirm::deletes;
+use super::pipes::PipeChange;
 use super::schemas::Schema;
+pub(super) use super::setting::Setting;
 use super::users::Password;
-use crate::shared::is_secret;
 
 /// Stands where a secret would.
 const HIDDEN: &str = "(hidden)";
-
-/// A value before and afterwards; `None` is the default.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Setting {
-    pub(super) name: String,
-    pub(super) from: Option<String>,
-    pub(super) to: Option<String>,
-}
 
 /// Whom quotas are for, by the protocol's word for its kind; `*` is everybody without an own.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,6 +41,7 @@ pub(super) enum Change {
     Allow(Acl),
     Forget(Acl),
     Quotas { of: Entity, settings: Vec<Setting> },
+    Pipes(PipeChange),
 }
 
 /// How a person calls it.
@@ -83,6 +79,7 @@ impl Change {
             | Self::DeleteSubject(_)
             | Self::DeletePassword { .. }
             | Self::Forget(_) => "delete",
+            Self::Pipes(change) => change.verb,
         }
     }
 
@@ -101,6 +98,7 @@ impl Change {
             }
             Self::Allow(acl) | Self::Forget(acl) => format!("ACL {acl}"),
             Self::Quotas { of, .. } => format!("quotas of {of}"),
+            Self::Pipes(change) => change.what.clone(),
         }
     }
 
@@ -124,15 +122,17 @@ impl Change {
                 vec![setting("partitions", Some(from.to_string()), Some(to.to_string()))]
             }
             Self::Settings { of, settings } => {
-                let is_secret =
-                    |name: &str| of.resource_type == ConfigResourceType::Broker && is_secret(name);
-                let shown = |each: &Setting| match is_secret(&each.name) {
+                let is_of_broker = of.resource_type == ConfigResourceType::Broker;
+                let shown = |each: &Setting| match is_of_broker
+                    && is_secret(Scope::Broker, &each.name)
+                {
                     true => setting(&each.name, None, each.to.as_ref().map(|_| HIDDEN.to_owned())),
                     false => each.clone(),
                 };
                 settings.iter().map(shown).collect()
             }
             Self::Quotas { settings, .. } => settings.clone(),
+            Self::Pipes(change) => change.settings.clone(),
             Self::Schema { from, schema, .. } => {
                 let from = from.map(|version| format!("version {version}"));
                 vec![setting("schema", from, Some(schema.file.clone()))]
@@ -163,7 +163,9 @@ impl Change {
             | Self::Password { .. }
             | Self::Allow(_)
             | Self::Forget(_)
-            | Self::Quotas { .. } => false,
+            | Self::Quotas { .. }
+            // Its topics stay, and its file brings it back.
+            | Self::Pipes(_) => false,
         }
     }
 }

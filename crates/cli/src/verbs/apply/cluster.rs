@@ -8,20 +8,22 @@ use keld_client::{
     Admin, ApiError, ClientError, ConfigOperation, ConfigResource, ConfigResourceType, QuotaEntity,
     QuotaMatch, ScramChange,
 };
-use keld_security::acl::{Acl, AclFilter, PatternFilter};
+use keld_links::is_of_links;
+use keld_security::acl::{Acl, AclFilter};
 use keld_security::sasl::scram::ITERATIONS_MIN;
 use keld_types::ErrorCode;
 use serde_json::{Value, json};
 
 use super::change::{Change, Entity, Setting, name_of};
 use super::folder::Folder;
+use super::pipes::{self, PipeChange};
 use super::plan::{Present, There};
 use super::schemas;
 use super::users::{Quotas, User};
 use crate::failure::{Failure, Outcome};
+use crate::pipes::Pipes;
 use crate::registry::{SchemaRegistry, ask};
 use crate::shared::words;
-use crate::verbs::link::is_of_links;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -30,6 +32,8 @@ pub(super) struct Cluster {
     pub(super) admin: Admin,
     /// Only where the folder has schemas.
     pub(super) registry: Option<Arc<dyn SchemaRegistry>>,
+    /// The same for pipes.
+    pub(super) pipes: Option<Arc<dyn Pipes>>,
 }
 
 impl Cluster {
@@ -46,6 +50,11 @@ impl Cluster {
             there.acls = self.acls(users).await?;
             there.user_quotas = self.quotas("user").await?;
             there.super_users = self.super_users().await?;
+        }
+        if let Some(pipes) = &self.pipes {
+            let (state, kinds) = (pipes.state().await?, pipes.kinds());
+            let (files, classes) = (wanted.pipes.as_ref(), wanted.classes.as_ref());
+            there.pipes = pipes::differences(files, classes, &state, kinds)?;
         }
         if wanted.clients.is_some() {
             there.client_quotas = self.quotas("client-id").await?;
@@ -190,11 +199,17 @@ impl Cluster {
             Change::DeletePassword { user, hash } => {
                 admin.alter_scram_credentials(user, &[ScramChange::Delete(*hash)]).await?
             }
+            Change::Pipes(PipeChange { change, .. }) => {
+                if let Some(pipes) = &self.pipes {
+                    pipes.change(change.clone()).await?;
+                }
+                Ok(())
+            }
             Change::Allow(acl) => {
                 admin.create_acls(std::slice::from_ref(acl)).await?.into_iter().collect()
             }
             Change::Forget(acl) => {
-                let deleted = admin.delete_acls(&[just(acl)]).await?;
+                let deleted = admin.delete_acls(&[AclFilter::just(acl)]).await?;
                 deleted.into_iter().try_for_each(|result| result.map(drop))
             }
             Change::Quotas { of, settings } => {
@@ -212,19 +227,6 @@ impl Cluster {
 
     fn registry(&self) -> Result<&dyn SchemaRegistry, Failure> {
         self.registry.as_deref().ok_or_else(|| Failure::failed("there is no schema registry"))
-    }
-}
-
-/// Chooses one entry.
-fn just(acl: &Acl) -> AclFilter {
-    AclFilter {
-        resource_type: Some(acl.resource_type),
-        pattern: PatternFilter::Is(acl.pattern),
-        name: Some(acl.name.clone()),
-        principal: Some(acl.principal.clone()),
-        host: Some(acl.host.clone()),
-        operation: Some(acl.operation),
-        permission: Some(acl.permission),
     }
 }
 

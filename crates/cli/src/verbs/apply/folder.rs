@@ -21,6 +21,8 @@ pub(super) struct Folder {
     pub(super) users: Option<BTreeMap<String, User>>,
     pub(super) clients: Option<BTreeMap<String, Quotas>>,
     pub(super) subjects: Option<BTreeMap<String, Subject>>,
+    pub(super) pipes: Option<BTreeMap<String, BTreeMap<String, String>>>,
+    pub(super) classes: Option<BTreeMap<String, String>>,
     pub(super) owned: Owned,
 }
 
@@ -53,13 +55,19 @@ impl Folder {
                 })
                 .transpose()?,
             subjects: there("schemas").map(|path| schemas::read(&path)).transpose()?,
+            pipes: there("pipes")
+                .map(|pipes| each(&pipes, |name, settings| Ok((name.to_owned(), settings))))
+                .transpose()?,
+            classes: there("classes.properties").map(|path| read_settings(&path)).transpose()?,
             owned: there("owned").map(|path| Owned::read(&path)).transpose()?.unwrap_or_default(),
         };
         let is_silent = folder.topics.is_none()
             && folder.brokers.is_none()
             && folder.users.is_none()
             && folder.clients.is_none()
-            && folder.subjects.is_none();
+            && folder.subjects.is_none()
+            && folder.pipes.is_none()
+            && folder.classes.is_none();
         if is_silent {
             return Err(Failure::failed(format!("{} says nothing", path.display()))
                 .with_hint("write topics/NAME.properties in it; `keld help apply` has more"));

@@ -18,10 +18,11 @@ pub(super) enum Kind {
     User,
     Client,
     Subject,
+    Pipe,
 }
 
 impl Kind {
-    const ALL: [Self; 4] = [Self::Topic, Self::User, Self::Client, Self::Subject];
+    const ALL: [Self; 5] = [Self::Topic, Self::User, Self::Client, Self::Subject, Self::Pipe];
 
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -29,6 +30,7 @@ impl Kind {
             Self::User => "user",
             Self::Client => "client",
             Self::Subject => "subject",
+            Self::Pipe => "pipe",
         }
     }
 }
@@ -56,7 +58,9 @@ impl Owned {
             known.filter(|_| !name.is_empty()).map(|kind| (kind, name.to_owned())).ok_or_else(
                 || {
                     Failure::failed(format!("{shown}: line {}: `{line}` is no KIND:NAME", at + 1))
-                        .with_hint("kinds are topic, user, client and subject; NAME may end in *")
+                        .with_hint(
+                            "kinds are topic, user, client, subject and pipe; NAME may end in *",
+                        )
                 },
             )
         });

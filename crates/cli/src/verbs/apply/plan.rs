@@ -11,6 +11,7 @@ use ring::digest::{SHA256, digest};
 use super::change::{Change, Entity, Setting, name_of};
 use super::folder::{Folder, Topic};
 use super::owned::{Kind, Owned};
+use super::pipes::{self, Differences};
 use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
 use crate::failure::Failure;
@@ -38,6 +39,8 @@ pub(super) struct There {
     pub(super) user_quotas: BTreeMap<String, Quotas>,
     /// The same by client id.
     pub(super) client_quotas: BTreeMap<String, Quotas>,
+    /// How pipes and classes differ from the files.
+    pub(super) pipes: Differences,
     /// Whom nodes cannot do without, such as `User:admin`.
     pub(super) super_users: BTreeSet<String>,
 }
@@ -89,6 +92,7 @@ pub(super) fn plan(wanted: &Folder, there: &There, aim: Aim) -> Result<Plan, Fai
             plan.quotas("client-id", name, quotas, &there.client_quotas, aim);
         }
     }
+    plan.changes.extend(there.pipes.changes.iter().cloned().map(Change::Pipes));
     plan.others(wanted, there, aim)?;
     Ok(plan)
 }
@@ -339,6 +343,13 @@ impl Plan {
                 } else {
                     self.left.push(format!("subject {subject}"));
                 }
+            }
+        }
+        for pipe in &there.pipes.others {
+            if goes(&wanted.owned, Kind::Pipe, pipe) {
+                self.changes.push(Change::Pipes(pipes::deletion(pipe)));
+            } else {
+                self.left.push(format!("pipe {pipe}"));
             }
         }
         if let Some(users) = &wanted.users {

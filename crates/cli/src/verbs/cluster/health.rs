@@ -14,7 +14,7 @@ use indicatif::HumanBytes;
 use keld_client::{
     Admin, ClientError, ConfigResource, ConfigResourceType, PartitionDescription, TopicDescription,
 };
-use keld_types::{BrokerId, TopicName, TopicPartition};
+use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use keld_wire::messages::DescribeQuorumResponse;
 use serde_json::{Value, json};
 
@@ -25,9 +25,6 @@ use crate::output::{Form, beside};
 
 /// Partitions named in a line for people; programs get all.
 const NAMED_MAX: usize = 5;
-
-/// A volume with less than this part free is about to be full.
-const FREE_PERCENT_MIN: i64 = 10;
 
 /// How bad it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -78,20 +75,22 @@ struct Symptoms {
     /// `min.insync.replicas` by topic.
     min_isr: BTreeMap<TopicName, usize>,
     quorum: Result<DescribeQuorumResponse, ClientError>,
+    /// A volume with less than this part free, in percent, is about to be full.
+    free_min: u8,
 }
 
-pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Outcome {
-    let symptoms = gather(admin).await?;
+pub(super) async fn run(console: &mut Console, admin: &Admin, free_min: u8, form: Form) -> Outcome {
+    let symptoms = gather(admin, free_min).await?;
     let findings = diagnose(&symptoms);
     let is_healthy = findings.iter().all(|finding| finding.level == Level::Note);
     match form {
-        Form::Json => console.line(format!("{:#}", as_json(&symptoms, &findings, is_healthy))),
+        Form::Json => console.json(as_json(&symptoms, &findings, is_healthy)),
         Form::Table => print(console, &symptoms, &findings),
     }
     if is_healthy { Ok(()) } else { Err(Failure::Silent) }
 }
 
-async fn gather(admin: &Admin) -> Result<Symptoms, Failure> {
+async fn gather(admin: &Admin, free_min: u8) -> Result<Symptoms, Failure> {
     let (survey, quorum) = join(Survey::take(admin), admin.describe_quorum()).await;
     let survey = survey?;
     let topics: Vec<ConfigResource> = survey
@@ -103,7 +102,7 @@ async fn gather(admin: &Admin) -> Result<Symptoms, Failure> {
     let min_isr = described.into_iter().filter_map(|(topic, entry)| {
         Some((TopicName::new(topic.name), entry.value?.parse().ok()?))
     });
-    Ok(Symptoms { min_isr: min_isr.collect(), survey, quorum })
+    Ok(Symptoms { min_isr: min_isr.collect(), survey, quorum, free_min })
 }
 
 /// Everything there is to say, the worst first.
@@ -114,7 +113,7 @@ fn diagnose(symptoms: &Symptoms) -> Vec<Finding> {
     findings.extend(below_min_isr(symptoms));
     findings.extend(missing_brokers(&symptoms.survey));
     findings.extend(out_of_sync(&symptoms.survey));
-    findings.extend(directories(&symptoms.survey));
+    findings.extend(directories(&symptoms.survey, symptoms.free_min));
     findings.extend(moving(&symptoms.survey));
     findings.sort_by_key(|finding| finding.level);
     findings
@@ -391,9 +390,26 @@ fn out_of_sync(survey: &Survey) -> Vec<Finding> {
     findings
 }
 
+/// Whether somebody may not know, so that nothing follows for the cluster.
+fn is_hidden(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+}
+
+fn hidden(what: &str) -> Finding {
+    let text = format!("{what} cannot be judged: this login has no right to see it");
+    Finding::new(
+        Level::Note,
+        text,
+        "let a super user give it: `keld acl add NAME describe --cluster`",
+    )
+}
+
 /// Log directories that failed, are nearly full, or are cordoned, and brokers that do not tell.
-fn directories(survey: &Survey) -> Vec<Finding> {
+fn directories(survey: &Survey, free_min: u8) -> Vec<Finding> {
     let mut findings = Vec::new();
+    if survey.directories.values().any(|found| found.as_ref().is_err_and(is_hidden)) {
+        return vec![hidden("the disks")];
+    }
     for (id, directories) in &survey.directories {
         let directories = match directories {
             Ok(directories) => directories,
@@ -427,7 +443,7 @@ fn directories(survey: &Survey) -> Vec<Finding> {
             }
             let free = directory.usable_bytes.saturating_mul(100);
             let is_known = directory.total_bytes > 0 && directory.usable_bytes >= 0;
-            if is_known && free < directory.total_bytes.saturating_mul(FREE_PERCENT_MIN) {
+            if is_known && free < directory.total_bytes.saturating_mul(free_min.into()) {
                 findings.push(Finding::new(
                     Level::Warning,
                     format!(

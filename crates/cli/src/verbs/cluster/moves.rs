@@ -2,18 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::Admin;
-use keld_types::{BrokerId, TopicPartition};
+use keld_client::{Admin, Reassignment};
+use keld_types::{BrokerId, ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
-use super::survey::Survey;
+use super::survey::sizes;
 use crate::console::Console;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
+use crate::shared::words;
+use crate::throttle;
+use crate::verbs::Shown;
 
 pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Outcome {
-    let survey = Survey::take(admin).await?;
-    let rows = rows(&survey)?;
+    let moving = admin.list_reassignments(None).await?;
+    let partitions: Vec<TopicPartition> = moving.keys().cloned().collect();
+    // Where nothing moves, nobody needs the sizes of all that stays.
+    let directories = match partitions.is_empty() {
+        true => BTreeMap::new(),
+        false => admin.describe_log_dirs(&[], Some(&partitions)).await?,
+    };
+    let sizes = sizes(directories.iter().map(|(id, found)| (*id, found)));
+    let rows = rows(&moving, &sizes);
     if rows.is_empty() && form == Form::Table {
         console.line("nothing is being moved");
         return Ok(());
@@ -22,13 +32,62 @@ pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Out
     Ok(())
 }
 
-fn rows(survey: &Survey) -> Result<Rows, keld_client::ClientError> {
-    let moving = survey.reassignments.as_ref().map_err(Clone::clone)?;
-    let sizes = survey.sizes();
+/// Ends reassignments: replicas are where they were, and what was copied of the new ones goes.
+pub(super) async fn cancel(
+    console: &mut Console,
+    admin: &Admin,
+    wanted: &[String],
+    shown: &Shown,
+) -> Outcome {
+    let moving = admin.list_reassignments(None).await?;
+    if let Some(other) =
+        wanted.iter().find(|name| !moving.keys().any(|it| it.to_string() == **name))
+    {
+        return Err(Failure::failed(format!("{other} is not being moved"))
+            .with_hint("`keld cluster moves` shows what is, as TOPIC-PARTITION"));
+    }
+    let is_wanted =
+        |partition: &&TopicPartition| wanted.is_empty() || wanted.contains(&partition.to_string());
+    let ended: BTreeMap<_, _> =
+        moving.keys().filter(is_wanted).map(|partition| (partition.clone(), None)).collect();
+    if ended.is_empty() {
+        shown.done(console, "nothing is being moved");
+        return Ok(());
+    }
+    for (partition, answer) in admin.alter_reassignments(&ended).await? {
+        match answer {
+            // It has arrived meanwhile.
+            Err(error) if error.code == ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => {}
+            answer => answer
+                .map_err(|error| Failure::failed(format!("{partition}: {}", words(&error))))?,
+        }
+    }
+    if admin.list_reassignments(None).await?.is_empty() {
+        // Whatever was interrupted has left its throttles.
+        let topics = throttle::throttled_topics(admin).await?;
+        if !topics.is_empty() {
+            let cluster = admin.describe_cluster(false).await?;
+            let living = cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id));
+            throttle::clear_brokers(admin, &living.collect()).await?;
+            throttle::clear_topics(admin, &topics).await?;
+        }
+    }
+    let text = match ended.len() {
+        1 => "1 partition stays where it was".to_owned(),
+        count => format!("{count} partitions stay where they were"),
+    };
+    shown.done(console, &text);
+    Ok(())
+}
+
+fn rows(
+    moving: &BTreeMap<TopicPartition, Reassignment>,
+    sizes: &BTreeMap<(TopicPartition, BrokerId), u64>,
+) -> Rows {
     let mut rows = Rows::new(&["partition", "adding", "removing", "bytes", "copied_percent"]);
     for (partition, change) in moving {
         let ids = |ids: &[BrokerId]| -> Value { ids.iter().map(|id| id.get()).collect() };
-        let (bytes, copied) = copied(&sizes, partition, &change.adding);
+        let (bytes, copied) = copied(sizes, partition, &change.adding);
         rows.push(vec![
             json!(partition.to_string()),
             ids(&change.adding),
@@ -37,7 +96,7 @@ fn rows(survey: &Survey) -> Result<Rows, keld_client::ClientError> {
             json!(copied),
         ]);
     }
-    Ok(rows)
+    rows
 }
 
 /// The size of the largest replica, and how much of it the new ones have, in percent; none where

@@ -63,7 +63,7 @@ impl Plan<'_> {
     /// The plan, row by row.
     pub(super) fn print(&self, console: &mut Console, form: Form) {
         if form == Form::Json {
-            console.line(format!("{:#}", self.as_json()));
+            console.json(self.as_json());
             return;
         }
         if self.is_empty() {
@@ -126,7 +126,7 @@ pub(super) fn outcome(console: &mut Console, form: Form, carried: &Carried) -> O
             "took_ms": u64::try_from(carried.took.as_millis()).unwrap_or(u64::MAX),
             "failed": failed,
         });
-        console.line(format!("{text:#}"));
+        console.json(text);
     } else {
         console.line(format!(
             "{} partitions changed, {} copied in {:.1} s",

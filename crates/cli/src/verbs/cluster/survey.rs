@@ -8,6 +8,9 @@ use keld_client::{Admin, ClientError, Reassignment, TopicDescription};
 use keld_types::{BrokerId, TopicName, TopicPartition};
 use keld_wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
+/// Topics that are described at once.
+const TOPICS_MAX: usize = 500;
+
 /// A registered broker.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BrokerSeen {
@@ -53,7 +56,12 @@ impl Survey {
         });
         let topics = async {
             let names = admin.list_topics(true).await?.into_iter().map(|topic| topic.name);
-            admin.describe_topics(&names.collect::<Vec<_>>()).await
+            let (names, mut topics) = (names.collect::<Vec<_>>(), BTreeMap::new());
+            // An answer has some partitions only, and is asked for with all names that may still come.
+            for names in names.chunks(TOPICS_MAX) {
+                topics.extend(admin.describe_topics(names).await?);
+            }
+            Ok::<_, ClientError>(topics)
         };
         let (topics, (reassignments, directories)) =
             join(topics, join(admin.list_reassignments(None), join_all(looks))).await;
@@ -78,16 +86,9 @@ impl Survey {
     /// How many bytes each broker has of each partition; copies that are being made in another
     /// directory do not count.
     pub(super) fn sizes(&self) -> BTreeMap<(TopicPartition, BrokerId), u64> {
-        let mut sizes = BTreeMap::new();
-        for (broker, directories) in &self.directories {
-            for directory in directories.iter().flatten() {
-                for (name, partition) in replicas(directory) {
-                    let size = u64::try_from(partition.partition_size).unwrap_or(0);
-                    sizes.insert((name, *broker), size);
-                }
-            }
-        }
-        sizes
+        let told =
+            self.directories.iter().filter_map(|(id, found)| Some((*id, found.as_ref().ok()?)));
+        sizes(told)
     }
 
     /// Brokers that may be given replicas: alive, with a directory that is neither failed nor
@@ -116,6 +117,20 @@ impl Survey {
             None => Ok(()),
         }
     }
+}
+
+/// How many bytes brokers have of each partition.
+pub(super) fn sizes<'a>(
+    brokers: impl Iterator<Item = (BrokerId, &'a Vec<DescribeLogDirsResult>)>,
+) -> BTreeMap<(TopicPartition, BrokerId), u64> {
+    let mut sizes = BTreeMap::new();
+    for (broker, directories) in brokers {
+        for (name, partition) in directories.iter().flat_map(replicas) {
+            let size = u64::try_from(partition.partition_size).unwrap_or(0);
+            sizes.insert((name, broker), size);
+        }
+    }
+    sizes
 }
 
 /// The replicas of a directory.

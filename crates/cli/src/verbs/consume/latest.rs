@@ -118,7 +118,7 @@ fn keep_newest(kept: &mut Vec<ConsumerRecord>, count: usize) {
 }
 
 /// A record by itself: as it came it would keep the whole answer that it was in.
-fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
+pub(super) fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
     let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
     record.key.iter_mut().for_each(copy);
     record.value.iter_mut().for_each(copy);

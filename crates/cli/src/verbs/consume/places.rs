@@ -51,6 +51,16 @@ pub(super) async fn partitions(
     topics: &[TopicName],
     only: Option<i32>,
 ) -> Result<Vec<TopicPartition>, Failure> {
+    let found = described(admin, topics, only).await?;
+    Ok(found.into_iter().map(|(partition, _)| partition).collect())
+}
+
+/// Partitions, and whether each has a leader.
+pub(super) async fn described(
+    admin: &Admin,
+    topics: &[TopicName],
+    only: Option<i32>,
+) -> Result<Vec<(TopicPartition, bool)>, Failure> {
     let mut partitions = Vec::new();
     for (name, result) in admin.describe_topics(topics).await? {
         let topic = result.map_err(|error| {
@@ -59,7 +69,8 @@ pub(super) async fn partitions(
         })?;
         for partition in topic.partitions {
             if only.is_none_or(|only| partition.index.get() == only) {
-                partitions.push(TopicPartition::new(name.clone(), partition.index));
+                let is_led = partition.leader.is_some();
+                partitions.push((TopicPartition::new(name.clone(), partition.index), is_led));
             }
         }
     }
@@ -87,19 +98,114 @@ pub(super) async fn offsets(
         .collect()
 }
 
+/// Where each partition has its first record of a time or later; its end where none is so young.
+pub(super) async fn at_time(
+    admin: &Admin,
+    mut ends: BTreeMap<TopicPartition, i64>,
+    ms: i64,
+    isolation: IsolationLevel,
+) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    let partitions: Vec<TopicPartition> = ends.keys().cloned().collect();
+    let found = offsets(admin, &partitions, OffsetSpec::Timestamp(ms), isolation).await?;
+    ends.extend(found.into_iter().filter(|(_, offset)| *offset >= 0));
+    Ok(ends)
+}
+
+/// The offset of a number, negative ones counted from the end, where there are records.
+pub(in crate::verbs) fn within(number: i64, (low, high): (i64, i64)) -> i64 {
+    let offset = if number < 0 { high.saturating_add(number) } else { number };
+    offset.min(high).max(low)
+}
+
+/// The first and the next offset of each partition of a topic, as far as its leaders tell; nothing of a
+/// topic that is not there.
+pub(in crate::verbs) async fn bounds(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<BTreeMap<i32, (i64, i64)>, Failure> {
+    let described = admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic);
+    let partitions = described.into_iter().flatten().flat_map(|topic| topic.partitions);
+    let partitions: Vec<TopicPartition> =
+        partitions.map(|found| TopicPartition::new(topic.clone(), found.index)).collect();
+    let mut both = [BTreeMap::new(), BTreeMap::new()];
+    for (offsets, spec) in both.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
+        let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+        offsets.extend(listed.into_iter().filter_map(|(partition, offset)| {
+            Some((partition.partition.get(), offset.ok()?.offset.get()))
+        }));
+    }
+    let [starts, ends] = both;
+    Ok(starts.into_iter().filter_map(|(at, start)| Some((at, (start, *ends.get(&at)?)))).collect())
+}
+
+/// Where partitions begin and end.
+#[derive(Debug, Default)]
+pub(super) struct Bounds {
+    firsts: BTreeMap<TopicPartition, i64>,
+    ends: BTreeMap<TopicPartition, i64>,
+}
+
+impl Bounds {
+    pub(super) async fn find(
+        admin: &Admin,
+        partitions: &[TopicPartition],
+        isolation: IsolationLevel,
+    ) -> Result<Self, Failure> {
+        let firsts = offsets(admin, partitions, OffsetSpec::Earliest, isolation).await?;
+        Ok(Self { firsts, ends: offsets(admin, partitions, OffsetSpec::Latest, isolation).await? })
+    }
+
+    pub(super) fn of(&self, partition: &TopicPartition) -> (i64, i64) {
+        let of = |offsets: &BTreeMap<_, i64>| offsets.get(partition).copied().unwrap_or_default();
+        (of(&self.firsts), of(&self.ends))
+    }
+
+    /// Where each partition is at a place.
+    pub(super) async fn starts(
+        &self,
+        admin: &Admin,
+        start: Start,
+        isolation: IsolationLevel,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+        let at = |number| {
+            let each = self.ends.keys();
+            each.map(|name| (name.clone(), within(number, self.of(name)))).collect()
+        };
+        Ok(match start {
+            Start::Beginning => self.firsts.clone(),
+            Start::End => self.ends.clone(),
+            Start::At(number) | Start::FromEnd(number) => at(number),
+            Start::Timestamp(ms) => at_time(admin, self.ends.clone(), ms, isolation).await?,
+        })
+    }
+}
+
+/// Where partitions stand, as text for [`read_stands`].
+pub(super) fn write_stands(stands: impl Iterator<Item = (PartitionIndex, i64)>) -> String {
+    let stands = stands.map(|(partition, offset)| format!("{partition}:{offset}"));
+    stands.collect::<Vec<_>>().join(",")
+}
+
+/// Reads what [`write_stands`] wrote.
+pub(super) fn read_stands(text: &str) -> Result<BTreeMap<PartitionIndex, i64>, Failure> {
+    let stand = |part: &str| {
+        let (partition, offset) = part.split_once(':')?;
+        Some((PartitionIndex::new(partition.parse().ok()?), offset.parse().ok()?))
+    };
+    let stands: Option<_> = text.split(',').map(stand).collect();
+    stands.ok_or_else(|| Failure::usage(format!("`{text}` is no place where a page has ended")))
+}
+
 pub(super) async fn position(
     consumer: &mut Consumer,
     admin: &Admin,
     partitions: &[TopicPartition],
     (start, isolation): (Start, IsolationLevel),
 ) -> Outcome {
-    let ends = match start {
-        Start::FromEnd(_) => offsets(admin, partitions, OffsetSpec::Latest, isolation).await?,
-        _ => BTreeMap::new(),
-    };
-    let firsts = match start {
-        Start::FromEnd(_) => offsets(admin, partitions, OffsetSpec::Earliest, isolation).await?,
-        _ => BTreeMap::new(),
+    let bounds = match start {
+        Start::FromEnd(_) => Bounds::find(admin, partitions, isolation).await?,
+        _ => Bounds::default(),
     };
     let found = match start {
         Start::Timestamp(ms) => {
@@ -108,20 +214,15 @@ pub(super) async fn position(
         _ => BTreeMap::new(),
     };
     for partition in partitions {
-        let of = |offsets: &BTreeMap<TopicPartition, i64>| {
-            offsets.get(partition).copied().unwrap_or_default()
-        };
+        let found = found.get(partition).copied().unwrap_or_default();
         match start {
             Start::Beginning => consumer.seek_to(partition, OffsetSpec::Earliest)?,
             Start::End => consumer.seek_to(partition, OffsetSpec::Latest)?,
             Start::At(offset) => consumer.seek(partition, Offset::new(offset))?,
             Start::FromEnd(back) => {
-                let offset = of(&ends).saturating_add(back).max(of(&firsts));
-                consumer.seek(partition, Offset::new(offset))?;
+                consumer.seek(partition, Offset::new(within(back, bounds.of(partition))))?;
             }
-            Start::Timestamp(_) if of(&found) >= 0 => {
-                consumer.seek(partition, Offset::new(of(&found)))?;
-            }
+            Start::Timestamp(_) if found >= 0 => consumer.seek(partition, Offset::new(found))?,
             Start::Timestamp(_) => consumer.seek_to(partition, OffsetSpec::Latest)?,
         }
     }
@@ -144,5 +245,23 @@ mod tests {
         for bad in ["soon", "s@soon", ""] {
             assert!(Start::parse(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn places_are_read_as_they_are_written() {
+        let read = read_stands("0:5,12:700").expect("valid");
+        let index = PartitionIndex::new;
+        assert_eq!(read, [(index(0), 5), (index(12), 700)].into());
+        assert_eq!(write_stands(read.into_iter()), "0:5,12:700");
+        for bad in ["", "5", "a:1", "1:b", "1:2,"] {
+            assert!(read_stands(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn negative_offsets_count_from_the_end() {
+        assert_eq!(within(-10, (3, 100)), 90);
+        assert_eq!(within(-200, (3, 100)), 3);
+        assert_eq!([0, 50, 101].map(|number| within(number, (3, 100))), [3, 50, 100]);
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use keld_client::Admin;
 use keld_types::{GroupId, IsolationLevel, TopicPartition};
 use serde_json::{Value, json};
@@ -14,6 +15,9 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::shared::words;
+
+/// Groups that are asked about at the same time.
+const ASKED_MAX: usize = 8;
 
 /// How lag is measured.
 #[derive(Debug, Args)]
@@ -27,6 +31,11 @@ pub(in crate::verbs) struct Measure {
 }
 
 impl Measure {
+    /// Looks for so many seconds at most.
+    pub(in crate::verbs) fn over(watch: u32) -> Self {
+        Self { read_committed: false, watch }
+    }
+
     pub(super) fn isolation(&self) -> IsolationLevel {
         if self.read_committed {
             IsolationLevel::ReadCommitted
@@ -56,20 +65,22 @@ impl Measured {
         measure: &Measure,
     ) -> Result<BTreeMap<GroupId, Self>, Failure> {
         let isolation = measure.isolation();
-        let mut first = BTreeMap::new();
-        for group in groups {
-            first.insert(group.clone(), Progress::take(admin, group).await?);
-        }
+        let looks = stream::iter(groups.iter().cloned()).map(|group| async move {
+            let progress = Progress::take(admin, &group).await?;
+            Ok::<_, Failure>((group, progress))
+        });
+        let first: BTreeMap<GroupId, Progress> = looks.buffered(ASKED_MAX).try_collect().await?;
         let later = look_again(admin, &first, isolation, measure.watch()).await?;
-        let mut measured = BTreeMap::new();
-        for (group, now) in later {
-            let Some(before) = first.get(&group) else { continue };
-            let paces = paces(before, &now, isolation);
-            let unread = now.unread(admin, isolation).await?;
-            let wall_ms = admin.client().env().clock.wall_ms();
-            measured.insert(group, Self { now, paces, unread, wall_ms });
-        }
-        Ok(measured)
+        let looks = stream::iter(later).map(|(group, now)| {
+            let paces = first.get(&group).map(|before| paces(before, &now, isolation));
+            async move {
+                let unread = now.unread(admin, isolation).await?;
+                let wall_ms = admin.client().env().clock.wall_ms();
+                let paces = paces.unwrap_or_default();
+                Ok::<_, Failure>((group, Self { now, paces, unread, wall_ms }))
+            }
+        });
+        looks.buffered(ASKED_MAX).try_collect().await
     }
 
     /// Seconds since the first unread record of a partition was written.
@@ -146,7 +157,7 @@ pub(super) async fn run(
             "trend": trend,
             "partitions": rows.json(),
         });
-        console.line(format!("{shown:#}"));
+        console.json(shown);
         return Ok(());
     }
     let behind = behind_s.filter(|_| lag > 0).map(|behind| format!(", {behind} s"));

@@ -35,28 +35,28 @@ use crate::shared::words;
 
 /// One reason, and what to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Finding {
+pub(in crate::verbs) struct Finding {
     /// For programs.
-    kind: &'static str,
-    what: String,
+    pub(in crate::verbs) kind: &'static str,
+    pub(in crate::verbs) what: String,
     /// The next command.
-    next: String,
+    pub(in crate::verbs) next: String,
     /// What it is about.
-    partitions: Vec<TopicPartition>,
+    pub(in crate::verbs) partitions: Vec<TopicPartition>,
 }
 
 /// A transaction that is open where readers of committed records stand.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Open {
+pub(in crate::verbs) struct Open {
     /// Where it begins.
-    start: i64,
-    producer: ProducerId,
+    pub(in crate::verbs) start: i64,
+    pub(in crate::verbs) producer: ProducerId,
     /// Its producer's name, if a coordinator knows it.
-    id: Option<TransactionalId>,
+    pub(in crate::verbs) id: Option<TransactionalId>,
     /// When it last wrote, in milliseconds since 1970.
-    last_ms: i64,
+    pub(in crate::verbs) last_ms: i64,
     /// Nobody but an operator will end it.
-    hangs: bool,
+    pub(in crate::verbs) hangs: bool,
 }
 
 /// What is judged.
@@ -78,9 +78,7 @@ pub(super) async fn run(
     measure: &Measure,
     form: Form,
 ) -> Outcome {
-    let symptoms = gather(admin, group, measure).await?;
-    let findings = judge::judge(&symptoms);
-    let lag = symptoms.now.lag(measure.isolation());
+    let (lag, findings) = reasons(admin, group.clone(), measure).await?;
     if form == Form::Json {
         let findings = findings.iter().map(|finding| {
             let partitions: Vec<String> =
@@ -93,12 +91,11 @@ pub(super) async fn run(
             })
         });
         let findings: Vec<_> = findings.collect();
-        let shown = json!({ "group": symptoms.group.as_str(), "lag": lag, "findings": findings });
-        console.line(format!("{shown:#}"));
+        let shown = json!({ "group": group.as_str(), "lag": lag, "findings": findings });
+        console.json(shown);
         return Ok(());
     }
     if findings.is_empty() {
-        let group = &symptoms.group;
         console.line(match lag {
             0 => format!("{group} has read everything"),
             _ => format!("{group} gets on; records left: {lag}"),
@@ -109,6 +106,16 @@ pub(super) async fn run(
         console.line(format!("  next: {}", finding.next));
     }
     Ok(())
+}
+
+/// Records that a group has not read, and why.
+pub(in crate::verbs) async fn reasons(
+    admin: &Admin,
+    group: GroupId,
+    measure: &Measure,
+) -> Result<(i64, Vec<Finding>), Failure> {
+    let symptoms = gather(admin, group, measure).await?;
+    Ok((symptoms.now.lag(measure.isolation()), judge::judge(&symptoms)))
 }
 
 async fn gather(admin: &Admin, group: GroupId, measure: &Measure) -> Result<Symptoms, Failure> {
@@ -136,7 +143,7 @@ async fn gather(admin: &Admin, group: GroupId, measure: &Measure) -> Result<Symp
 }
 
 /// The first open transaction of each partition.
-async fn open(
+pub(in crate::verbs) async fn open(
     admin: &Admin,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, Open>, Failure> {

@@ -19,7 +19,10 @@ pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 type Described = ApiResult<GroupDescription>;
 
 /// A group with its members; those of a streams group have the partitions that their tasks read.
-pub(super) async fn described(admin: &Admin, group: &GroupId) -> Result<Described, Failure> {
+pub(in crate::verbs) async fn described(
+    admin: &Admin,
+    group: &GroupId,
+) -> Result<Described, Failure> {
     let groups = std::slice::from_ref(group);
     let of_consumers = admin.describe_groups(groups).await?.remove(group);
     let missing = match of_consumers {

@@ -24,7 +24,7 @@ use crate::output::{Form, Rows};
 use crate::shared::words;
 
 /// The group's option that names the topic of its letters.
-const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
+pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
 /// What the names of the headers begin with that say what a letter is about.
 const ABOUT: &str = "__dlq.errors.";
 /// How long a record of the source may take.
@@ -76,7 +76,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Redrive) -> Outc
     let topic = letters_topic(&admin, &verb.group).await?;
     let ends = ends(&admin, &topic).await?;
     let config = ConsumerConfig {
-        group: Some(GroupId::new(format!("{}.redrive", verb.group))),
+        group: Some(reader(&verb.group)),
         auto_commit: false,
         offset_reset: OffsetReset::Earliest,
         create_topics: false,
@@ -130,6 +130,11 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Redrive) -> Outc
     letters.close(Duration::from_secs(10)).await?;
     producer.close(Duration::from_secs(30)).await?;
     Ok(())
+}
+
+/// The group that remembers which letters were dealt with.
+pub(super) fn reader(group: &str) -> GroupId {
+    GroupId::new(format!("{group}.redrive"))
 }
 
 async fn letters_topic(admin: &Admin, group: &str) -> Result<TopicName, Failure> {

@@ -6,10 +6,11 @@ use std::time::Duration;
 use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_config::link_option;
 use keld_env::Env;
+use keld_links::{MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID};
 use keld_types::TopicName;
 use serde_json::json;
 
-use super::look::{self, MIRROR, Survey, all_brokers, missing};
+use super::look::{self, Survey, all_brokers, missing, told as told_missing};
 use super::{One, Several};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
@@ -17,8 +18,8 @@ use crate::output::{Form, Rows};
 use crate::shared::words;
 use crate::stop::Stop;
 
-/// The id that a mirror's topic has at the source.
-const SOURCE_ID: &str = "keld.mirror.source.id";
+/// Where nothing is written the source is asked twice a second, so all is here up to a second ago.
+const QUIET_S: f64 = 2.0;
 /// Between two looks while something is missing.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -116,7 +117,8 @@ pub(super) async fn promote(console: &mut Console, env: &Env, several: Several) 
             survey.of(&topics).map(|it| (it.topic.clone(), it.index, it.source_end)).collect();
         let has_all =
             topics.iter().all(|topic| survey.of(&topics).any(|it| *it.topic == *topic.as_str()));
-        let is_quiet = has_all && records == 0 && seconds == 0.0 && ends == before;
+        let is_recent = seconds.is_some_and(|seconds| seconds < QUIET_S);
+        let is_quiet = has_all && records == 0 && is_recent && ends == before;
         before = ends;
         if !is_quiet {
             quiet_since = None;
@@ -128,7 +130,7 @@ pub(super) async fn promote(console: &mut Console, env: &Env, several: Several) 
         }
         let what =
             if survey.words.is_empty() { String::new() } else { format!(" ({})", survey.words) };
-        console.status(&format!("{records} records missing, {seconds} s behind{what}"));
+        console.status(&format!("missing: {}{what}", told_missing((records, seconds))));
         tokio::select! {
             () = stop.wished() => {
                 console.clear_status();
@@ -153,7 +155,7 @@ async fn hand_over(
     let began = env.clock.monotonic();
     if !several.dry_run {
         let end = || {
-            let options = [MIRROR, SOURCE_ID].into_iter();
+            let options = MIRROR_OPTIONS.into_iter();
             options.map(|name| (name.to_owned(), ConfigOperation::Delete)).collect::<Vec<_>>()
         };
         let topic =
@@ -206,7 +208,13 @@ pub(super) async fn failback(console: &mut Console, env: &Env, several: Several)
         return Ok(());
     }
     several.connect.confirm(console, &format!("let {done}"))?;
-    let begin = || vec![(MIRROR.to_owned(), ConfigOperation::Set(several.link.clone()))];
+    // Without the source's id the link begins anew with it: what is here so far may be cut.
+    let begin = || {
+        vec![
+            (MIRROR_LINK.to_owned(), ConfigOperation::Set(several.link.clone())),
+            (MIRROR_SOURCE_ID.to_owned(), ConfigOperation::Delete),
+        ]
+    };
     let topic = |name: &TopicName| ConfigResource::new(ConfigResourceType::Topic, name.as_str());
     alter(&admin, &topics.iter().map(|name| (topic(name), begin())).collect()).await?;
     several.shown.done(console, &done);

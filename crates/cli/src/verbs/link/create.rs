@@ -7,7 +7,7 @@ use clap::Args;
 use keld_client::{Admin, ConfigOperation};
 use keld_config::{LinkConfig, Properties, link_option};
 use keld_env::Env;
-use keld_links::Choice;
+use keld_links::{Choice, stays_home};
 use keld_types::TopicName;
 use serde_json::json;
 
@@ -47,6 +47,9 @@ pub(in crate::verbs) struct Create {
     /// Groups whose offsets come along; nothing for none.
     #[arg(long, value_name = "NAMES", default_value = "*")]
     groups: String,
+    /// Whose rights (ACLs) come along, such as `User:*`; nothing for none.
+    #[arg(long, value_name = "PRINCIPALS", default_value = "")]
+    acls: String,
     /// What stands before the names of mirrors, such as `west.`, so that both clusters can write.
     #[arg(long, default_value = "")]
     prefix: String,
@@ -79,6 +82,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Out
         ("topics", &create.topics),
         ("topics.exclude", &create.exclude),
         ("groups", &create.groups),
+        ("acls", &create.acls),
         ("prefix", &create.prefix),
     ] {
         options.insert(name.to_owned(), value.clone());
@@ -221,7 +225,7 @@ async fn ask_source(
             .with_hint("--unseen makes the link all the same, if only the brokers reach it")
     })?;
     let own = metadata.topics.values();
-    let own = own.filter(|topic| !topic.is_internal && !topic.name.as_str().starts_with("__"));
+    let own = own.filter(|topic| !topic.is_internal && !stays_home(&topic.name));
     let names: Vec<&str> = own.clone().map(|topic| topic.name.as_str()).collect();
     let choice = Choice::new(&config.topics, &config.topics_exclude);
     let idle: Vec<&str> = choice.idle(&names).into_iter().filter(|it| *it != "*").collect();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_config::{LinkConfig, links_of};
-use keld_links::{LinkState, PartitionReport, Report, status_option};
+use keld_links::{LinkState, MIRROR_LINK, PartitionReport, Report, status_option};
 use keld_types::TopicName;
 use serde_json::{Value, json};
 
@@ -13,8 +13,8 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 
-/// The topic option that makes a mirror.
-pub(super) const MIRROR: &str = "keld.mirror.link";
+/// Topics that were taken within this time are of one failover.
+const SAME_FAILOVER_MS: i64 = 60_000;
 
 /// The options of all brokers, among which links are.
 pub(super) fn all_brokers() -> ConfigResource {
@@ -44,7 +44,7 @@ pub(super) async fn mirrors(admin: &Admin) -> Result<BTreeMap<TopicName, String>
     let topics = admin.list_topics(false).await?;
     let resource = |name: &TopicName| ConfigResource::new(ConfigResourceType::Topic, name.as_str());
     let resources: Vec<_> = topics.iter().map(|topic| resource(&topic.name)).collect();
-    let marked = admin.describe_config(&resources, MIRROR).await?.into_iter();
+    let marked = admin.describe_config(&resources, MIRROR_LINK).await?.into_iter();
     let marked = marked.filter_map(|(topic, entry)| {
         let link = entry.value.filter(|link| !link.is_empty())?;
         Some((TopicName::new(topic.name), link))
@@ -64,6 +64,9 @@ pub(super) struct Survey {
     /// Topics that are not followed, and why.
     pub(super) troubles: BTreeMap<String, String>,
     pub(super) partitions: Vec<PartitionReport>,
+    /// Topics that were taken from the source: how long ago, and how long it had not been heard of by
+    /// then, in milliseconds.
+    failovers: BTreeMap<String, (i64, i64)>,
 }
 
 impl Survey {
@@ -76,6 +79,7 @@ impl Survey {
             groups_ms: 0,
             troubles: BTreeMap::new(),
             partitions: Vec::new(),
+            failovers: BTreeMap::new(),
         };
         for id in brokers.into_keys() {
             let lines = admin.describe_lines(id, &status_option(link)).await?;
@@ -88,7 +92,7 @@ impl Survey {
     fn add(&mut self, line: Report) {
         match line {
             Report::Link { state, cluster_id, groups_ms, words } => {
-                if state > self.state {
+                if state > self.state || (state == self.state && self.words.is_empty()) {
                     (self.state, self.words) = (state, words);
                 }
                 if !cluster_id.is_empty() {
@@ -104,7 +108,18 @@ impl Survey {
                 self.troubles.insert(name, words);
             }
             Report::Partition(partition) => self.partitions.push(partition),
+            Report::Failover { topic, ago_ms, took_ms } => {
+                let known = self.failovers.entry(topic).or_insert((ago_ms, took_ms));
+                *known = (known.0.min(ago_ms), known.1.max(took_ms));
+            }
         }
+    }
+
+    /// The topics of the last failover together: how long ago, and the longest silence before.
+    fn last_failover(&self) -> Option<(i64, i64)> {
+        let ago = self.failovers.values().map(|(ago, _)| *ago).min()?;
+        let of_last = self.failovers.values().filter(|(other, _)| other - ago < SAME_FAILOVER_MS);
+        Some((ago, of_last.map(|(_, took)| *took).max()?))
     }
 
     /// Those of some topics; of all when none is named.
@@ -116,11 +131,27 @@ impl Survey {
     }
 }
 
-/// Records that are missing, as far as is known, and for how long something may be.
-pub(super) fn missing<'a>(partitions: impl Iterator<Item = &'a PartitionReport>) -> (i64, f64) {
-    let each = partitions.map(|it| ((it.source_end - it.own_end).max(0), it.behind_ms));
-    let (records, ms) = each.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1.max(it.1)));
-    (records, seconds(ms))
+/// Records that are missing, as far as is known, and how old they may be, in seconds.
+pub(super) fn missing<'a>(
+    partitions: impl Iterator<Item = &'a PartitionReport>,
+) -> (i64, Option<f64>) {
+    let each = partitions.map(|it| ((it.source_end - it.own_end).max(0), known(it.behind_ms)));
+    each.fold((0, Some(0.0)), |(records, age), (more, other)| {
+        (records + more, age.zip(other).map(|(one, other)| one.max(other)))
+    })
+}
+
+/// Milliseconds as seconds; below 0 nobody knows them.
+fn known(ms: i64) -> Option<f64> {
+    (ms >= 0).then(|| seconds(ms))
+}
+
+/// What may be lost, in words.
+pub(super) fn told((records, age): (i64, Option<f64>)) -> String {
+    match age {
+        Some(age) => format!("{records} records, {age} s"),
+        None => format!("{records} records at least; since when is not known"),
+    }
 }
 
 fn seconds(ms: i64) -> f64 {
@@ -166,7 +197,8 @@ pub(super) async fn describe(
         let partitions = survey.partitions.iter().map(|it| {
             json!({
                 "topic": it.topic, "partition": it.index, "source_end": it.source_end,
-                "end": it.own_end, "behind_ms": it.behind_ms, "bytes": it.bytes, "what": it.words,
+                "end": it.own_end, "behind_ms": (it.behind_ms >= 0).then_some(it.behind_ms),
+                "bytes": it.bytes, "what": it.words,
             })
         });
         let described = json!({
@@ -179,9 +211,12 @@ pub(super) async fn describe(
             "behind_s": seconds,
             "groups_s": (survey.groups_ms >= 0).then(|| self::seconds(survey.groups_ms)),
             "topics": topics.json(),
+            "failovers": survey.failovers.iter().map(|(topic, (ago, took))| {
+                json!({ "topic": topic, "ago_s": self::seconds(*ago), "took_s": self::seconds(*took) })
+            }).collect::<Vec<Value>>(),
             "partitions": partitions.collect::<Vec<Value>>(),
         });
-        console.line(format!("{described:#}"));
+        console.json(described);
         return Ok(());
     }
     let source = options.get("bootstrap.servers").map_or("", String::as_str);
@@ -189,11 +224,18 @@ pub(super) async fn describe(
     if !survey.words.is_empty() {
         console.line(&survey.words);
     }
-    console.line(format!("lost if the source were lost now: {records} records, {seconds} s"));
+    console.line(format!("lost if the source were lost now: {}", told((records, seconds))));
     console.line(match survey.groups_ms {
         ..0 => "committed offsets: not carried along yet".to_owned(),
         ms => format!("committed offsets: as of {} s ago", self::seconds(ms)),
     });
+    if let Some((ago, took)) = survey.last_failover() {
+        console.line(format!(
+            "last failover: {} s ago; clients could write here {} s after the source last answered",
+            self::seconds(ago),
+            self::seconds(took)
+        ));
+    }
     if let Ok(config) = LinkConfig::new(&options)
         && topics.is_empty()
     {

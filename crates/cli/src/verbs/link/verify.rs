@@ -1,14 +1,16 @@
 //! `keld link verify`: every record of a mirror held against its source.
 //!
-//! Batches that are equal in place, length and checksum are equal. Where compaction made others of them,
-//! their records are compared, and one side may lack some.
+//! Brokers of Keld say what their logs add up to (`crates/links/src/digest.rs`), so that only stretches
+//! are read that differ. Batches that are equal in place, length and checksum are equal. Where compaction
+//! made others of them, their records are compared, and one side may lack some.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use keld_client::{Admin, Client, SharedLog};
+use keld_client::{Admin, ClientError, SharedLog};
 use keld_env::Env;
+use keld_links::{Digest, DigestQuery};
 use keld_record::{Record, RecordBatch};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::json;
@@ -25,10 +27,12 @@ use crate::verbs::{Connect, Shown, Topics};
 const READERS_MAX: usize = 4;
 /// Records that are held while two sides do not have the same batches.
 const HELD_MAX: usize = 1_000_000;
+/// Offsets in a stretch that has one sum: what is read because of one changed byte.
+const STRETCH: i64 = 16_384;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Reads both clusters from here, so it needs to reach and to log in to both.\nExample:\n  keld link verify west orders --from-config west.properties"
+    after_help = "Asks both clusters from here, so it needs to reach and to log in to both. Between clusters of Keld only sums travel, and what differs; of others every record is read.\nExample:\n  keld link verify west orders --from-config west.properties"
 )]
 pub(in crate::verbs) struct Verify {
     /// The link.
@@ -83,11 +87,16 @@ pub(super) async fn run(console: &mut Console, env: &Env, verify: Verify) -> Out
     }
     let compare =
         |(there, here, index, is_compacted): (TopicName, TopicName, PartitionIndex, bool)| {
-            let (source, own) = (source.client().clone(), own.client().clone());
+            let (source, own) = (source.clone(), own.clone());
             async move {
-                let (there, here) =
-                    (TopicPartition::new(there, index), TopicPartition::new(here, index));
-                compare(&source, &own, there, here, is_compacted).await
+                let pair = Pair {
+                    source,
+                    own,
+                    there: TopicPartition::new(there, index),
+                    here: TopicPartition::new(here, index),
+                    is_compacted,
+                };
+                pair.compare().await
             }
         };
     let compared: Vec<Compared> =
@@ -126,8 +135,24 @@ struct Side {
     batches: VecDeque<RecordBatch>,
 }
 
+/// Why two logs are not compared any further.
+enum Stop {
+    /// Something cannot be read, though it is there.
+    Unreadable(Offset),
+    Failed(Failure),
+}
+
+impl From<ClientError> for Stop {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Records { offset, .. } => Self::Unreadable(offset),
+            error => Self::Failed(error.into()),
+        }
+    }
+}
+
 impl Side {
-    async fn first(&mut self) -> Result<Option<&RecordBatch>, Failure> {
+    async fn first(&mut self) -> Result<Option<&RecordBatch>, ClientError> {
         while self.batches.is_empty() && self.next < self.end {
             let read = self.log.stored_batches_for(self.next, IsolationLevel::ReadUncommitted);
             let read = read.await?;
@@ -139,22 +164,104 @@ impl Side {
     }
 }
 
-async fn compare(
-    source: &Client,
-    own: &Client,
+/// A partition and its mirror.
+struct Pair {
+    source: Admin,
+    own: Admin,
     there: TopicPartition,
     here: TopicPartition,
     is_compacted: bool,
-) -> Result<Compared, Failure> {
-    let logs = [SharedLog::new(source, there), SharedLog::new(own, here.clone())];
-    let start = logs[0].start().await?.max(logs[1].start().await?);
-    let end = logs[0].end().await?.min(logs[1].end().await?);
-    let side = |log| Side { log, next: start, end, batches: VecDeque::new() };
-    let mut sides = logs.map(side);
-    let mut records = 0;
-    let done = |records, difference| Ok(Compared { mirror: here.clone(), records, difference });
+}
+
+impl Pair {
+    /// Compares what both have.
+    async fn compare(self) -> Result<Compared, Failure> {
+        let logs = [
+            SharedLog::new(self.source.client(), self.there.clone()),
+            SharedLog::new(self.own.client(), self.here.clone()),
+        ];
+        let start = logs[0].start().await?.max(logs[1].start().await?);
+        let end = logs[0].end().await?.min(logs[1].end().await?);
+        let done =
+            |records, difference| Compared { mirror: self.here.clone(), records, difference };
+        let sums = futures_util::future::try_join(
+            sums(&self.source, &self.there, start, end),
+            sums(&self.own, &self.here, start, end),
+        );
+        let (Some(one), Some(other)) = sums.await? else {
+            let (records, difference) = self.read(&logs, start, end).await?;
+            return Ok(done(records, difference));
+        };
+        let records = other.stretches.values().map(|stretch| stretch.records).sum();
+        for number in one.differing(&other) {
+            let from = Offset::new(number.saturating_mul(STRETCH)).max(start);
+            let to = Offset::new(number.saturating_add(1).saturating_mul(STRETCH)).min(end);
+            if let (_, Some(at)) = self.read(&logs, from, to).await? {
+                return Ok(done(records, Some(at)));
+            }
+        }
+        // What cannot be read at all is in no sum.
+        let damage = [&one, &other].into_iter().find(|sums| sums.damage.is_some());
+        Ok(done(records, damage.map(|sums| sums.next)))
+    }
+
+    /// Reads a stretch of both logs: how many records are in it, and the first that differs.
+    async fn read(
+        &self,
+        logs: &[SharedLog; 2],
+        from: Offset,
+        to: Offset,
+    ) -> Result<(i64, Option<Offset>), Failure> {
+        let side = |log: &SharedLog| Side {
+            log: log.clone(),
+            next: from,
+            end: to,
+            batches: VecDeque::new(),
+        };
+        let mut records = 0;
+        match compare(&mut [side(&logs[0]), side(&logs[1])], &mut records, self.is_compacted).await
+        {
+            Ok(difference) => Ok((records, difference)),
+            Err(Stop::Unreadable(offset)) => Ok((records, Some(offset))),
+            Err(Stop::Failed(failure)) => Err(failure),
+        }
+    }
+}
+
+/// What a log adds up to between two offsets, as its leader says; `None` if it does not.
+async fn sums(
+    admin: &Admin,
+    partition: &TopicPartition,
+    start: Offset,
+    end: Offset,
+) -> Result<Option<Digest>, Failure> {
+    let client = admin.client();
+    client.topic(&partition.topic, false).await?;
+    let known = client.partition(&partition.topic, partition.partition);
+    let Some(leader) = known.and_then(|known| known.leader) else { return Ok(None) };
+    let mut sums = Digest::new(start, STRETCH);
+    while sums.next < end && sums.damage.is_none() {
+        let from = sums.next;
+        let query =
+            DigestQuery { partition: partition.clone(), from, to: end, each: STRETCH }.to_string();
+        if !sums.take(&admin.describe_lines(leader, &query).await?) {
+            return Ok(None);
+        }
+        if sums.next == from {
+            break;
+        }
+    }
+    Ok(Some(sums))
+}
+
+async fn compare(
+    sides: &mut [Side; 2],
+    records: &mut i64,
+    is_compacted: bool,
+) -> Result<Option<Offset>, Stop> {
+    let start = sides[0].next;
     loop {
-        let [one, other] = &mut sides;
+        let [one, other] = &mut *sides;
         let place = |batch: Option<&RecordBatch>| {
             batch.map(|batch| {
                 let header = batch.header();
@@ -162,17 +269,17 @@ async fn compare(
             })
         };
         match (place(one.first().await?), place(other.first().await?)) {
-            (None, None) => return done(records, None),
+            (None, None) => return Ok(None),
             (Some(a), Some(b)) if a == b => {
                 let batch = one.batches.pop_front();
                 other.batches.pop_front();
-                records += batch.map_or(0, |batch| i64::from(batch.header().record_count));
+                *records += batch.map_or(0, |batch| i64::from(batch.header().record_count));
             }
             _ => {
-                let [one, other] = until_together(&mut sides).await?;
-                records += i64::try_from(other.len()).unwrap_or(0);
+                let [one, other] = until_together(sides).await?;
+                *records += i64::try_from(other.len()).unwrap_or(0);
                 if let Some(at) = difference(&one, &other, start, is_compacted) {
-                    return done(records, Some(at));
+                    return Ok(Some(at));
                 }
             }
         }
@@ -182,7 +289,7 @@ async fn compare(
 type Records = BTreeMap<Offset, Record>;
 
 /// The records of both sides up to where batches of both end at the same offset again.
-async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Failure> {
+async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Stop> {
     let mut records = [Records::new(), Records::new()];
     let mut ends = [Offset::ZERO; 2];
     loop {
@@ -192,8 +299,9 @@ async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Failure> 
             Some(_) => {
                 let Some(batch) = side.batches.pop_front() else { continue };
                 ends[behind] = batch.header().next_offset();
-                for record in batch.records().map_err(|error| Failure::failed(error.to_string()))? {
-                    let record = record.map_err(|error| Failure::failed(error.to_string()))?;
+                let unreadable = |_| Stop::Unreadable(batch.header().base_offset);
+                for record in batch.records().map_err(unreadable)? {
+                    let record = record.map_err(unreadable)?;
                     records[behind].insert(record.offset, record);
                 }
             }

@@ -19,7 +19,7 @@ use keld_client::{
     Admin, ConfigOperation, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec,
 };
 use keld_env::Env;
-use keld_types::{ErrorCode, IsolationLevel, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde_json::json;
 
 pub(super) use self::sending::{Place, Sending};
@@ -79,7 +79,11 @@ pub(super) async fn run(console: &mut Console, env: &Env, load: Load) -> Outcome
     let name = topic_name(load.topic.as_deref().unwrap_or(&topic.name))?;
     let admin = load.connect.admin(env)?;
     let is_new = prepare(console, &admin, &name, &topic, &load).await?;
-    let places = places(&admin, &name, &contents, &load).await?;
+    // Nothing is in a new one, and the broker that is asked may not know it yet.
+    let places = match is_new {
+        true => BTreeMap::new(),
+        false => places(&admin, &name, &load).await?,
+    };
     let mut sending = Sending::new(&admin, name.clone(), places)?;
     let mut progress = Progress::new(&env.clock);
     let mut stop = Stop::on_signals(env)?;
@@ -253,21 +257,14 @@ pub(super) async fn create(
 async fn places(
     admin: &Admin,
     name: &TopicName,
-    contents: &Contents,
     load: &Load,
 ) -> Result<BTreeMap<i32, Place>, Failure> {
     let described = admin.describe_topics(std::slice::from_ref(name)).await?.remove(name);
     let partitions = described.and_then(Result::ok).map(|topic| topic.partitions);
     let all = partitions.unwrap_or_default().into_iter().map(|partition| partition.index);
-    let mut indexes: Vec<i32> = all.map(PartitionIndex::get).collect();
-    if indexes.is_empty() {
-        // The broker that was asked may not know the new topic yet; what follows waits for it.
-        indexes = contents.partitions.keys().copied().collect();
-    }
-    let of = |spec| {
-        let name = |index: &i32| TopicPartition::new(name.clone(), PartitionIndex::new(*index));
-        indexes.iter().map(|index| (name(index), spec)).collect()
-    };
+    let all: Vec<TopicPartition> =
+        all.map(|index| TopicPartition::new(name.clone(), index)).collect();
+    let of = |spec| all.iter().map(|partition| (partition.clone(), spec)).collect();
     let level = IsolationLevel::ReadUncommitted;
     let mut starts = admin.list_offsets(&of(OffsetSpec::Earliest), level).await?;
     let ends = admin.list_offsets(&of(OffsetSpec::Latest), level).await?;

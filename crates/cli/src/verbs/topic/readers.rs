@@ -1,23 +1,32 @@
 //! `keld topic readers`: which groups read a topic, and how far behind they are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use keld_client::{Admin, GroupListing};
 use keld_env::Env;
-use keld_types::{IsolationLevel, TopicName};
+use keld_types::{BrokerId, TopicName, TopicPartition};
+use keld_wire::messages::OffsetFetchRequest;
+use keld_wire::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use serde_json::{Value, json};
 
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
 use crate::shared::{topic_name, words};
-use crate::verbs::group::Progress;
+use crate::verbs::consume::bounds;
+use crate::verbs::group::described;
 use crate::verbs::{Connect, Shown};
 
 /// Groups that are asked about at the same time.
-const ASKED_MAX: usize = 8;
+const ASKED_MAX: usize = 16;
+
+/// Groups whose offsets are asked for with one request, and from which version of it on that can be.
+const GROUPS_MAX: usize = 1_000;
+const SEVERAL_VERSION: i16 = 9;
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Readers {
@@ -68,38 +77,99 @@ pub(super) struct Reader {
     lag: Value,
 }
 
+/// The first and the next offset of each partition.
+type Bounds = BTreeMap<i32, (i64, i64)>;
+
+/// What a group has committed of a topic, by partition.
+type Committed = BTreeMap<i32, i64>;
+
 /// The groups of all kinds that have to do with a topic.
 pub(super) async fn found(admin: &Admin, topic: &TopicName) -> Result<Vec<Reader>, Failure> {
     let groups = admin.list_groups(&[], &[]).await?;
+    let bounds = bounds(admin, topic).await?;
+    let committed = committed(admin, topic, &bounds, &groups).await?;
+    let (bounds, committed) = (&bounds, &committed);
     let asked = stream::iter(groups).map(|group| async move {
         match group.group_type.to_lowercase().as_str() {
             "share" => of_share_group(admin, topic, group).await,
             // What else there may be has offsets like these.
-            _ => of_group(admin, topic, group).await,
+            _ => {
+                let own = committed.get(group.group.as_str());
+                of_group(admin, topic, group, own.cloned().unwrap_or_default(), bounds).await
+            }
         }
     });
     let found: Vec<Option<Reader>> = asked.buffered(ASKED_MAX).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
 
+/// What groups have committed of the topic. Each broker tells of those that it coordinates.
+async fn committed(
+    admin: &Admin,
+    topic: &TopicName,
+    bounds: &Bounds,
+    groups: &[GroupListing],
+) -> Result<BTreeMap<String, Committed>, Failure> {
+    let (client, mut found) = (admin.client(), BTreeMap::new());
+    let timeout = client.config().request_timeout;
+    let brokers: Vec<BrokerId> = client.metadata().brokers.keys().copied().collect();
+    for groups in groups.chunks(GROUPS_MAX) {
+        let wanted = groups.iter().map(|group| OffsetFetchRequestGroup {
+            group_id: group.group.as_str().into(),
+            topics: Some(vec![OffsetFetchRequestTopics {
+                name: topic.as_str().into(),
+                partition_indexes: bounds.keys().copied().collect(),
+                ..OffsetFetchRequestTopics::default()
+            }]),
+            ..OffsetFetchRequestGroup::default()
+        });
+        let request =
+            OffsetFetchRequest { groups: wanted.collect(), ..OffsetFetchRequest::default() };
+        for broker in &brokers {
+            let answer =
+                client.call_broker(*broker, request.clone(), SEVERAL_VERSION, timeout).await?;
+            for group in answer.groups {
+                let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+                let known = partitions.filter(|partition| partition.committed_offset >= 0);
+                let own: Committed =
+                    known.map(|found| (found.partition_index, found.committed_offset)).collect();
+                if !own.is_empty() {
+                    found.insert(group.group_id.to_string(), own);
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
 async fn of_group(
     admin: &Admin,
     topic: &TopicName,
     group: GroupListing,
+    committed: Committed,
+    bounds: &Bounds,
 ) -> Result<Option<Reader>, Failure> {
-    let progress = Progress::take(admin, &group.group).await?;
-    let places = progress.places.iter().filter(|(partition, _)| partition.topic == *topic);
-    let places: Vec<_> = places.map(|(_, place)| place).collect();
+    // One without members has nothing but its offsets.
+    let members = match group.state.as_str() {
+        "Empty" | "Dead" => Vec::new(),
+        _ => described(admin, &group.group).await?.map(|found| found.members).unwrap_or_default(),
+    };
+    let of_topic = |partition: &&TopicPartition| partition.topic == *topic;
+    let reading = members.iter().filter(|member| member.assignment.iter().any(|it| of_topic(&it)));
+    let assigned = members.iter().flat_map(|member| &member.assignment).filter(of_topic);
+    let mut places: BTreeSet<i32> = assigned.map(|partition| partition.partition.get()).collect();
+    places.extend(committed.keys());
     if places.is_empty() {
         return Ok(None);
     }
-    let members: BTreeSet<&String> =
-        places.iter().filter_map(|place| place.member.as_ref()).collect();
-    let lag = places.iter().filter_map(|place| place.lag(IsolationLevel::ReadUncommitted));
+    let lags = places.iter().filter_map(|index| {
+        let (start, end) = bounds.get(index)?;
+        Some((end - committed.get(index).unwrap_or(start)).max(0))
+    });
     Ok(Some(Reader {
-        members: members.len(),
+        members: reading.count(),
         partitions: places.len(),
-        lag: json!(lag.fold(0, i64::saturating_add)),
+        lag: json!(lags.fold(0, i64::saturating_add)),
         group,
     }))
 }

@@ -17,6 +17,7 @@ use keld_client::{
     Admin, ConfigEntry, ConfigResource, ConfigResourceType, OffsetSpec, SharedLog, TopicDescription,
 };
 use keld_env::Env;
+use keld_links::is_of_links;
 use keld_record::RecordBatch;
 use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 use serde_json::json;
@@ -29,7 +30,6 @@ use crate::output::{Form, Rows};
 use crate::progress::{Progress, part, rate};
 use crate::shared::{topic_name, words};
 use crate::stop::Stop;
-use crate::verbs::link::is_of_links;
 use crate::verbs::{Connect, Shown};
 
 /// Partitions that are read at the same time.

@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use indicatif::{HumanBytes, HumanCount};
 use keld_client::{Admin, OffsetSpec};
 use keld_env::{Env, Monotonic};
-use keld_types::{IsolationLevel, TopicName, TopicPartition};
+use keld_figures::Question;
+use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
+use crate::figures;
 use crate::output::{Form, Rows};
 use crate::shared::words;
 use crate::verbs::watch::Watch;
@@ -63,6 +66,7 @@ async fn answer(
         clock.sleep_until(before.at + over).await;
         Look::take(admin, names, usage.all).await?
     };
+    now.silent.iter().for_each(|what| console.error(what));
     rows(&before, &now, usage.shown.form()).print(console, usage.shown.form());
     Ok(())
 }
@@ -75,8 +79,8 @@ struct Size {
     records: i64,
     /// The next offsets of all partitions together.
     written: i64,
-    /// Of all replicas.
-    bytes: i64,
+    /// Of all replicas; none where no broker tells.
+    bytes: Option<i64>,
 }
 
 /// All topics at one moment.
@@ -84,10 +88,17 @@ struct Size {
 struct Look {
     at: Monotonic,
     topics: BTreeMap<TopicName, Size>,
+    /// What is missing, and why.
+    silent: Vec<String>,
 }
 
 impl Look {
     async fn take(admin: &Admin, names: &[TopicName], all: bool) -> Result<Self, Failure> {
+        if names.is_empty()
+            && let Some(told) = Self::told(admin, all).await?
+        {
+            return Ok(told);
+        }
         let listed: Vec<TopicName> = match names {
             [] => admin.list_topics(all).await?.into_iter().map(|topic| topic.name).collect(),
             names => names.to_vec(),
@@ -120,15 +131,54 @@ impl Look {
                 size.written += if sign > 0 { offset.offset.get() } else { 0 };
             }
         }
-        for directory in admin.describe_log_dirs(&[], None).await?.into_values().flatten() {
-            for topic in &directory.topics {
+        let named = (!names.is_empty()).then_some(&*partitions);
+        let mut silent = Vec::new();
+        let brokers: Vec<BrokerId> = admin.client().metadata().brokers.keys().copied().collect();
+        let looks =
+            brokers.iter().map(|id| admin.describe_log_dirs(std::slice::from_ref(id), named));
+        for (id, found) in brokers.iter().zip(join_all(looks).await) {
+            let directories = match found {
+                Ok(found) => found.into_values().flatten(),
+                // One that has just died, or tells its disks to few.
+                Err(error) => {
+                    silent.push(format!("sizes are without those of broker {id}: {error}"));
+                    continue;
+                }
+            };
+            for topic in directories.flat_map(|directory| directory.topics) {
                 if let Some(size) = topics.get_mut(&TopicName::new(topic.name.as_str())) {
                     let sizes = topic.partitions.iter().map(|partition| partition.partition_size);
-                    size.bytes = sizes.fold(size.bytes, i64::saturating_add);
+                    size.bytes =
+                        Some(sizes.fold(size.bytes.unwrap_or_default(), i64::saturating_add));
                 }
             }
         }
-        Ok(Self { at: admin.client().env().clock.monotonic(), topics })
+        Ok(Self { at: admin.client().env().clock.monotonic(), topics, silent })
+    }
+
+    /// All topics, as nodes of Keld know them without being asked for each partition; nothing where one of
+    /// them does not tell.
+    async fn told(admin: &Admin, all: bool) -> Result<Option<Self>, Failure> {
+        let listed = admin.list_topics(all).await?.into_iter();
+        let mut topics: BTreeMap<TopicName, Size> = listed
+            .map(|topic| (topic.name, Size { partitions: topic.partitions, ..Size::default() }))
+            .collect();
+        for (_, lines) in figures::ask(admin, &Question::Sizes).await {
+            let lines = lines.unwrap_or_default();
+            // The first line says how many follow.
+            let Some((_, rows)) = lines.split_first() else { return Ok(None) };
+            for row in rows {
+                let Some(size) = topics.get_mut(row["topic"].as_str().unwrap_or_default()) else {
+                    continue;
+                };
+                let number = |name: &str| row[name].as_i64().unwrap_or_default();
+                size.records += number("records");
+                size.written += number("written");
+                size.bytes = Some(size.bytes.unwrap_or_default() + number("bytes"));
+            }
+        }
+        let at = admin.client().env().clock.monotonic();
+        Ok(Some(Self { at, topics, silent: Vec::new() }))
     }
 }
 
@@ -146,7 +196,8 @@ fn rows(before: &Look, now: &Look, form: Form) -> Rows {
         };
         let records_rate = rate(size.written, earlier.written);
         // Files that retention has removed meanwhile make it less than nothing.
-        let bytes_rate = rate(size.bytes, earlier.bytes);
+        let both = size.bytes.zip(earlier.bytes);
+        let bytes_rate = both.and_then(|(now, before)| rate(now, before));
         let shown = |number: Option<i64>, people: fn(u64) -> String| -> Value {
             match (number, form) {
                 (Some(number), Form::Table) => {
@@ -163,7 +214,7 @@ fn rows(before: &Look, now: &Look, form: Form) -> Rows {
             json!(size.partitions),
             shown(Some(size.records), count),
             shown(records_rate, count),
-            shown(Some(size.bytes), bytes),
+            shown(size.bytes, bytes),
             shown(bytes_rate, bytes),
         ]);
     }
@@ -178,9 +229,16 @@ mod tests {
     fn rates_are_the_difference_of_two_looks() {
         let look = |at, written, bytes| Look {
             at,
+            silent: Vec::new(),
             topics: [
-                (TopicName::new("a"), Size { partitions: 1, records: 5, written: 5, bytes: 100 }),
-                (TopicName::new("b"), Size { partitions: 2, records: written, written, bytes }),
+                (
+                    TopicName::new("a"),
+                    Size { partitions: 1, records: 5, written: 5, bytes: Some(100) },
+                ),
+                (
+                    TopicName::new("b"),
+                    Size { partitions: 2, records: written, written, bytes: Some(bytes) },
+                ),
             ]
             .into(),
         };

@@ -33,6 +33,11 @@ impl Transaction {
     pub(super) fn fail(&mut self, error: &ClientError) {
         self.failure.get_or_insert_with(|| error.clone());
     }
+
+    /// Why it cannot be committed any more.
+    pub(super) fn failure(&self) -> Option<&ClientError> {
+        self.failure.as_ref()
+    }
 }
 
 impl Accumulator {

@@ -6,7 +6,7 @@
 //! their order are those of Kafka Streams.
 
 use super::Store;
-use crate::data::{Data, encode};
+use crate::data::Data;
 use crate::flow::{Done, Record};
 use crate::state::{State, StateError};
 use crate::store::{Entry, window_key};
@@ -37,12 +37,12 @@ struct Taken<'r, K, V> {
 
 impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     pub(super) fn slide(&self, state: &mut State, record: Record<'_, K, V>) -> Done {
-        let key = encode(record.key)?;
+        let key = state.raw(record.key)?;
         let time = record.timestamp;
         let (before, now) = state.store_mut(self.store).see(time);
         let closed = now - self.grace;
         if time + self.size < closed {
-            state.counts.late += 1;
+            state.leave_out();
             return Ok(());
         }
         let taken = Taken { record, key: &key, closed };
@@ -63,11 +63,11 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         from: i64,
         to: i64,
     ) -> Result<Vec<(i64, Sum<A>)>, StateError> {
-        let found = state.store(self.store).windows(key, from, to).rev();
-        let read = |(start, entry): (i64, &Entry)| {
+        let found = state.checked(self.store, state.stores[self.store.0].windows(key, from, to))?;
+        let read = |(start, entry): (i64, Entry)| {
             Ok((start, (entry.time, state.read(self.store, &entry.value)?)))
         };
-        found.map(read).collect()
+        found.into_iter().rev().map(read).collect()
     }
 
     fn slide_on(&self, state: &mut State, taken: &Taken<'_, K, V>) -> Done {
@@ -148,7 +148,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     ) -> Done {
         let window = Window { start, end: start + self.size };
         if window.end < taken.closed {
-            state.counts.late += 1;
+            state.leave_out();
             return Ok(());
         }
         self.update(state, taken.record, taken.key, window, sum)
@@ -181,7 +181,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         };
         let start = timestamp + 1;
         let window = Window { start, end: start + self.size };
-        state.put(self.store, window_key(taken.key, start, 0), latest, &sum)?;
+        state.put(self.store, &window_key(taken.key, start, 0), latest, &sum)?;
         self.tell(state, key, window, (None, &sum), latest)
     }
 }

@@ -36,7 +36,7 @@ fn a_disk_fills_up_and_has_space_again() {
     stage.finish();
 }
 
-/// The last segment of a partition at a node that does not run.
+/// The last segment of a partition.
 fn last_segment(folder: &Path) -> PathBuf {
     let entries = fs::read_dir(folder).expect("a directory").flatten().map(|entry| entry.path());
     let mut segments: Vec<PathBuf> = entries
@@ -46,15 +46,24 @@ fn last_segment(folder: &Path) -> PathBuf {
     segments.pop().expect("a segment")
 }
 
+/// Kills a follower of the first partition once there is something in its log; tells where that is.
+fn kill_follower(stage: &mut Stage) -> (i32, PathBuf) {
+    let follower = stage.follower(0);
+    let folder = ok(stage.cluster.log_directory(follower, &stage.topic, 0));
+    eventually("the follower has records", || {
+        let length = fs::metadata(last_segment(&folder)).map_err(|error| error.to_string())?.len();
+        if length > 1000 { Ok(()) } else { Err(format!("{length} bytes")) }
+    });
+    stage.cluster.kill(follower);
+    (follower, folder)
+}
+
 #[test]
 fn a_followers_segment_is_cut_short() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));
-    let follower = stage.follower(0);
-    stage.cluster.kill(follower);
-    let folder = ok(stage.cluster.log_directory(follower, &stage.topic, 0));
+    let (follower, folder) = kill_follower(&mut stage);
     let segment = last_segment(&folder);
     let length = fs::metadata(&segment).expect("a file").len();
-    assert!(length > 1000, "{length} bytes");
     let file = OpenOptions::new().write(true).open(&segment).expect("opens");
     // In the middle of a batch, most likely, and far before the end.
     file.set_len(length * 2 / 3 - 1).expect("is cut");
@@ -68,9 +77,7 @@ fn a_followers_segment_is_cut_short() {
 #[test]
 fn a_followers_segment_is_damaged() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));
-    let follower = stage.follower(0);
-    stage.cluster.kill(follower);
-    let folder = ok(stage.cluster.log_directory(follower, &stage.topic, 0));
+    let (follower, folder) = kill_follower(&mut stage);
     let segment = last_segment(&folder);
     let mut bytes = fs::read(&segment).expect("reads");
     let middle = bytes.len() / 2;

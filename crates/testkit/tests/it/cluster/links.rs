@@ -1,9 +1,9 @@
 //! Mirrors on several brokers, whose leaders die while records come.
 
 use super::{ok, share};
-use crate::links::{alone, shell, stored};
-use crate::support::{numbered, produce, start, unique};
-use keld_testkit::{Client, ClusterPlan, TestCluster, eventually};
+use crate::links::{alone, link_at, shell, stored};
+use crate::support::{numbered, produce, read, start, unique};
+use keld_testkit::{Broker, Client, ClusterPlan, NodePlan, Roles, TestCluster, eventually};
 use serde_json::json;
 
 const PARTITIONS: i32 = 3;
@@ -58,4 +58,98 @@ fn mirrors_go_on_while_their_leaders_die() {
     let mut here = start(Client::FranzGo, &cluster.bootstrap());
     let own = produce(&mut here, &topic, 1, &numbered(1, "own"));
     assert_eq!(own, [200], "behind four rounds of fifty");
+}
+
+/// Waits until a link says this of a partition.
+#[track_caller]
+fn until_told(link: &str, at: &str, words: &str) {
+    eventually(&format!("it is told that {words}"), || {
+        let described = link_at(at, &format!("describe {link}"));
+        if described.to_string().contains(words) { Ok(()) } else { Err(described) }
+    });
+}
+
+/// What links keep in the metadata is no obstacle to the other program, and what clients write to a
+/// mirror there is not lost.
+#[test]
+fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
+    let _share = share();
+    let mut plan = ClusterPlan::keld_apart(1);
+    for name in
+        ["default.replication.factor", "offsets.topic.replication.factor", "min.insync.replicas"]
+    {
+        plan = plan.with(name, "1");
+    }
+    let mut cluster = ok(TestCluster::start(plan));
+    let source = alone("d2VzdC13ZXN0LXdlc3QtMw");
+    let topics = ["early", "late", "forgotten"].map(unique);
+    let [early, late, forgotten] = &topics;
+    let mut there = start(Client::FranzGo, &source.bootstrap());
+    for topic in &topics {
+        there.call("create_topic", json!({ "topic": topic, "partitions": PARTITIONS }));
+        produce(&mut there, topic, 0, &numbered(10, "old"));
+    }
+    let (from, at) = (source.bootstrap(), cluster.bootstrap());
+    link_at(&at, &format!("create west --from {from} --topics {}", topics.join(",")));
+    topics.iter().for_each(|topic| until_equal(&cluster, &[2], topic, &from));
+    link_at(&at, &format!("failover west {early}"));
+
+    // The controller is Kafka's: mirrors go on, and can be failed over.
+    let hand_over = |cluster: &mut TestCluster, ids: &[i32], broker| {
+        for id in ids {
+            cluster.stop(*id);
+            cluster.hand_over(*id, broker);
+            cluster.restart(*id);
+        }
+        cluster.await_brokers(&[2]);
+    };
+    hand_over(&mut cluster, &[1], Broker::Kafka);
+    produce(&mut there, late, 0, &numbered(5, "more"));
+    until_equal(&cluster, &[2], late, &from);
+    link_at(&at, &format!("failover west {late}"));
+
+    // All of it is Kafka's.
+    hand_over(&mut cluster, &[2], Broker::Kafka);
+    let mut kafka = start(Client::Java, &at);
+    for (topic, count) in [(early, 10), (late, 15), (forgotten, 10)] {
+        read(&mut kafka, topic, 0, json!({ "at": "earliest" }), count);
+        assert_eq!(produce(&mut kafka, topic, 0, &numbered(2, "by-kafka")).len(), 2);
+    }
+    for topic in [late, forgotten] {
+        let change = json!({ "topic": topic, "key": "retention.ms", "value": "987654321" });
+        kafka.call("alter_config", change);
+    }
+    drop(kafka);
+
+    // Back with Keld what clients wrote meanwhile is not cut.
+    hand_over(&mut cluster, &[1, 2], Broker::Keld);
+    until_told("west", &at, "clients wrote to it");
+    link_at(&at, &format!("failover west {forgotten}"));
+    let mut here = start(Client::FranzGo, &at);
+    read(&mut here, forgotten, 0, json!({ "at": "earliest" }), 12);
+    assert_eq!(produce(&mut here, forgotten, 0, &numbered(1, "by-keld")), [12]);
+
+    // A cluster that loses records by an unclean election is followed by its mirror, which says so.
+    cluster.add_node(&NodePlan::new(Broker::Keld, Roles::Broker));
+    cluster.await_brokers(&[2, 3]);
+    let lossy = unique("lossy");
+    let line = format!(
+        "keld topic create {lossy} -p 1 -r 2 -c unclean.leader.election.enable=true -b $AT"
+    );
+    shell(&line, &[("AT", &at)]);
+    link_at(&from, &format!("create east --from {at} --topics {lossy}"));
+    produce(&mut here, &lossy, 0, &numbered(5, "kept"));
+    let leader = cluster.await_leader(&lossy, 0, None);
+    let other = 5 - leader;
+    cluster.kill(other);
+    cluster.await_partitions("one is in sync", &lossy, |state| state.isr == [leader]);
+    let mut here = start(Client::FranzGo, &cluster.node(leader).bootstrap());
+    produce(&mut here, &lossy, 0, &numbered(5, "lost"));
+    eventually("the mirror has all", || match stored(&from, &lossy, 0, 5)?.is_empty() {
+        true => Err("not yet".to_owned()),
+        false => Ok(()),
+    });
+    cluster.kill(leader);
+    cluster.restart(other);
+    until_told("east", &from, "were cut");
 }

@@ -1,16 +1,19 @@
 //! Three nodes that know each other by certificates, and clients by passwords: controllers and brokers
-//! speak TLS on both sides.
+//! speak TLS on both sides. One of the nodes is Apache Kafka.
 
 use super::place::{PASSWORD, certify, listen};
 use crate::support::{numbered, offsets, unique};
 use keld_testkit::{Broker, CLUSTER_ID, Client, NodeOptions, TestNode, eventually, free_port};
 use serde_json::json;
 
+/// What Apache Kafka wants to be named for each mechanism.
+const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+
 #[test]
-fn three_nodes_replicate_by_mutual_tls_and_survive_a_loss() {
-    let mut nodes: Vec<TestNode> = (0..3)
-        .map(|_| TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node"))
-        .collect();
+fn keld_and_kafka_replicate_by_mutual_tls_and_survive_a_loss() {
+    let mut nodes: Vec<TestNode> = [Broker::Keld, Broker::Keld, Broker::Kafka]
+        .map(|kind| TestNode::prepared(kind, NodeOptions::default()).expect("a node"))
+        .into();
     let certs = nodes[0].directory().join("certs").display().to_string();
     certify(&certs, &["--host", "localhost", "--host", "127.0.0.1"]);
     let voters: Vec<String> = (1..)
@@ -39,9 +42,12 @@ fn three_nodes_replicate_by_mutual_tls_and_survive_a_loss() {
             ),
             ("inter.broker.listener.name", "INNER".to_owned()),
             ("ssl.client.auth", "required".to_owned()),
+            ("ssl.keystore.type", "PEM".to_owned()),
+            ("ssl.truststore.type", "PEM".to_owned()),
             ("ssl.keystore.location", format!("{certs}/node.pem")),
             ("ssl.truststore.location", format!("{certs}/ca.pem")),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-512".to_owned()),
+            ("listener.name.login.scram-sha-512.sasl.jaas.config", format!("{SCRAM} required;")),
             ("default.replication.factor", "3".to_owned()),
             ("min.insync.replicas", "2".to_owned()),
             ("offsets.topic.replication.factor", "3".to_owned()),

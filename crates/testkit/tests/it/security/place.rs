@@ -29,7 +29,7 @@ pub(super) fn keld(arguments: &[&str]) -> (bool, String) {
 }
 
 /// Has certificates made; `arguments` come after the folder.
-pub(super) fn certify(folder: &str, arguments: &[&str]) {
+pub(crate) fn certify(folder: &str, arguments: &[&str]) {
     let (is_good, output) = keld(&[&["cert", "--dir", folder][..], arguments].concat());
     assert!(is_good, "{output}");
 }

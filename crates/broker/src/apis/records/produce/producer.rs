@@ -1,6 +1,7 @@
 //! A producer's request: what holds for all of it, each partition's batch, and the answer in the
 //! making.
 
+use crate::answered::Waited;
 use crate::apis::records::RecordsApi;
 use crate::apis::records::leader_hint::{LeaderEndpoints, LeaderHint};
 use crate::context::RequestContext;
@@ -9,7 +10,7 @@ use crate::reply::Reply;
 use futures_util::FutureExt;
 use keld_log::AppendOrigin;
 use keld_record::{BatchError, RecordBatch, ValidateError, check_produce_records};
-use keld_replication::{Append, Appended, Committed, Partition, PartitionError};
+use keld_replication::{Append, Appended, Committed, HeldUpBy, Partition, PartitionError};
 use keld_types::{
     ErrorCode, PartitionIndex, RequiredAcks, TopicId, TopicName, TopicPartition, Uuid,
 };
@@ -104,13 +105,16 @@ impl<'a> Producer<'a> {
             return answer.finish().into();
         }
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-        let deadline = self.api.facts.env.clock.monotonic() + timeout;
-        let timer = self.api.facts.env.clock.sleep_until(deadline);
+        let since = self.api.facts.env.clock.monotonic();
+        let timer = self.api.facts.env.clock.sleep_until(since + timeout);
         let hints = (self.context.version >= 10).then(|| Hints {
             api: Arc::clone(self.api),
             listener: Arc::clone(&self.context.listener),
         });
-        Reply::later(answer.wait(timer, hints))
+        Reply::Awaited(Box::pin(async move {
+            let (response, last) = answer.wait(timer, hints).await;
+            (response.into(), Waited::Commit { since, last })
+        }))
     }
 
     pub(super) fn topic(&self, topic: TopicProduceData, answer: &mut Answer) {
@@ -358,20 +362,24 @@ impl Answer {
         self.response
     }
 
-    /// Waits for all, at most until the timer; what is not committed by then is told so.
+    /// Waits for all, at most until the timer; what is not committed by then is told so. With the last
+    /// that was waited for.
     async fn wait(
         mut self,
         timer: impl Future<Output = ()> + Send,
         hints: Option<Hints>,
-    ) -> ProduceResponse {
-        let mut timer = std::pin::pin!(timer);
+    ) -> (ProduceResponse, Option<Committed>) {
+        let (mut timer, mut last) = (std::pin::pin!(timer), None);
         for Waiting { topic, partition, mut committed } in std::mem::take(&mut self.waiting) {
             let outcome = tokio::select! {
                 biased;
                 outcome = &mut committed => Some(outcome),
                 // A timer that fired stays fired: the rest is looked at once more.
-                () = &mut timer => committed.now_or_never(),
+                () = &mut timer => (&mut committed).now_or_never(),
             };
+            if last.is_none() || committed.held_up_by() != HeldUpBy::Nobody {
+                last = Some(committed);
+            }
             let code = match outcome {
                 Some(Ok(())) => continue,
                 Some(Err(error)) => error_code(&error),
@@ -388,6 +396,6 @@ impl Answer {
                 }
             }
         }
-        self.finish()
+        (self.finish(), last)
     }
 }

@@ -1,6 +1,8 @@
 //! Tests of the fetching side of sessions.
 
+use super::super::shared::Key;
 use super::*;
+use keld_replication::FollowerPosition;
 use keld_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid};
 
 fn key(index: i32) -> Key {
@@ -18,7 +20,7 @@ fn at(offset: i64) -> FollowerPosition {
     }
 }
 
-fn names(wish: &Wish) -> Vec<i32> {
+fn names(wish: &Wish<Key, FollowerPosition>) -> Vec<i32> {
     wish.named.iter().map(|(key, _)| key.1.get()).collect()
 }
 

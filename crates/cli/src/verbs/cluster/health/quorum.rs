@@ -6,7 +6,7 @@ use keld_wire::messages::DescribeQuorumResponse;
 use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use serde_json::{Value, json};
 
-use super::{Finding, Level, count};
+use super::{Finding, Level, count, hidden, is_hidden};
 use crate::verbs::cluster::survey::Survey;
 
 /// A voter or broker that is behind for longer is worth a word: twenty times what a follower waits
@@ -45,6 +45,11 @@ fn behind(leader: &ReplicaState, replica: &ReplicaState) -> Option<String> {
 }
 
 pub(super) fn judge(described: &Described, survey: &Survey) -> Vec<Finding> {
+    if let Err(error) = described
+        && is_hidden(error)
+    {
+        return vec![hidden("the metadata quorum")];
+    }
     if let Err(error) = described {
         return vec![Finding::new(
             Level::Critical,

@@ -89,7 +89,12 @@ fn symptoms(partitions: Vec<PartitionDescription>) -> Symptoms {
         directories: brokers.iter().map(|id| (*id, Ok(vec![directory(&[])]))).collect(),
     };
     let voters = vec![voter(1, 10, 90_000), voter(2, 10, 89_900), voter(3, 10, 89_800)];
-    Symptoms { survey, min_isr: [(name, 2)].into(), quorum: Ok(quorum(voters, Vec::new())) }
+    Symptoms {
+        survey,
+        min_isr: [(name, 2)].into(),
+        quorum: Ok(quorum(voters, Vec::new())),
+        free_min: 10,
+    }
 }
 
 fn healthy() -> Symptoms {
@@ -232,6 +237,8 @@ fn full_and_cordoned_directories_are_told() {
     assert_eq!((found[0].0, found[1].0), (Level::Warning, Level::Note));
     assert!(found[0].1.contains("has 9 B of 100 B left"), "{found:?}");
     assert!(found[1].1.contains("keeps 1 replica and gets no new ones"), "{found:?}");
+    symptoms.free_min = 9;
+    assert_eq!(told(&symptoms), found[1..]);
 }
 
 #[test]

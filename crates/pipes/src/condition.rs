@@ -1,4 +1,4 @@
-//! Conditions on the parts of a record.
+//! Conditions on the parts of a record, as `keld consume --where` and the steps of pipes have them.
 //!
 //! ```text
 //! condition   all { "or" all }              all = one { "and" one }
@@ -17,13 +17,10 @@ use std::cmp::Ordering;
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
-use bytes::Bytes;
-use keld_client::ConsumerRecord;
-use regex::bytes::Regex;
+use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
-use super::regex;
-use crate::failure::Failure;
+use crate::path::Path;
 
 /// Conditions within conditions: more than anybody writes, and a bound on the stack.
 const DEPTH_MAX: usize = 100;
@@ -32,12 +29,49 @@ const DEPTH_MAX: usize = 100;
 const PARTS: [&str; 8] =
     ["key", "value", "topic", "partition", "offset", "timestamp", "size", "header"];
 
+/// A text that is no condition, or no pattern: what is wrong, and how to write it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidCondition(String);
+
+/// A record where conditions look at it.
+pub struct Parts<'a> {
+    /// Its topic.
+    pub topic: &'a str,
+    /// Its partition.
+    pub partition: i32,
+    /// Its offset.
+    pub offset: i64,
+    /// Milliseconds since 1970.
+    pub timestamp: i64,
+    /// Its key.
+    pub key: Option<&'a [u8]>,
+    /// Its value.
+    pub value: Content<'a>,
+    /// The value of the last header of a name.
+    pub header: &'a dyn Fn(&[u8]) -> Option<&'a [u8]>,
+}
+
+/// The value of a record: bytes, or JSON that was read already.
+#[derive(Clone, Copy, Debug)]
+pub enum Content<'a> {
+    /// A tombstone.
+    Nothing,
+    /// As it stands in a topic.
+    Bytes(&'a [u8]),
+    /// As steps work on it.
+    Json(&'a Value),
+}
+
 /// See the module's documentation.
 #[derive(Clone, Debug)]
-pub(super) enum Condition {
-    Any(Vec<Condition>),
-    All(Vec<Condition>),
-    Not(Box<Condition>),
+pub struct Condition(Test);
+
+#[derive(Clone, Debug)]
+enum Test {
+    Any(Vec<Test>),
+    All(Vec<Test>),
+    Not(Box<Test>),
     /// The part is there.
     Has(Part),
     Compared(Part, Operator, Wanted),
@@ -46,7 +80,7 @@ pub(super) enum Condition {
 
 /// A part of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Part {
+enum Part {
     Key,
     Value,
     Topic,
@@ -59,19 +93,12 @@ pub(super) enum Part {
     /// A field of the key, or of the value.
     Json {
         is_of_key: bool,
-        path: Vec<Step>,
+        path: Path,
     },
 }
 
-/// A step into JSON.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Step {
-    Field(String),
-    Item(usize),
-}
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Operator {
+enum Operator {
     Equal,
     Unequal,
     Less,
@@ -82,7 +109,7 @@ pub(super) enum Operator {
 
 /// What a part is compared with.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Wanted {
+enum Wanted {
     Null,
     Text(String),
     /// With its digits, for parts that are no numbers.
@@ -90,7 +117,7 @@ pub(super) enum Wanted {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) enum Number {
+enum Number {
     Whole(i64),
     Real(f64),
 }
@@ -127,58 +154,60 @@ enum Found<'a> {
 }
 
 /// A record whose JSON is read once, and only if somebody asks for a field.
-struct Subject<'a> {
-    record: &'a ConsumerRecord,
+struct Subject<'a, 'b> {
+    parts: &'a Parts<'b>,
     key: OnceCell<Value>,
     value: OnceCell<Value>,
+    /// A value that was JSON, as text.
+    text: OnceCell<Vec<u8>>,
 }
 
-impl<'a> Subject<'a> {
-    fn json(&self, is_of_key: bool) -> &Value {
-        let (cell, bytes) = if is_of_key {
-            (&self.key, &self.record.key)
-        } else {
-            (&self.value, &self.record.value)
-        };
-        let read = |bytes: &Bytes| serde_json::from_slice(bytes).ok();
-        cell.get_or_init(|| bytes.as_ref().and_then(read).unwrap_or_default())
+impl Subject<'_, '_> {
+    fn value(&self) -> Option<&[u8]> {
+        match self.parts.value {
+            Content::Nothing => None,
+            Content::Bytes(bytes) => Some(bytes),
+            Content::Json(value) => {
+                Some(self.text.get_or_init(|| value.to_string().into_bytes()).as_slice())
+            }
+        }
     }
 
-    fn get(&self, part: &Part) -> Found<'a> {
-        let record = self.record;
-        let bytes = |bytes: &'a Option<Bytes>| match bytes {
+    fn json(&self, is_of_key: bool) -> &Value {
+        let read = |bytes: Option<&[u8]>| {
+            bytes.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default()
+        };
+        match self.parts.value {
+            _ if is_of_key => self.key.get_or_init(|| read(self.parts.key)),
+            Content::Json(value) => value,
+            Content::Bytes(bytes) => self.value.get_or_init(|| read(Some(bytes))),
+            Content::Nothing => &Value::Null,
+        }
+    }
+
+    fn get(&self, part: &Part) -> Found<'_> {
+        let parts = self.parts;
+        let bytes = |bytes| match bytes {
             Some(bytes) => Found::Bytes(bytes),
             None => Found::Nothing,
         };
         match part {
-            Part::Key => bytes(&record.key),
-            Part::Value => bytes(&record.value),
-            Part::Topic => Found::Bytes(record.partition.topic.as_str().as_bytes()),
-            Part::Partition => Found::Number(record.partition.partition.get().into()),
-            Part::Offset => Found::Number(record.offset.get()),
-            Part::Timestamp => Found::Number(record.timestamp),
+            Part::Key => bytes(parts.key),
+            Part::Value => bytes(self.value()),
+            Part::Topic => Found::Bytes(parts.topic.as_bytes()),
+            Part::Partition => Found::Number(parts.partition.into()),
+            Part::Offset => Found::Number(parts.offset),
+            Part::Timestamp => Found::Number(parts.timestamp),
             Part::Size => {
-                let sizes = record.key.iter().chain(&record.value).map(Bytes::len);
+                let sizes = parts.key.into_iter().chain(self.value()).map(<[u8]>::len);
                 Found::Number(i64::try_from(sizes.sum::<usize>()).unwrap_or(i64::MAX))
             }
-            Part::Header(name) => {
-                let mut headers = record.headers.iter().rev();
-                match headers.find(|header| *header.key == *name.as_bytes()) {
-                    Some(header) => bytes(&header.value),
-                    None => Found::Nothing,
-                }
-            }
-            Part::Json { is_of_key, path } => {
-                let found = path.iter().try_fold(self.json(*is_of_key), |value, step| match step {
-                    Step::Field(name) => value.get(name),
-                    Step::Item(index) => value.get(index),
-                });
-                match found {
-                    None | Some(Value::Null) => Found::Nothing,
-                    Some(Value::String(text)) => Found::Text(text.clone()),
-                    Some(other) => Found::Text(other.to_string()),
-                }
-            }
+            Part::Header(name) => bytes((parts.header)(name.as_bytes())),
+            Part::Json { is_of_key, path } => match path.get(self.json(*is_of_key)) {
+                None | Some(Value::Null) => Found::Nothing,
+                Some(Value::String(text)) => Found::Text(text.clone()),
+                Some(other) => Found::Text(other.to_string()),
+            },
         }
     }
 }
@@ -214,11 +243,26 @@ impl Found<'_> {
     }
 }
 
+/// Reads a pattern; the error says what to write before letters that mean something in one.
+pub fn pattern(text: &str, ignore_case: bool) -> Result<Regex, InvalidCondition> {
+    let built = RegexBuilder::new(text).case_insensitive(ignore_case).build();
+    built.map_err(|error| InvalidCondition::of_pattern(text, &error))
+}
+
+impl InvalidCondition {
+    pub(crate) fn of_pattern(text: &str, error: &regex::Error) -> Self {
+        // The last line says what is wrong, those before it where.
+        let reason = error.to_string();
+        let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        Self(format!("`{text}` is no pattern: {reason}; write \\ before ( [ {{ . * + ?"))
+    }
+}
+
 impl Condition {
-    /// Reads a condition; the failure says where it makes no sense.
-    pub(super) fn parse(text: &str, ignore_case: bool) -> Result<Self, Failure> {
+    /// Reads a condition; the error says where it makes no sense.
+    pub fn parse(text: &str, ignore_case: bool) -> Result<Self, InvalidCondition> {
         let wrong = |reason: String| {
-            Failure::usage(format!(
+            InvalidCondition(format!(
                 "`{text}` is no condition: {reason}; write such as: .customer.id = 42 and key ~ '^eu-'"
             ))
         };
@@ -226,16 +270,21 @@ impl Condition {
         let mut parser = Parser { tokens, ignore_case };
         let condition = parser.any(0).map_err(wrong)?;
         match parser.tokens.next() {
-            None => Ok(condition),
+            None => Ok(Self(condition)),
             Some(token) => Err(wrong(format!("{} has no place", token.shown()))),
         }
     }
 
-    pub(super) fn holds(&self, record: &ConsumerRecord) -> bool {
-        self.is_true(&Subject { record, key: OnceCell::new(), value: OnceCell::new() })
+    /// Whether it is so.
+    pub fn holds(&self, parts: &Parts<'_>) -> bool {
+        let subject =
+            Subject { parts, key: OnceCell::new(), value: OnceCell::new(), text: OnceCell::new() };
+        self.0.is_true(&subject)
     }
+}
 
-    fn is_true(&self, subject: &Subject<'_>) -> bool {
+impl Test {
+    fn is_true(&self, subject: &Subject<'_, '_>) -> bool {
         match self {
             Self::Any(conditions) => conditions.iter().any(|one| one.is_true(subject)),
             Self::All(conditions) => conditions.iter().all(|one| one.is_true(subject)),
@@ -344,28 +393,28 @@ impl Parser {
         self.tokens.next_if(|token| token.is_word(words)).is_some()
     }
 
-    fn any(&mut self, depth: usize) -> Result<Condition, String> {
+    fn any(&mut self, depth: usize) -> Result<Test, String> {
         let mut conditions = vec![self.all(depth)?];
         while self.takes(&["or", "||"]) {
             conditions.push(self.all(depth)?);
         }
-        Ok(Condition::Any(conditions))
+        Ok(Test::Any(conditions))
     }
 
-    fn all(&mut self, depth: usize) -> Result<Condition, String> {
+    fn all(&mut self, depth: usize) -> Result<Test, String> {
         let mut conditions = vec![self.one(depth)?];
         while self.takes(&["and", "&&"]) {
             conditions.push(self.one(depth)?);
         }
-        Ok(Condition::All(conditions))
+        Ok(Test::All(conditions))
     }
 
-    fn one(&mut self, depth: usize) -> Result<Condition, String> {
+    fn one(&mut self, depth: usize) -> Result<Test, String> {
         if depth > DEPTH_MAX {
             return Err("it goes too deep".to_owned());
         }
         if self.takes(&["not", "!"]) {
-            return Ok(Condition::Not(Box::new(self.one(depth + 1)?)));
+            return Ok(Test::Not(Box::new(self.one(depth + 1)?)));
         }
         match self.tokens.next() {
             Some(Token::Open) => {
@@ -381,11 +430,11 @@ impl Parser {
         }
     }
 
-    fn compared(&mut self, part: Part) -> Result<Condition, String> {
+    fn compared(&mut self, part: Part) -> Result<Test, String> {
         let is_end = |sign: &String| matches!(sign.as_str(), "&&" | "||");
         let sign = match self.tokens.peek() {
             Some(Token::Sign(sign)) if !is_end(sign) => sign.clone(),
-            _ => return Ok(Condition::Has(part)),
+            _ => return Ok(Test::Has(part)),
         };
         self.tokens.next();
         let (text, is_quoted) = match self.tokens.next() {
@@ -395,11 +444,11 @@ impl Parser {
         };
         let operator = match sign.as_str() {
             "~" | "!~" | "=~" => {
-                let pattern = regex(&text, self.ignore_case)
-                    .map_err(|failure| failure.message().to_owned())?;
-                let matches = Condition::Matches(part, pattern);
+                let pattern =
+                    pattern(&text, self.ignore_case).map_err(|InvalidCondition(reason)| reason)?;
+                let matches = Test::Matches(part, pattern);
                 let is_negated = sign == "!~";
-                return Ok(if is_negated { Condition::Not(Box::new(matches)) } else { matches });
+                return Ok(if is_negated { Test::Not(Box::new(matches)) } else { matches });
             }
             "=" | "==" => Operator::Equal,
             "!=" | "<>" => Operator::Unequal,
@@ -415,13 +464,13 @@ impl Parser {
             None if text == "null" => Wanted::Null,
             None => Wanted::Text(text),
         };
-        Ok(Condition::Compared(part, operator, wanted))
+        Ok(Test::Compared(part, operator, wanted))
     }
 }
 
 fn part(word: &str) -> Result<Part, String> {
     let (name, rest) = word.split_at(word.find(['.', '[']).unwrap_or(word.len()));
-    let json = |is_of_key| Ok(Part::Json { is_of_key, path: path(rest)? });
+    let json = |is_of_key| Ok(Part::Json { is_of_key, path: Path::parse(rest)? });
     match (name, rest.is_empty()) {
         ("key", true) => Ok(Part::Key),
         ("value", true) => Ok(Part::Value),
@@ -445,42 +494,34 @@ fn part(word: &str) -> Result<Part, String> {
     }
 }
 
-/// `.customer.orders[0]`.
-fn path(text: &str) -> Result<Vec<Step>, String> {
-    let mut steps = Vec::new();
-    let mut rest = text;
-    while !rest.is_empty() {
-        let wrong = || format!("`{text}` is no path: write .name and [0]");
-        if let Some(item) = rest.strip_prefix('[') {
-            let (index, after) = item.split_once(']').ok_or_else(wrong)?;
-            steps.push(Step::Item(index.parse().map_err(|_| wrong())?));
-            rest = after;
-        } else {
-            let field = rest.strip_prefix('.').ok_or_else(wrong)?;
-            let end = field.find(['.', '[']).unwrap_or(field.len());
-            let (name, after) = field.split_at(end);
-            if name.is_empty() {
-                return Err(wrong());
-            }
-            steps.push(Step::Field(name.to_owned()));
-            rest = after;
-        }
-    }
-    Ok(steps)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::tests::record;
     use super::*;
+
+    fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
+        let header = |name: &[u8]| (name == b"source").then_some(&b"web"[..]);
+        let parts = |value| Parts {
+            topic: "orders",
+            partition: 3,
+            offset: 17,
+            timestamp: 1_777_716_000_000,
+            key: key.map(str::as_bytes),
+            value,
+            header: &header,
+        };
+        let holds = condition.holds(&parts(Content::Bytes(value.as_bytes())));
+        if let Ok(json) = serde_json::from_str::<Value>(value) {
+            let by_json = condition.holds(&parts(Content::Json(&json)));
+            assert_eq!(holds, by_json, "{condition:?}");
+        }
+        holds
+    }
 
     const ORDER: &str =
         r#"{"customer":{"id":42,"name":"Zoë"},"total":19.5,"items":[{"sku":"a-1"}],"note":null}"#;
 
     fn holds(condition: &str) -> bool {
-        Condition::parse(condition, false)
-            .expect(condition)
-            .holds(&record(Some("eu-7"), Some(ORDER)))
+        holds_for(&Condition::parse(condition, false).expect(condition), Some("eu-7"), ORDER)
     }
 
     #[test]
@@ -526,9 +567,9 @@ mod tests {
             assert!(!holds(condition), "{condition}");
         }
         let text = Condition::parse("value = '007'", false).expect("valid");
-        assert!(text.holds(&record(None, Some("007"))) && !text.holds(&record(None, Some("7"))));
+        assert!(holds_for(&text, None, "007") && !holds_for(&text, None, "7"));
         let number = Condition::parse("value = 7", false).expect("valid");
-        assert!(number.holds(&record(None, Some("007"))));
+        assert!(holds_for(&number, None, "007"));
     }
 
     #[test]
@@ -546,9 +587,9 @@ mod tests {
             ("key ~ '('", "`(` is no pattern"),
         ] {
             let failure = Condition::parse(condition, false).expect_err(condition);
-            assert!(failure.message().contains(reason), "{condition}: {}", failure.message());
+            assert!(failure.to_string().contains(reason), "{condition}: {failure}");
         }
         let deep = "(".repeat(100_000);
-        assert!(Condition::parse(&deep, false).expect_err("deep").message().contains("too deep"));
+        assert!(Condition::parse(&deep, false).expect_err("deep").to_string().contains("too deep"));
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The upper bound of the first bucket; each next one is twice as wide.
 const FIRST_NS: u64 = 25_000;
 /// 25 µs, doubled 19 times (13 s), and all above.
-const BUCKETS: usize = 21;
+pub(crate) const BUCKETS: usize = 21;
 
 /// How long something took. Clones share one state.
 #[derive(Clone, Debug, Default)]
@@ -23,11 +23,29 @@ struct Counts {
 
 impl Latency {
     pub(crate) fn observe(&self, took: Duration) {
-        let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+        self.observe_ns(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
+    }
+
+    pub(crate) fn observe_ns(&self, ns: u64) {
         self.0.sum_ns.fetch_add(ns, Ordering::Relaxed);
         if let Some(bucket) = self.0.buckets.get(bucket_of(ns)) {
             bucket.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// How many times there were.
+    pub(crate) fn count(&self) -> u64 {
+        self.counts().iter().sum()
+    }
+
+    /// How many times each bucket holds.
+    pub(crate) fn counts(&self) -> [u64; BUCKETS] {
+        self.0.buckets.each_ref().map(|held| held.load(Ordering::Relaxed))
+    }
+
+    /// The upper bound of a bucket, in milliseconds. The last one has none: it gives its lower one.
+    pub(crate) fn bound_ms(bucket: usize) -> f64 {
+        (FIRST_NS << bucket.min(BUCKETS - 2)) as f64 / 1e6
     }
 }
 

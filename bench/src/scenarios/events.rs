@@ -1,0 +1,393 @@
+//! Pipes: critical events among chatter, and sources beside the programs that others take for them.
+
+mod database;
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use hdrhistogram::Histogram;
+use keld_env::os::free_port;
+use serde_json::Value;
+
+use self::database::Database;
+use super::support::{left, put};
+use crate::arena::{Arena, derive, describe};
+use crate::http::{Connection, post};
+use crate::metric::Figures;
+use crate::proc::{Cpu, Footprint};
+use crate::process::complete;
+use crate::raw::Client;
+use crate::scenario::{Case, Comparison, Plan, Scenario, case};
+use crate::server::{Server, now, pause};
+use crate::subject::{Program, Subject};
+
+/// Events.
+pub(crate) const EVENTS: Scenario = Scenario {
+    id: "events",
+    title: "Events: critical ones among chatter, and sources beside Debezium and rsyslog",
+    about: "Everything is written to one node of Keld, and shares this machine. \
+            Chatter: four senders find out how many `debug` events a second are answered; then twelve offer three times as many, in \
+            bodies of 500, while 100 `error` events a second come from eight others, each timed from when it was due until it was answered, \
+            which is after it is on the disk. A run in which an answered event is missing, or in which the counters do not add up \
+            to what was sent, fails. \
+            PostgreSQL: rows of five columns, first those that are there, then those that are inserted, a thousand in a transaction, \
+            beside Debezium 3.7.1 with its defaults in a standalone worker of Kafka Connect 4.3.1. \
+            Files: lines of 100 bytes that are there already, beside rsyslog with `imfile` and `omkafka`. \
+            Processor time and memory are of what reads: of Keld that is all of the node, which stores the records, too, and of the \
+            others their own process alone. The time counts from the first record in the topic to the last.",
+    cases,
+};
+
+const DEBEZIUM: [Comparison; 1] =
+    [Comparison { ours: Subject::KeldFsync, theirs: Subject::Debezium }];
+const RSYSLOG: [Comparison; 1] =
+    [Comparison { ours: Subject::KeldFsync, theirs: Subject::Rsyslog }];
+
+/// How long any of it may take.
+const PATIENCE: Duration = Duration::from_mins(5);
+const STEP: Duration = Duration::from_millis(2);
+
+fn cases(plan: Plan) -> Vec<Case> {
+    let seconds = plan.seconds(15);
+    let (rows, lines) = (plan.amount(400_000), plan.amount(2_000_000));
+    let metrics = &["records_s", "cpu_us_record", "peak_rss_mb"];
+    let chatter = case(
+        "critical events, 3 times the chatter",
+        false,
+        &DEBEZIUM,
+        &["p50_ms", "p99_ms", "max_ms", "lost", "offered_s", "taken_s"],
+        move |arena, _| critical(arena, seconds),
+    )
+    .only(Subject::KeldFsync);
+    let database = |name: &str, is_snapshot: bool| {
+        case(name, false, &DEBEZIUM, metrics, move |arena, subject| {
+            tables(arena, subject, rows, is_snapshot)
+        })
+        .goal("records_s", 3.0)
+        .goal("cpu_us_record", 0.25)
+        .goal("peak_rss_mb", 0.1)
+    };
+    let cases = vec![
+        chatter.limit("p99_ms", 20.0).limit("lost", 0.0),
+        database("PostgreSQL, rows that are there", true),
+        database("PostgreSQL, changes", false),
+        case("lines of a file", false, &RSYSLOG, metrics, move |arena, subject| {
+            file(arena, subject, lines)
+        }),
+    ];
+    cases.into_iter().map(|case| case.with_own_servers().takes(40)).collect()
+}
+
+/// A process beside the node; killed when dropped.
+struct Beside(Child);
+
+impl Drop for Beside {
+    fn drop(&mut self) {
+        // The child is ours and not yet reaped, so its id cannot be anybody else's.
+        let _ended = self.0.kill();
+        let _reaped = self.0.wait();
+    }
+}
+
+impl Beside {
+    fn start(mut command: Command) -> anyhow::Result<Self> {
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(Self(command.spawn().with_context(|| format!("cannot start {command:?}"))?))
+    }
+}
+
+fn node(arena: &mut Arena) -> anyhow::Result<Server> {
+    arena.release_memory();
+    let folders = arena.tools().scratch.display().to_string();
+    let options = [("keld.pipes.enable", "true"), ("keld.pipes.folders", &folders)];
+    Server::start(Program::Keld, arena.tools(), &options)
+}
+
+/// Declares a pipe.
+fn declare(arena: &Arena, node: &Server, name: &str, settings: &[String]) -> anyhow::Result<()> {
+    let mut command = Command::new(&arena.tools().keld);
+    command.args(["pipe", "create", name, "-b", &node.address().to_string()]);
+    for setting in settings {
+        command.args(["-c", setting]);
+    }
+    complete(command)
+}
+
+/// How far a topic of one partition is; 0 before it is there.
+fn end(client: &mut Client, topic: &str) -> u64 {
+    let ends = client.ends(topic, 1).ok().flatten().unwrap_or_default();
+    ends.into_iter().next().and_then(|end| u64::try_from(end).ok()).unwrap_or_default()
+}
+
+/// Times how a topic grows from its first record after `from` until it has so many more.
+fn grown(
+    node: &Server,
+    worker: u32,
+    topic: &str,
+    (from, records): (u64, u64),
+) -> anyhow::Result<Figures> {
+    let (mut client, waited) = (Client::connect(node.address())?, now());
+    let before = Cpu::of(worker)?;
+    while end(&mut client, topic) <= from {
+        left(waited, PATIENCE).context("nothing has come")?;
+        pause(STEP);
+    }
+    let began = now();
+    while end(&mut client, topic) < from + records {
+        left(began, PATIENCE)
+            .with_context(|| format!("{} came", end(&mut client, topic) - from))?;
+        pause(STEP);
+    }
+    let mut figures = Figures::new();
+    put(&mut figures, "seconds", began.elapsed());
+    describe(Footprint::of(worker)?, Cpu::of(worker)? - before, &mut figures);
+    figures.insert("records".to_owned(), records as f64);
+    derive(&mut figures);
+    Ok(figures)
+}
+
+/// Events of chatter in a body.
+const BODY_EVENTS: u64 = 500;
+
+/// What became of chatter, as the answers say.
+#[derive(Clone, Copy, Default)]
+struct Told {
+    sent: u64,
+    written: u64,
+    /// Sampled or shed.
+    left_out: u64,
+}
+
+/// Sends bodies of chatter, each so long after the last one at least, until it shall end.
+fn chat(at: SocketAddr, apart: Duration, is_over: &AtomicBool) -> anyhow::Result<Told> {
+    let event = format!("{{\"level\":\"debug\",\"msg\":\"{}\"}}", "x".repeat(100));
+    let body = format!("[{}]", vec![event; usize::try_from(BODY_EVENTS)?].join(","));
+    let (request, mut connection) = (post("/", &body), Connection::open(at)?);
+    let (mut told, mut due) = (Told::default(), now());
+    while !is_over.load(Ordering::Relaxed) {
+        pause(due.saturating_duration_since(now()));
+        due += apart;
+        connection.send(&request)?;
+        let answer = connection.answer()?;
+        ensure!(answer.status == 200, "{}", String::from_utf8_lossy(answer.body));
+        let counts: Value = serde_json::from_slice(answer.body)?;
+        let count = |name: &str| counts[name].as_u64().unwrap_or_default();
+        told.sent += BODY_EVENTS;
+        told.written += count("written");
+        told.left_out += count("sampled") + count("shed");
+    }
+    Ok(told)
+}
+
+/// So many senders of chatter for a while, with work beside them.
+fn crowd<T>(
+    at: SocketAddr,
+    senders: u32,
+    apart: Duration,
+    beside: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<(Told, T)> {
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let senders: Vec<_> =
+            (0..senders).map(|_| scope.spawn(|| chat(at, apart, &is_over))).collect();
+        let done = beside();
+        is_over.store(true, Ordering::Relaxed);
+        let mut all = Told::default();
+        for sender in senders {
+            let told = sender.join().map_err(|_| anyhow::anyhow!("a sender panicked"))??;
+            all.sent += told.sent;
+            all.written += told.written;
+            all.left_out += told.left_out;
+        }
+        Ok((all, done?))
+    })
+}
+
+/// Critical events a second, and who sends them in turn.
+const CRITICAL: u64 = 100;
+const SENDERS: usize = 8;
+
+/// Sends a critical event, and waits until it is safe.
+fn matter(connection: &mut Connection) -> anyhow::Result<()> {
+    connection.send(&post("/", "{\"level\":\"error\",\"msg\":\"it matters\"}"))?;
+    let status = connection.answer()?.status;
+    ensure!(status == 200, "a critical event was answered by {status}");
+    Ok(())
+}
+
+/// How long critical events take, which come at a steady rate from some senders.
+fn times(at: SocketAddr, seconds: u64) -> anyhow::Result<Histogram<u64>> {
+    let began = now();
+    thread::scope(|scope| {
+        let send = |first| {
+            move || {
+                let mut connection = Connection::open(at)?;
+                let mut times = Histogram::<u64>::new(3)?;
+                for number in (first..seconds * CRITICAL).step_by(SENDERS) {
+                    let due = began + Duration::from_micros(number * 1_000_000 / CRITICAL);
+                    pause(due.saturating_duration_since(now()));
+                    matter(&mut connection)?;
+                    times.record(u64::try_from(due.elapsed().as_micros())?)?;
+                }
+                anyhow::Ok(times)
+            }
+        };
+        let senders: Vec<_> = (0..SENDERS as u64).map(|first| scope.spawn(send(first))).collect();
+        let mut all = Histogram::new(3)?;
+        for sender in senders {
+            all.add(sender.join().map_err(|_| anyhow::anyhow!("a sender panicked"))??)?;
+        }
+        Ok(all)
+    })
+}
+
+fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
+    let node = node(arena)?;
+    let at = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
+    let listen = format!("source.listen={at}");
+    declare(arena, &node, "web", &["source=http".to_owned(), listen])?;
+    let waited = now();
+    while TcpStream::connect(at).is_err() {
+        left(waited, PATIENCE).context("the pipe does not listen")?;
+        pause(STEP);
+    }
+    let wait = |seconds| {
+        move || {
+            pause(Duration::from_secs(seconds));
+            Ok(())
+        }
+    };
+    // The topics are made with the first events.
+    matter(&mut Connection::open(at)?)?;
+    crowd(at, 1, Duration::ZERO, wait(1))?;
+    let (alone, ()) = crowd(at, 4, Duration::ZERO, wait(seconds.div_ceil(3)))?;
+    let taken_s = alone.sent as f64 / seconds.div_ceil(3) as f64;
+    let apart = Duration::from_secs_f64(12.0 * BODY_EVENTS as f64 / (3.0 * taken_s));
+    let (offered, times) = crowd(at, 12, apart, || times(at, seconds))?;
+    let mut client = Client::connect(node.address())?;
+    let missing = (seconds * CRITICAL + 1).saturating_sub(end(&mut client, "events-critical"));
+    ensure!(offered.sent == offered.written + offered.left_out, "the counters do not add up");
+    let mut figures = Figures::new();
+    for (name, part) in [("p50_ms", 0.5), ("p99_ms", 0.99), ("max_ms", 1.0)] {
+        figures.insert(name.to_owned(), times.value_at_quantile(part) as f64 / 1e3);
+    }
+    figures.insert("lost".to_owned(), missing as f64);
+    figures.insert("taken_s".to_owned(), taken_s);
+    figures.insert("offered_s".to_owned(), offered.sent as f64 / seconds as f64);
+    Ok(figures)
+}
+
+fn tables(
+    arena: &mut Arena,
+    subject: Subject,
+    rows: u64,
+    is_snapshot: bool,
+) -> anyhow::Result<Figures> {
+    let node = node(arena)?;
+    let database = Database::start(&arena.tools().scratch)?;
+    database.ask("CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(9,2), stock int, seen timestamp)")?;
+    let insert = |from: u64, to: u64| {
+        database.ask(&format!(
+            "INSERT INTO items SELECT n, 'item number ' || n, n / 4.0, n % 100, now() \
+             FROM generate_series({from}, {to}) n"
+        ))
+    };
+    let there = if is_snapshot { rows } else { 1000 };
+    insert(1, there)?;
+    let mut beside = None;
+    if subject == Subject::Debezium {
+        let folder = database.folder();
+        let worker = format!(
+            "bootstrap.servers={}\nkey.converter=org.apache.kafka.connect.json.JsonConverter\n\
+             value.converter=org.apache.kafka.connect.json.JsonConverter\nkey.converter.schemas.enable=false\n\
+             value.converter.schemas.enable=false\nlisteners=http://127.0.0.1:0\n\
+             offset.storage.file.filename={}\n",
+            node.address(),
+            folder.join("offsets").display()
+        );
+        let connector = format!(
+            "name=shop\nconnector.class=io.debezium.connector.postgresql.PostgresConnector\ntasks.max=1\n\
+             plugin.name=pgoutput\ntopic.prefix=shop\ndecimal.handling.mode=string\n{}",
+            database.settings("database.", ["hostname", "port", "user", "password", "dbname"])
+        );
+        let files = [("worker.properties", worker), ("connector.properties", connector)];
+        let mut command = arena.tools().debezium()?;
+        for (name, text) in files {
+            let path = folder.join(name);
+            fs::write(&path, text)?;
+            command.arg(path);
+        }
+        beside = Some(Beside::start(command)?);
+    } else {
+        let settings =
+            database.settings("source.", ["host", "port", "user", "password", "database"]);
+        let settings = settings.lines().map(str::to_owned).chain(["source=postgres".to_owned()]);
+        declare(arena, &node, "shop", &settings.collect::<Vec<_>>())?;
+    }
+    let worker = beside.as_ref().map_or_else(|| node.pid(), |beside| Ok(beside.0.id()))?;
+    let topic = "shop.public.items";
+    if is_snapshot {
+        return grown(&node, worker, topic, (0, rows));
+    }
+    grown(&node, worker, topic, (0, there))?;
+    // Changes count from the first after the rows, which a slot has to be there for.
+    let (mut client, waited) = (Client::connect(node.address())?, now());
+    insert(there + 1, there + 1)?;
+    while end(&mut client, topic) <= there {
+        left(waited, PATIENCE).context("no change has come")?;
+        pause(STEP);
+    }
+    pause(Duration::from_secs(1));
+    let from = end(&mut client, topic);
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let first = there + 2;
+            (0..rows / 1000).try_for_each(|part| {
+                insert(first + part * 1000, first + part * 1000 + 999).map(drop)
+            })
+        });
+        let figures = grown(&node, worker, topic, (from, rows / 1000 * 1000));
+        writer.join().map_err(|_| anyhow::anyhow!("the writer panicked"))??;
+        figures
+    })
+}
+
+fn file(arena: &mut Arena, subject: Subject, lines: u64) -> anyhow::Result<Figures> {
+    let node = node(arena)?;
+    let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
+    let path = folder.path().join("shop.log");
+    let line = |number: u64| format!("INFO {number:010} {}\n", "x".repeat(83));
+    let text: String = (0..lines).map(line).collect();
+    fs::write(&path, text)?;
+    if subject == Subject::Rsyslog {
+        let conf = folder.path().join("rsyslog.conf");
+        let text = format!(
+            "global(workDirectory=\"{}\")\nmodule(load=\"imfile\")\nmodule(load=\"omkafka\")\n\
+             template(name=\"line\" type=\"string\" string=\"%msg%\")\n\
+             input(type=\"imfile\" File=\"{}\" Tag=\"shop\" reopenOnTruncate=\"on\")\n\
+             action(type=\"omkafka\" broker=[\"{}\"] topic=\"lines\" template=\"line\" partitions.auto=\"on\" \
+             confParam=[\"acks=all\"] action.resumeRetryCount=\"-1\" queue.type=\"LinkedList\")\n",
+            folder.path().display(),
+            path.display(),
+            node.address()
+        );
+        fs::write(&conf, text)?;
+        let module = "/usr/lib/x86_64-linux-gnu/rsyslog/omkafka.so";
+        ensure!(
+            fs::exists(module)?,
+            "rsyslog's Kafka output is missing: apt install rsyslog-kafka"
+        );
+        let mut command = Command::new("rsyslogd");
+        command.args(["-n", "-i"]).arg(folder.path().join("pid")).arg("-f").arg(conf);
+        let beside = Beside::start(command)?;
+        return grown(&node, beside.0.id(), "lines", (0, lines));
+    }
+    let paths = format!("source.paths={}", path.display());
+    declare(arena, &node, "lines", &["source=file".to_owned(), "to=lines".to_owned(), paths])?;
+    grown(&node, node.pid()?, "lines", (0, lines))
+}

@@ -1,0 +1,101 @@
+//! A PostgreSQL of its own, with a log of changes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use keld_env::os::free_port;
+use tempfile::TempDir;
+
+use super::Beside;
+use crate::process::complete;
+use crate::server::{now, pause};
+
+const PASSWORD: &str = "measured";
+
+/// How long it may take to answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// See the module.
+pub(super) struct Database {
+    /// Ends before its folder is deleted.
+    server: Option<Beside>,
+    programs: PathBuf,
+    folder: TempDir,
+    port: u16,
+}
+
+impl Database {
+    pub(super) fn start(scratch: &Path) -> anyhow::Result<Self> {
+        let releases = fs::read_dir("/usr/lib/postgresql").context("apt install postgresql")?;
+        let folders = releases.flatten().map(|release| release.path().join("bin"));
+        let programs = folders.max().context("apt install postgresql")?;
+        // Its own user has to reach it, wherever measurements are kept.
+        let is_root = rustix::process::getuid().is_root();
+        let folder = if is_root { tempfile::tempdir()? } else { tempfile::tempdir_in(scratch)? };
+        fs::write(folder.path().join("password"), PASSWORD)?;
+        if is_root {
+            let mut own = Command::new("chown");
+            own.args(["-R", "postgres"]).arg(folder.path());
+            complete(own)?;
+        }
+        let mut database = Self { server: None, programs, folder, port: free_port()? };
+        let mut initdb = database.program("initdb");
+        initdb.args(["-U", "keld", "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "--pwfile"]);
+        initdb.arg(database.folder().join("password"));
+        complete(initdb)?;
+        let mut server = database.program("postgres");
+        server.args(["-p", &database.port.to_string(), "-c", "listen_addresses=127.0.0.1"]);
+        server.args(["-c", "wal_level=logical", "-c", "max_wal_size=4GB", "-c"]);
+        server.arg(format!("unix_socket_directories={}", database.folder().display()));
+        database.server = Some(Beside::start(server)?);
+        let began = now();
+        while let Err(error) = database.ask("SELECT 1") {
+            if began.elapsed() > PATIENCE {
+                return Err(error.context("PostgreSQL does not answer"));
+            }
+            pause(Duration::from_millis(20));
+        }
+        Ok(database)
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// One of its programs, which refuse to run as root.
+    fn program(&self, name: &str) -> Command {
+        let path = self.programs.join(name);
+        let mut command = if rustix::process::getuid().is_root() {
+            let mut command = Command::new("setpriv");
+            command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups"]).arg(path);
+            command
+        } else {
+            Command::new(path)
+        };
+        command.arg("-D").arg(self.folder().join("data")).current_dir(self.folder());
+        command
+    }
+
+    pub(super) fn ask(&self, sql: &str) -> anyhow::Result<()> {
+        let output = Command::new(self.programs.join("psql"))
+            .args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "keld", "-d", "postgres"])
+            .args(["-qAt", "-v", "ON_ERROR_STOP=1", "-c", sql])
+            .env("PGPASSWORD", PASSWORD)
+            .output()?;
+        if !output.status.success() {
+            bail!("{sql}: {}", String::from_utf8_lossy(&output.stderr));
+        }
+        Ok(())
+    }
+
+    /// Lines that say how to get in: host, port, user, password and database by the names of whoever asks.
+    pub(super) fn settings(&self, prefix: &str, names: [&str; 5]) -> String {
+        let port = self.port.to_string();
+        let values = ["127.0.0.1", &port, "keld", PASSWORD, "postgres"];
+        let line = |(name, value): (&str, &str)| format!("{prefix}{name}={value}\n");
+        names.into_iter().zip(values).map(line).collect()
+    }
+}

@@ -1,0 +1,269 @@
+//! Another cluster mirrored: by a link, and by MirrorMaker 2.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+
+use super::p10::rest;
+use super::support::{BATCH, left, put};
+use crate::arena::{Arena, derive, describe, run_client};
+use crate::metric::Figures;
+use crate::proc::{Cpu, Footprint};
+use crate::raw::{Client, NewTopic, Replicas, names};
+use crate::scenario::{Case, Comparison, Plan, Scenario, case};
+use crate::seat::Seat;
+use crate::server::{Server, now, pause};
+use crate::subject::{Program, Subject};
+
+/// Links.
+pub(crate) const LINKS: Scenario = Scenario {
+    id: "links",
+    title: "Links: another cluster mirrored, beside MirrorMaker 2",
+    about: "The source is Apache Kafka 4.4.0, the mirrors are in Keld: brought by a link of that node, or by MirrorMaker 2 (4.3.1) \
+            with its defaults, two tasks, and topics that keep their names. \
+            Processor time and memory are of what mirrors: of the link that is all of the node, which stores the records too, and of \
+            MirrorMaker its own process alone, without the node that it writes to. \
+            All of them share this machine. \
+            1 GB: four partitions, records of 1,024 bytes in batches of 63, no compression; the time counts from the first \
+            record in a mirror to the last. \
+            As they come: 500 records of 1,024 bytes a second, acks=all, after 20,000 requests that warm the source, from when a record was due at the source until it was read \
+            from the mirror by long polling. \
+            Idle: 1,000 topics of one partition that nobody writes to. \
+            A new topic: from its creation at the source until its first record can be read from the mirror; MirrorMaker looks \
+            for new topics every ten minutes by default.",
+    cases,
+};
+
+const COMPARED: [Comparison; 1] =
+    [Comparison { ours: Subject::KeldFsync, theirs: Subject::MirrorMaker }];
+
+/// How long any of it may take.
+const PATIENCE: Duration = Duration::from_mins(2);
+const STEP: Duration = Duration::from_millis(2);
+const TOPIC: &str = "mirrored";
+const PARTITIONS: i32 = 4;
+
+fn cases(plan: Plan) -> Vec<Case> {
+    let requests = plan.amount(16_000);
+    let seconds = plan.seconds(6);
+    let topics = if plan.quick { 100 } else { 1_000 };
+    let cases = vec![
+        case(
+            "1 GB",
+            false,
+            &COMPARED,
+            &["mb_s", "cpu_s_gb", "peak_rss_mb"],
+            move |arena, subject| volume(arena, subject, requests),
+        )
+        .goal("mb_s", 3.0)
+        .goal("cpu_s_gb", 0.15)
+        .goal("peak_rss_mb", 0.1)
+        .memory(requests * BATCH * 2048),
+        case(
+            "records as they come",
+            false,
+            &COMPARED,
+            &["p50_ms", "p99_ms", "max_ms", "cpu_us_record"],
+            move |arena, subject| as_they_come(arena, subject, seconds),
+        )
+        .limit("p99_ms", 10.0)
+        .memory(64 << 20),
+        case(
+            format!("{topics} idle topics"),
+            false,
+            &COMPARED,
+            &["cpu_percent", "rss_mb"],
+            move |arena, subject| idle(arena, subject, topics),
+        )
+        .limit("cpu_percent", 1.0)
+        .memory(64 << 20),
+        case("a new topic", false, &COMPARED, &["seconds"], new_topic)
+            .only(Subject::KeldFsync)
+            .limit("seconds", 5.0)
+            .memory(64 << 20),
+    ];
+    cases.into_iter().map(|case| case.with_own_servers().takes(25)).collect()
+}
+
+/// A source, the node with the mirrors, and who brings them.
+struct Place {
+    source: Server,
+    target: Server,
+    maker: Option<Child>,
+}
+
+impl Place {
+    fn start(arena: &mut Arena) -> anyhow::Result<Self> {
+        arena.release_memory();
+        let source = Server::start(Program::Kafka, arena.tools(), &[])?;
+        let seat = Seat::of_another_cluster()?;
+        let mut target = Server::prepare_in(seat, Program::Keld, arena.tools(), &[])?;
+        target.start_again()?;
+        Ok(Self { source, target, maker: None })
+    }
+
+    fn create(&self, topics: &[String], partitions: i32) -> anyhow::Result<()> {
+        let topic = |name: &String| NewTopic {
+            name: name.clone(),
+            partitions,
+            replicas: Replicas::Count(1),
+            configs: Vec::new(),
+        };
+        let mut client = Client::connect(self.source.address())?;
+        let new: Vec<NewTopic> = topics.iter().map(topic).collect();
+        client.create_topics(&new)?.none()?;
+        client.wait_for_leaders(topics, PATIENCE)?;
+        for topic in topics {
+            client.wait_until_served(topic, partitions.cast_unsigned(), PATIENCE)?;
+        }
+        Ok(())
+    }
+
+    /// Has topics mirrored from now on.
+    fn mirror(&mut self, arena: &Arena, subject: Subject, topics: &str) -> anyhow::Result<()> {
+        let (source, target) = (self.source.address(), self.target.address());
+        let mut command = if subject == Subject::MirrorMaker {
+            let file = self.target.data_directory().with_file_name("mirror-maker.properties");
+            let text = format!(
+                "clusters=source,target\nsource.bootstrap.servers={source}\n\
+                 target.bootstrap.servers={target}\nsource->target.enabled=true\n\
+                 source->target.topics={topics}\ntarget->source.enabled=false\ntasks.max=2\n\
+                 replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy\n\
+                 replication.factor=1\ncheckpoints.topic.replication.factor=1\n\
+                 heartbeats.topic.replication.factor=1\noffset-syncs.topic.replication.factor=1\n\
+                 offset.storage.replication.factor=1\nstatus.storage.replication.factor=1\n\
+                 config.storage.replication.factor=1\n"
+            );
+            fs::write(&file, text)?;
+            let mut command = arena.tools().mirror_maker()?;
+            command.arg(file);
+            command
+        } else {
+            let mut command = Command::new(&arena.tools().keld);
+            command.args(["link", "create", "source", "--from", &source.to_string()]);
+            command.args(["--topics", &topics.replace(".*", "*"), "-b", &target.to_string()]);
+            command
+        };
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        self.maker = Some(command.spawn().with_context(|| format!("cannot start {command:?}"))?);
+        Ok(())
+    }
+
+    /// The process that mirrors.
+    fn worker(&self, subject: Subject) -> anyhow::Result<u32> {
+        match (&self.maker, subject) {
+            (Some(maker), Subject::MirrorMaker) => Ok(maker.id()),
+            _ => self.target.pid(),
+        }
+    }
+}
+
+/// How many records the partitions of a topic have.
+fn records_of(client: &mut Client, topic: &str, partitions: i32) -> anyhow::Result<i64> {
+    let ends = client.ends(topic, partitions)?;
+    Ok(ends.unwrap_or_default().into_iter().sum())
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.maker.take() {
+            // The child is ours and not yet reaped, so its id cannot be anybody else's.
+            let _ended = child.kill();
+            let _reaped = child.wait();
+        }
+    }
+}
+
+fn volume(arena: &mut Arena, subject: Subject, requests: u64) -> anyhow::Result<Figures> {
+    let mut place = Place::start(arena)?;
+    place.create(&[TOPIC.to_owned()], PARTITIONS)?;
+    let mut fill = arena.tools().raw("produce", place.source.address(), TOPIC)?;
+    fill.args(["--partitions", &PARTITIONS.to_string(), "--requests", &requests.to_string()]);
+    fill.args(["--records", &BATCH.to_string(), "--depth", "5"]);
+    run_client(fill)?;
+    place.mirror(arena, subject, TOPIC)?;
+    let (mut client, waited) = (Client::connect(place.target.address())?, now());
+    while records_of(&mut client, TOPIC, PARTITIONS)? == 0 {
+        left(waited, PATIENCE).context("nothing is mirrored")?;
+        pause(STEP);
+    }
+    let worker = place.worker(subject)?;
+    let (before, began) = (Cpu::of(worker)?, now());
+    let records = i64::try_from(requests * BATCH)?;
+    while records_of(&mut client, TOPIC, PARTITIONS)? < records {
+        left(began, PATIENCE).context("not all is mirrored")?;
+        pause(STEP);
+    }
+    let mut figures = Figures::new();
+    put(&mut figures, "seconds", began.elapsed());
+    describe(Footprint::of(worker)?, Cpu::of(worker)? - before, &mut figures);
+    figures.insert("records".to_owned(), records as f64);
+    figures.insert("bytes".to_owned(), records as f64 * 1024.0);
+    derive(&mut figures);
+    Ok(figures)
+}
+
+fn as_they_come(arena: &mut Arena, subject: Subject, seconds: u64) -> anyhow::Result<Figures> {
+    let mut place = Place::start(arena)?;
+    place.create(&[TOPIC.to_owned(), "warm".to_owned()], 1)?;
+    place.mirror(arena, subject, TOPIC)?;
+    // A source that still compiles would be what is measured.
+    let mut warm = arena.tools().raw("produce", place.source.address(), "warm")?;
+    warm.args(["--requests", "20000", "--depth", "5"]);
+    run_client(warm)?;
+    let mut load = arena.tools().raw("end-to-end", place.source.address(), TOPIC)?;
+    load.args(["--mirror", &place.target.address().to_string(), "--acks=-1", "--rate", "500"]);
+    load.args(["--seconds", &(seconds + 3).to_string(), "--warm-seconds", "3", "--depth", "64"]);
+    let worker = place.worker(subject)?;
+    let before = Cpu::of(worker)?;
+    let mut figures = run_client(load)?;
+    describe(Footprint::of(worker)?, Cpu::of(worker)? - before, &mut figures);
+    derive(&mut figures);
+    Ok(figures)
+}
+
+fn idle(arena: &mut Arena, subject: Subject, topics: usize) -> anyhow::Result<Figures> {
+    let mut place = Place::start(arena)?;
+    let names = names("idle-", topics);
+    for names in names.chunks(100) {
+        place.create(names, 1)?;
+    }
+    place.mirror(arena, subject, "idle-.*")?;
+    let (mut client, waited) = (Client::connect(place.target.address())?, now());
+    while client.metadata(&names, false)?.topics.iter().any(|topic| !topic.error_code.is_none()) {
+        left(waited, PATIENCE).context("not all topics have a mirror")?;
+        pause(STEP * 50);
+    }
+    let worker = place.worker(subject)?;
+    rest(&|| Cpu::of(worker))?;
+    let (before, began) = (Cpu::of(worker)?, now());
+    pause(Duration::from_secs(arena.plan().seconds(10)));
+    let used = Cpu::of(worker)? - before;
+    let mut figures = Figures::new();
+    figures.insert("cpu_percent".to_owned(), used.total() / began.elapsed().as_secs_f64() * 100.0);
+    describe(Footprint::of(worker)?, used, &mut figures);
+    Ok(figures)
+}
+
+fn new_topic(arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
+    ensure!(subject != Subject::MirrorMaker, "it would take ten minutes");
+    let mut place = Place::start(arena)?;
+    place.create(&["first".to_owned()], 1)?;
+    place.mirror(arena, subject, ".*")?;
+    let (mut client, waited) = (Client::connect(place.target.address())?, now());
+    while client.ends("first", 1)?.is_none() {
+        left(waited, PATIENCE).context("the first topic has no mirror")?;
+        pause(STEP);
+    }
+    let began = now();
+    place.create(&[TOPIC.to_owned()], 1)?;
+    let mut write = arena.tools().raw("produce", place.source.address(), TOPIC)?;
+    write.args(["--requests", "1"]);
+    run_client(write)?;
+    client.wait_for_end(TOPIC, 1, PATIENCE)?;
+    let mut figures = Figures::new();
+    put(&mut figures, "seconds", began.elapsed());
+    Ok(figures)
+}

@@ -1,0 +1,75 @@
+//! P13: connections by TLS 1.3.
+
+use super::produce::METRICS;
+use super::support::fill;
+use crate::arena::Arena;
+use crate::metric::Figures;
+use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
+use crate::subject::Subject;
+use anyhow::Context;
+
+/// Clients by TLS.
+pub(crate) const P13: Scenario = Scenario {
+    id: "p13",
+    title: "P13: by TLS 1.3",
+    about: "As P1, P5 and P6, by librdkafka over TLS 1.3: one partition, one replica, records of 1,024 bytes, no \
+            compression. Written with acks=1, linger 5 ms and batches of 64 KiB; read from the page cache; and \
+            10,000 records a second from one producer to one consumer. The certificate is one that `keld cert` \
+            makes (ECDSA, P-256), both sides choose the cipher.",
+    cases,
+};
+
+const READ: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb"];
+const LATENCY: &[&str] = &["p50_ms", "p99_ms", "p999_ms", "cpu_us_record"];
+
+fn cases(plan: Plan) -> Vec<Case> {
+    let records = plan.amount(600_000);
+    let bytes = records * 1024;
+    let write = move |arena: &mut Arena, subject| {
+        let properties = ["acks=1", "linger.ms=5", "batch.size=65536"];
+        run(arena, subject, "produce", 0, &["--records", &records.to_string()], &properties)
+    };
+    let read = move |arena: &mut Arena, subject| {
+        run(arena, subject, "consume", records, &["--records", &records.to_string()], &[])
+    };
+    let follow = move |arena: &mut Arena, subject| {
+        let seconds = arena.plan().seconds(8).to_string();
+        let properties = ["acks=1", "linger.ms=0"];
+        run(arena, subject, "latency", 0, &["--rate", "10000", "--seconds", &seconds], &properties)
+    };
+    vec![
+        case("written", false, &DEFAULTS, METRICS, write).goal("mb_s", 1.5).memory(bytes),
+        case("read", false, &DEFAULTS[..1], READ, read).goal("cpu_s_gb", 0.5).memory(bytes),
+        case("10,000 records/s", false, &DEFAULTS[..1], LATENCY, follow)
+            .takes(12)
+            .memory(256 << 20),
+    ]
+}
+
+/// Runs a job of the client by TLS, on a topic that has `filled` records.
+fn run(
+    arena: &mut Arena,
+    subject: Subject,
+    job: &str,
+    filled: u64,
+    arguments: &[&str],
+    properties: &[&str],
+) -> anyhow::Result<Figures> {
+    let topic = arena.fresh_topic(subject, 1, &[])?;
+    if filled > 0 {
+        arena.release_memory();
+        fill(arena, subject, &topic, filled)?;
+    }
+    let protected = arena.server(subject)?.seat().protected();
+    let (address, authority) = protected.context("the server does not speak TLS")?;
+    let mut client = arena.tools().client(job, address, &topic);
+    client.args(arguments);
+    let authority = format!("ssl.ca.location={}", authority.display());
+    for flag in ["-X", "-C"] {
+        client.args([flag, "security.protocol=ssl", flag, &authority]);
+    }
+    for property in properties {
+        client.args(["-X", property]);
+    }
+    arena.measure(subject, client)
+}

@@ -1,0 +1,182 @@
+//! Applications of `keld-streams` and of Kafka Streams, one after the other on the same node.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::arena::{Arena, run_client};
+use crate::metric::Figures;
+use crate::scenario::{Case, Comparison, Plan, Scenario, case};
+use crate::streams::{PARTITIONS, Task, WORDS};
+use crate::subject::Subject;
+
+/// Streams.
+pub(crate) const STREAMS: Scenario = Scenario {
+    id: "streams",
+    title: "Streams: `keld-streams` beside Kafka Streams, on the same node of Keld",
+    about: "Four partitions, one thread, exactly once, commits every 100 ms, state on disk, the last update of each key at each commit; \
+            text in, text or numbers out; the JVM has its defaults and at most 512 MB of heap. \
+            All records are there before the application starts. Records/s count from the first quarter on, as a JVM compiles until then; \
+            processor time and memory are those of the whole process, from its start to its end. \
+            Word count: lines of eight words out of 10,000; a record is a word, and goes through a topic by its key. \
+            Windowed count: how often each of 10,000 keys comes in a minute. \
+            Join: each record of 100 bytes is completed from a table of 10,000 rows. \
+            Restored: the last 100 bytes of each of 400,000 keys are brought back from the cluster, the disk having been lost; \
+            seconds from the start of the process until all partitions are worked on. \
+            Large state restored: the same with 5,000,000 values of 1,000 bytes, which are 5 GB. \
+            Taken over: a process with all partitions dies, and another begins a moment later; \
+            seconds from its start until all partitions are worked on, each side with its own default of `session.timeout.ms`.",
+    cases,
+};
+
+const PAIR: [Comparison; 1] =
+    [Comparison { ours: Subject::KeldStreams, theirs: Subject::KafkaStreams }];
+
+const WORK: &[&str] = &["records_s", "client_us_record", "client_peak_rss_mb", "cpu_us_record"];
+const RESTORE: &[&str] = &["seconds", "client_peak_rss_mb"];
+
+const KEYS: u64 = 10_000;
+const VALUE_BYTES: u64 = 100;
+
+/// What must be called of the last step to show that all partitions are worked on.
+const SIGNS: u64 = 2 * PARTITIONS as u64;
+
+fn cases(plan: Plan) -> Vec<Case> {
+    let work = |name: &str, task: Task, records: u64| {
+        let records = plan.amount(records);
+        let run = move |arena: &mut Arena, subject| work(arena, subject, task, records);
+        case(name, false, &PAIR, WORK, run)
+            .goal("records_s", 3.0)
+            .goal("client_us_record", 0.25)
+            .goal("client_peak_rss_mb", 0.1)
+            .takes(14)
+            .memory(256 << 20)
+    };
+    let restored = |keys: u64, value_bytes: u64| {
+        let keys = plan.amount(keys);
+        move |arena: &mut Arena, subject| restore(arena, subject, keys, value_bytes)
+    };
+    vec![
+        work("word count", Task::Words, 250_000),
+        work("windowed count", Task::Minutes, 2_000_000),
+        work("stream-table join", Task::Join, 2_000_000),
+        case("restored", false, &PAIR, RESTORE, restored(400_000, 100))
+            .goal("seconds", 0.2)
+            .rounds_at_most(1)
+            .takes(25)
+            .memory(256 << 20),
+        case("large state restored", false, &PAIR, RESTORE, restored(5_000_000, 1_000))
+            .goal("seconds", 0.2)
+            .rounds_at_most(1)
+            .takes(600),
+        case("taken over", false, &PAIR, RESTORE, take_over)
+            .goal("seconds", 0.5)
+            .rounds_at_most(1)
+            .takes(40)
+            .memory(256 << 20),
+    ]
+}
+
+/// An application with what it reads and writes.
+struct Job<'a> {
+    task: Task,
+    application: String,
+    input: &'a str,
+    table: &'a str,
+    output: String,
+    directory: &'a Path,
+}
+
+impl<'a> Job<'a> {
+    fn new(
+        arena: &mut Arena,
+        subject: Subject,
+        task: Task,
+        (input, table): (&'a str, &'a str),
+        directory: &'a Path,
+    ) -> anyhow::Result<Self> {
+        let output = arena.fresh_topic(subject, PARTITIONS, &[])?;
+        let application = format!("streams-{output}");
+        for kind in ["repartition", "changelog"] {
+            arena.expect_topic(subject, format!("{application}-{}-{kind}", task.name()));
+        }
+        Ok(Self { task, application, input, table, output, directory })
+    }
+
+    fn command(&self, arena: &mut Arena, subject: Subject, calls: u64) -> anyhow::Result<Command> {
+        let address = arena.address(subject)?.to_string();
+        let mut command = arena.tools().streams(subject)?;
+        command.args([self.task.name(), &address, &self.application, self.input, self.table]);
+        command.arg(&self.output).arg(self.directory).arg(calls.to_string());
+        Ok(command)
+    }
+}
+
+/// Writes records with so many keys, or lines of words.
+fn fill(arena: &mut Arena, topic: &str, records: u64, keys: u64) -> anyhow::Result<()> {
+    fill_with(arena, topic, (records, keys), VALUE_BYTES)
+}
+
+fn fill_with(
+    arena: &mut Arena,
+    topic: &str,
+    (records, keys): (u64, u64),
+    value_bytes: u64,
+) -> anyhow::Result<()> {
+    let address = arena.address(Subject::KeldStreams)?.to_string();
+    let mut command = arena.tools().own("streams-fill")?;
+    command.args([&*address, topic, &records.to_string(), &keys.to_string()]);
+    command.args(["--value-bytes", &value_bytes.to_string()]);
+    run_client(command).map(drop)
+}
+
+fn work(arena: &mut Arena, subject: Subject, task: Task, records: u64) -> anyhow::Result<Figures> {
+    // Both read the very same records.
+    let (input, is_new) = arena.kept_topic(Subject::KeldStreams, PARTITIONS)?;
+    let (keys, calls) = match task {
+        Task::Words => (0, records * WORDS),
+        _ => (KEYS, records),
+    };
+    if is_new {
+        fill(arena, &input, records, keys)?;
+    }
+    let table = arena.fresh_topic(subject, PARTITIONS, &[])?;
+    if task == Task::Join {
+        fill(arena, &table, KEYS, KEYS)?;
+    }
+    let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
+    let job = Job::new(arena, subject, task, (&input, &table), folder.path())?;
+    let command = job.command(arena, subject, calls)?;
+    arena.measure(subject, command)
+}
+
+fn restore(
+    arena: &mut Arena,
+    subject: Subject,
+    keys: u64,
+    value_bytes: u64,
+) -> anyhow::Result<Figures> {
+    let input = arena.fresh_topic(subject, PARTITIONS, &[])?;
+    fill_with(arena, &input, (keys, keys), value_bytes)?;
+    let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
+    let directory = folder.path().join("state");
+    let job = Job::new(arena, subject, Task::Last, (&input, &input), &directory)?;
+    run_client(job.command(arena, subject, keys)?)?;
+    fs::remove_dir_all(&directory)?;
+    fill(arena, &input, SIGNS, SIGNS)?;
+    let command = job.command(arena, subject, SIGNS)?;
+    arena.measure(subject, command)
+}
+
+fn take_over(arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
+    let input = arena.fresh_topic(subject, PARTITIONS, &[])?;
+    fill(arena, &input, KEYS, KEYS)?;
+    let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
+    let job = Job::new(arena, subject, Task::Last, (&input, &input), folder.path())?;
+    let mut first = job.command(arena, subject, KEYS)?;
+    first.arg("--dies");
+    run_client(first)?;
+    fill(arena, &input, SIGNS, SIGNS)?;
+    let command = job.command(arena, subject, SIGNS)?;
+    arena.measure(subject, command)
+}

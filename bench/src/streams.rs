@@ -1,0 +1,226 @@
+//! An application of `keld-streams` as a process of its own. Its twin of Kafka Streams is
+//! `tests/java/StreamsLoad.java`: the same arguments, the same steps, the same figures.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use clap::{Args, ValueEnum};
+use keld_client::{
+    Client, ClientConfig, Producer, ProducerConfig, ProducerRecord, parse_addresses,
+};
+use keld_env::os::OsRuntime;
+use keld_streams::{Application, Settings, Topology, Updates, Windows};
+use keld_types::{PartitionIndex, TopicName};
+use serde_json::json;
+
+use crate::proc::Memory;
+use crate::server::{now, pause};
+
+/// Partitions of every topic.
+pub(crate) const PARTITIONS: u32 = 4;
+
+/// Words of a line, and how many there are.
+pub(crate) const WORDS: u64 = 8;
+const VOCABULARY: u64 = 10_000;
+
+/// How long an application may take.
+const PATIENCE: Duration = Duration::from_mins(30);
+
+/// What an application does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Task {
+    /// Lines become words, which are counted
+    Words,
+    /// Records of each key are counted for each minute
+    Minutes,
+    /// Records are completed from a table
+    Join,
+    /// The last value of each key is kept
+    Last,
+}
+
+impl Task {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Words => "words",
+            Self::Minutes => "minutes",
+            Self::Join => "join",
+            Self::Last => "last",
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Arguments {
+    task: Task,
+    bootstrap: String,
+    application: String,
+    input: String,
+    /// The topic of the table
+    table: String,
+    output: String,
+    /// Where state is
+    directory: PathBuf,
+    /// How often the last step is called until all is done; at least 8
+    calls: u64,
+    /// Ends then as a crash would, with each record committed; the last step is called once for each
+    #[arg(long)]
+    dies: bool,
+}
+
+/// Notes when a quarter of the calls is done, since a JVM compiles until then, and when all are.
+#[derive(Debug)]
+struct Counter {
+    calls: AtomicU64,
+    all: u64,
+    notes: mpsc::Sender<Instant>,
+}
+
+impl Counter {
+    fn call(&self) {
+        let call = self.calls.fetch_add(1, Ordering::Relaxed) + 1;
+        if call == self.all / 4 || call == self.all {
+            // Nobody listens any more once it is over.
+            self.notes.send(now()).ok();
+        }
+    }
+}
+
+/// Runs an application until it has done all, and prints its figures.
+pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
+    let began = now();
+    let (sender, notes) = mpsc::channel();
+    let all = arguments.calls;
+    let counter = Arc::new(Counter { calls: AtomicU64::new(0), all, notes: sender });
+    let mut settings = Settings::new(&arguments.application, &arguments.bootstrap)?;
+    settings.directory = Some(arguments.directory.clone());
+    settings.updates = Updates::Last;
+    let application = Application::start(topology(arguments, &counter), settings)?;
+    let next = || {
+        notes.recv_timeout(PATIENCE).with_context(|| {
+            format!("{} of {all} calls are done", counter.calls.load(Ordering::Relaxed))
+        })
+    };
+    let (quarter, end) = (next()?, next()?);
+    if arguments.dies {
+        // Records count once they are committed.
+        while application.counts().read < all {
+            ensure!(end.elapsed() < PATIENCE, "{:?} of {all} are committed", application.counts());
+            pause(Duration::from_millis(10));
+        }
+        drop(application);
+    } else {
+        application.stop()?;
+    }
+    let figures = json!({
+        "records": all,
+        "seconds": (end - began).as_secs_f64(),
+        "records_s": (all - all / 4) as f64 / (end - quarter).as_secs_f64(),
+        "client_peak_rss_mb": Memory::of(std::process::id())?.peak as f64 / 1e6,
+    });
+    println!("{figures}");
+    Ok(())
+}
+
+fn topology(arguments: &Arguments, counter: &Arc<Counter>) -> Topology {
+    let topology = Topology::new();
+    let (name, output, counter) = (arguments.task.name(), &arguments.output, Arc::clone(counter));
+    let input = topology.stream::<String, String>(&arguments.input);
+    match arguments.task {
+        Task::Words => input
+            .flat_map_values(|_, line| line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+            .group_by(|_, word| word.clone())
+            .aggregate(
+                name,
+                || 0,
+                move |_, _, count: &mut u64| {
+                    counter.call();
+                    *count += 1;
+                },
+            )
+            .to(output),
+        Task::Minutes => input
+            .group_by_key()
+            .windowed(Windows::Tumbling { size: Duration::from_mins(1), grace: Duration::ZERO })
+            .aggregate(
+                name,
+                || 0,
+                move |_, _, count: &mut u64| {
+                    counter.call();
+                    *count += 1;
+                },
+            )
+            .to_stream()
+            .map(|at, count| (format!("{}@{}", at.key, at.window.start), count.unwrap_or_default()))
+            .to(output),
+        Task::Join => {
+            let table = topology.table::<String, String>(&arguments.table);
+            input
+                .left_join_table(name, &table, move |_, value, row| {
+                    counter.call();
+                    format!("{value}{}", row.map_or("", String::as_str))
+                })
+                .to(output);
+        }
+        Task::Last => input
+            .group_by_key()
+            .aggregate(name, String::new, move |_, value, last: &mut String| {
+                counter.call();
+                last.clone_from(value);
+            })
+            .to(output),
+    }
+    topology
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct FillArguments {
+    bootstrap: String,
+    topic: String,
+    records: u64,
+    /// How many keys they have; 0 for lines of words
+    keys: u64,
+    /// How long the values are that are no words
+    #[arg(long, default_value_t = 100)]
+    value_bytes: usize,
+}
+
+/// Writes records, a millisecond apart until now. A key is always in the same partition.
+pub(crate) fn fill(arguments: &FillArguments) -> anyhow::Result<()> {
+    let runtime = OsRuntime::start(1, 1)?;
+    let env = runtime.env();
+    let config = ClientConfig::new(parse_addresses(&arguments.bootstrap)?);
+    let (topic, records, keys) =
+        (TopicName::new(&*arguments.topic), arguments.records, arguments.keys);
+    let same: String = ('0'..='9').cycle().take(arguments.value_bytes).collect();
+    let written = runtime.block_on(async move {
+        let start = env.clock.wall_ms() - i64::try_from(records)?;
+        let client = Client::connect(env, config).await?;
+        let producer = Producer::new(&client, ProducerConfig::default())?;
+        for number in 0..records {
+            // A prime: all keys come equally often, and neighbours have nothing in common.
+            let spread = |number: u64, of: u64| number * 7_919 % of;
+            let (key, value) = if keys == 0 {
+                let words = (0..WORDS).map(|at| spread(number * WORDS + at, VOCABULARY));
+                (number, words.map(|word| format!("word-{word}")).collect::<Vec<_>>().join(" "))
+            } else {
+                (spread(number, keys), same.clone())
+            };
+            let partition = i32::try_from(key % u64::from(PARTITIONS))?;
+            let record = ProducerRecord {
+                partition: Some(PartitionIndex::new(partition)),
+                timestamp: Some(start + i64::try_from(number)?),
+                ..ProducerRecord::new(topic.clone(), value).with_key(format!("key-{key}"))
+            };
+            producer.send(record).await?;
+        }
+        producer.close(PATIENCE).await?;
+        anyhow::Ok(())
+    });
+    written.context("it panicked")??;
+    println!("{}", json!({ "records": records }));
+    Ok(())
+}

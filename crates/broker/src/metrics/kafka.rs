@@ -1,0 +1,425 @@
+//! The node's figures under the names that Kafka's have for Prometheus: as the JMX exporter writes them
+//! with the rules of Strimzi, and with those of Confluent's examples, so that dashboards and alerts that
+//! were made for Kafka go on working.
+//!
+//! All of it is read when somebody asks. What grows (records and bytes written to a topic, changes of
+//! ISRs, unclean elections) is told from what it was at the last time, so that no request pays for it.
+
+use crate::answered::{BUCKETS, Latency, PerApi};
+use keld_metadata::ClusterImage;
+use keld_types::{BrokerId, TopicName, TopicPartition};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+/// The percentiles that dashboards choose from.
+const QUANTILES: [&str; 5] = ["0.50", "0.75", "0.95", "0.99", "0.999"];
+
+/// A replica on this node.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplicaFigures {
+    pub(crate) name: TopicPartition,
+    /// In-sync replicas and all of them, where this node leads.
+    pub(crate) led: Option<(usize, usize)>,
+    pub(crate) min_isr: usize,
+    pub(crate) is_online: bool,
+    pub(crate) start: i64,
+    pub(crate) end: i64,
+    pub(crate) bytes: u64,
+    pub(crate) segments: usize,
+}
+
+/// This node's part of the quorum.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RaftFigures {
+    pub(crate) state: &'static str,
+    pub(crate) leader: i32,
+    pub(crate) epoch: i32,
+    pub(crate) high_watermark: i64,
+    pub(crate) end: i64,
+}
+
+/// What is looked at.
+#[derive(Clone, Debug)]
+pub(crate) struct KafkaFigures {
+    pub(crate) image: Arc<ClusterImage>,
+    pub(crate) node: BrokerId,
+    /// Whether this node is a controller, and the active one.
+    pub(crate) controller: Option<bool>,
+    pub(crate) raft: Option<RaftFigures>,
+    pub(crate) replicas: Vec<ReplicaFigures>,
+    /// Groups by state.
+    pub(crate) groups: BTreeMap<&'static str, usize>,
+    pub(crate) connections: usize,
+    /// Whether each partition is told of by itself.
+    pub(crate) has_partitions: bool,
+}
+
+/// What was there the last time, and what has come together since the first.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    image: Option<Arc<ClusterImage>>,
+    logs: BTreeMap<TopicPartition, (i64, u64)>,
+    written: BTreeMap<TopicName, Written>,
+    shrinks: u64,
+    expands: u64,
+    unclean: u64,
+    latencies: BTreeMap<(&'static str, &'static str), [u64; BUCKETS]>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Written {
+    records: u64,
+    bytes: u64,
+}
+
+impl Seen {
+    /// Takes in what has changed.
+    fn look(&mut self, figures: &KafkaFigures) {
+        let mut logs = BTreeMap::new();
+        for replica in &figures.replicas {
+            logs.insert(replica.name.clone(), (replica.end, replica.bytes));
+            if replica.led.is_none() {
+                continue;
+            }
+            let written = self.written.entry(replica.name.topic.clone()).or_default();
+            let Some((end, bytes)) = self.logs.get(&replica.name) else { continue };
+            let records = u64::try_from(replica.end - end).unwrap_or(0);
+            let there = u64::try_from(replica.end - replica.start).unwrap_or(0);
+            let came = match replica.bytes.checked_sub(*bytes) {
+                Some(came) => came,
+                // Old segments went meanwhile: what came is as large as what is there.
+                None => records * (replica.bytes / there.max(1)),
+            };
+            written.records += records;
+            written.bytes += came;
+        }
+        self.logs = logs;
+        self.written.retain(|topic, _| figures.image.topic_ids.contains_key(topic));
+        if let Some(before) = self.image.replace(Arc::clone(&figures.image)) {
+            self.compare(&before, figures);
+        }
+    }
+
+    fn compare(&mut self, before: &ClusterImage, figures: &KafkaFigures) {
+        for (id, topic) in &*figures.image.topics {
+            let Some(earlier) = before.topics.get(id).filter(|it| !Arc::ptr_eq(it, topic)) else {
+                continue;
+            };
+            for (index, now) in &*topic.partitions {
+                let Some(was) = earlier.partition(*index).filter(|it| !Arc::ptr_eq(it, now)) else {
+                    continue;
+                };
+                if now.leader == figures.node {
+                    self.shrinks += u64::from(now.isr.len() < was.isr.len());
+                    self.expands += u64::from(now.isr.len() > was.isr.len());
+                }
+                let was_fit = was.isr.contains(&now.leader) || was.elr.contains(&now.leader);
+                let is_new = now.leader != was.leader && now.leader != BrokerId::NONE;
+                self.unclean += u64::from(is_new && !was_fit);
+            }
+        }
+    }
+
+    /// How long a part of the requests of an API took since the last time, in milliseconds, by percentile.
+    fn latencies(
+        &mut self,
+        (api, part): (&'static str, &'static str),
+        latency: &Latency,
+    ) -> Vec<(&'static str, f64)> {
+        let counts = latency.counts();
+        let before = self.latencies.insert((api, part), counts).unwrap_or([0; BUCKETS]);
+        let came: Vec<u64> =
+            counts.iter().zip(before).map(|(now, before)| now.saturating_sub(before)).collect();
+        let all: u64 = came.iter().sum();
+        let at = |quantile: &'static str| {
+            let wanted = quantile.parse::<f64>().unwrap_or(1.0) * all as f64;
+            let mut below = 0;
+            let found = came.iter().position(|count| {
+                below += count;
+                below as f64 >= wanted
+            });
+            let ms = if all == 0 { 0.0 } else { Latency::bound_ms(found.unwrap_or(BUCKETS - 1)) };
+            (quantile, ms)
+        };
+        QUANTILES.map(at).to_vec()
+    }
+}
+
+/// Series with their labels.
+type Series = Vec<(String, f64)>;
+
+/// Prometheus' text.
+#[derive(Debug, Default)]
+struct Text(String);
+
+impl Text {
+    /// The same under each of these names, behind `kafka_`.
+    fn family(&mut self, names: &[&str], kind: &str, help: &str, series: &Series) {
+        for name in names.iter().filter(|_| !series.is_empty()) {
+            // Writing to a string does not fail.
+            writeln!(self.0, "# HELP kafka_{name} {help}\n# TYPE kafka_{name} {kind}").ok();
+            for (labels, value) in series {
+                writeln!(self.0, "kafka_{name}{labels} {value}").ok();
+            }
+        }
+    }
+
+    fn gauge(&mut self, name: &str, help: &str, value: usize) {
+        self.family(&[name], "gauge", help, &alone(value as f64));
+    }
+
+    /// A counter has one name by the rules of Strimzi and another by those of Confluent.
+    fn counter(&mut self, name: &str, help: &str, series: &Series) {
+        let names = [format!("{name}_total"), format!("{name}persec")];
+        self.family(&[&names[0], &names[1]], "counter", help, series);
+    }
+}
+
+fn alone(value: f64) -> Series {
+    vec![(String::new(), value)]
+}
+
+fn of_partition(name: &TopicPartition) -> String {
+    format!("{{topic=\"{}\",partition=\"{}\"}}", name.topic, name.partition)
+}
+
+/// Everything.
+pub(super) fn render(seen: &mut Seen, figures: &KafkaFigures, apis: &[&PerApi]) -> String {
+    seen.look(figures);
+    let mut text = Text::default();
+    node(&mut text, seen, figures);
+    if let Some(is_active) = figures.controller {
+        controller(&mut text, seen, figures, is_active);
+    }
+    if let Some(raft) = figures.raft {
+        quorum(&mut text, raft);
+    }
+    requests(&mut text, seen, apis);
+    if figures.has_partitions {
+        partitions(&mut text, &figures.replicas);
+    }
+    text.0
+}
+
+fn node(text: &mut Text, seen: &Seen, figures: &KafkaFigures) {
+    let replicas = &figures.replicas;
+    let led = || replicas.iter().filter_map(|it| Some((it, it.led?)));
+    let lacking = |wanted: fn(usize, usize, usize) -> bool| {
+        led().filter(|(it, (isr, all))| wanted(*isr, *all, it.min_isr)).count()
+    };
+    let mut manager = |name: &str, help: &str, value: usize| {
+        text.gauge(&format!("server_replicamanager_{name}"), help, value);
+    };
+    manager("leadercount", "Partitions this node leads", led().count());
+    manager("partitioncount", "Partitions with a replica here", replicas.len());
+    let behind = lacking(|isr, all, _| isr < all);
+    manager("underreplicatedpartitions", "Led partitions with replicas out of sync", behind);
+    let below = lacking(|isr, _, min| isr < min);
+    manager("underminisrpartitioncount", "Led partitions that refuse acks=all", below);
+    let at = lacking(|isr, _, min| isr == min);
+    manager("atminisrpartitioncount", "Led partitions that may lose no replica", at);
+    let offline = replicas.iter().filter(|it| !it.is_online).count();
+    manager("offlinereplicacount", "Replicas here whose log cannot be used", offline);
+    let changes = [("isrshrinks", seen.shrinks), ("isrexpands", seen.expands)];
+    for (name, value) in changes {
+        let help = "Changes of ISRs that this node leads, between scrapes";
+        text.counter(&format!("server_replicamanager_{name}"), help, &alone(value as f64));
+    }
+    text.gauge("server_kafkaserver_brokerstate", "3: it runs", 3);
+    let connections = alone(figures.connections as f64);
+    let names = [
+        "server_socket_server_metrics_connection_count",
+        "server_socketservermetrics_connection_count",
+    ];
+    text.family(&names, "gauge", "Open connections", &connections);
+
+    let topics = |of: fn(&Written) -> u64| -> Series {
+        let each = seen.written.iter();
+        each.map(|(topic, it)| (format!("{{topic=\"{topic}\"}}"), of(it) as f64)).collect()
+    };
+    let records = topics(|written| written.records);
+    text.counter("server_brokertopicmetrics_messagesin", "Records written, by topic", &records);
+    let bytes = topics(|written| written.bytes);
+    text.counter("server_brokertopicmetrics_bytesin", "Bytes written, by topic", &bytes);
+
+    let mut groups = |name: &str, count: usize| {
+        let name = format!("coordinator_group_groupmetadatamanager_numgroups{name}");
+        text.gauge(&name, "Groups that this node coordinates", count);
+    };
+    groups("", figures.groups.values().sum());
+    for state in ["PreparingRebalance", "CompletingRebalance", "Stable", "Empty", "Dead"] {
+        let count = figures.groups.get(state).copied().unwrap_or_default();
+        groups(&state.to_lowercase(), count);
+    }
+}
+
+fn controller(text: &mut Text, seen: &Seen, figures: &KafkaFigures, is_active: bool) {
+    let image = &figures.image;
+    let all = || image.topics.values().flat_map(|topic| topic.partitions.values());
+    let mut own = |name: &str, help: &str, value: usize| {
+        text.gauge(&format!("controller_kafkacontroller_{name}"), help, value);
+    };
+    own("activecontrollercount", "1 where this node is the active controller", is_active.into());
+    own("globaltopiccount", "Topics of the cluster", image.topics.len());
+    own("globalpartitioncount", "Partitions of the cluster", all().count());
+    let leaderless = all().filter(|it| it.leader == BrokerId::NONE).count();
+    own("offlinepartitionscount", "Partitions without a leader", leaderless);
+    let elsewhere = all().filter(|it| it.replicas.first() != Some(&it.leader)).count();
+    own(
+        "preferredreplicaimbalancecount",
+        "Partitions that another than the first leads",
+        elsewhere,
+    );
+    let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
+    own("activebrokercount", "Brokers that take part", image.brokers.len() - fenced);
+    own("fencedbrokercount", "Brokers that do not", fenced);
+    let help = "Leaders that may lack records, between scrapes";
+    let unclean = alone(seen.unclean as f64);
+    text.counter("controller_controllerstats_uncleanleaderelections", help, &unclean);
+}
+
+fn quorum(text: &mut Text, raft: RaftFigures) {
+    let state = vec![(format!("{{current_state=\"{}\"}}", raft.state), 1.0)];
+    for (name, help, series) in [
+        ("current_state", "What this node is in the quorum", state),
+        ("current_leader", "Who leads it", alone(raft.leader.into())),
+        ("current_epoch", "The epoch", alone(raft.epoch.into())),
+        ("high_watermark", "The end of what is committed", alone(raft.high_watermark as f64)),
+        ("log_end_offset", "The end of this node's log", alone(raft.end as f64)),
+    ] {
+        let names = [format!("server_raftmetrics_{name}"), format!("server_raft_metrics_{name}")];
+        text.family(&[&names[0], &names[1]], "gauge", help, &series);
+    }
+}
+
+fn partitions(text: &mut Text, replicas: &[ReplicaFigures]) {
+    let mut logs = |name: &str, help: &str, of: fn(&ReplicaFigures) -> f64| {
+        let series = replicas.iter().map(|it| (of_partition(&it.name), of(it))).collect();
+        text.family(&[&format!("log_log_{name}")], "gauge", help, &series);
+    };
+    logs("size", "Bytes of a replica", |it| it.bytes as f64);
+    logs("logstartoffset", "The first offset that is left", |it| it.start as f64);
+    logs("logendoffset", "The next offset", |it| it.end as f64);
+    logs("numlogsegments", "Segments", |it| it.segments as f64);
+    let mut led = |name: &str, help: &str, of: fn(usize, usize, usize) -> f64| {
+        let each = replicas.iter().filter_map(|it| {
+            let (isr, all) = it.led?;
+            Some((of_partition(&it.name), of(isr, all, it.min_isr)))
+        });
+        text.family(&[&format!("cluster_partition_{name}")], "gauge", help, &each.collect());
+    };
+    led("replicascount", "Replicas", |_, all, _| all as f64);
+    led("insyncreplicascount", "In-sync replicas", |isr, _, _| isr as f64);
+    led("underreplicated", "1 where a replica is out of sync", |isr, all, _| {
+        f64::from(u8::from(isr < all))
+    });
+    led("underminisr", "1 where acks=all is refused", |isr, _, min| f64::from(u8::from(isr < min)));
+    led("atminisr", "1 where no replica may be lost", |isr, _, min| {
+        f64::from(u8::from(isr == min))
+    });
+}
+
+fn requests(text: &mut Text, seen: &mut Seen, apis: &[&PerApi]) {
+    let count =
+        |api: &&PerApi| (format!("{{request=\"{}\"}}", api.name()), api.total.count() as f64);
+    let counts = apis.iter().map(count).collect();
+    text.counter("network_requestmetrics_requests", "Requests answered", &counts);
+    for (part, help) in [
+        ("total", "Milliseconds from a request to its answer"),
+        ("local", "What this node's processor took of that"),
+        ("remote", "What disks, replicas, others and the wait for records took"),
+    ] {
+        let mut times = Series::new();
+        for api in apis {
+            let name = api.name();
+            let latency = match part {
+                "local" => &api.local,
+                "remote" => &api.remote,
+                _ => &api.total,
+            };
+            let found = seen.latencies((name, part), latency).into_iter();
+            times.extend(found.map(|(quantile, ms)| {
+                (format!("{{request=\"{name}\",quantile=\"{quantile}\"}}"), ms)
+            }));
+        }
+        let name = format!("network_requestmetrics_{part}timems");
+        text.family(&[&name], "gauge", &format!("{help}, since the last scrape"), &times);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keld_types::PartitionIndex;
+    use keld_wire::ApiKey;
+    use std::time::Duration;
+
+    fn figures(end: i64, bytes: u64) -> KafkaFigures {
+        let name = TopicPartition::new("orders".parse().unwrap(), PartitionIndex::new(3));
+        let replica = ReplicaFigures {
+            name,
+            led: Some((1, 2)),
+            min_isr: 1,
+            is_online: true,
+            start: 0,
+            end,
+            bytes,
+            segments: 1,
+        };
+        KafkaFigures {
+            image: Arc::new(ClusterImage::empty()),
+            node: BrokerId::new(1),
+            controller: None,
+            raft: None,
+            replicas: vec![replica],
+            groups: BTreeMap::from([("Stable", 2)]),
+            connections: 4,
+            has_partitions: true,
+        }
+    }
+
+    #[track_caller]
+    fn has(text: &str, lines: &[&str]) {
+        for line in lines {
+            assert!(text.lines().any(|found| found == *line), "{line} is not in\n{text}");
+        }
+    }
+
+    #[test]
+    fn times_are_those_since_the_last_scrape() {
+        let (mut seen, api) = (Seen::default(), PerApi::new(ApiKey::Fetch, Latency::default()));
+        api.total.observe(Duration::from_secs(1));
+        render(&mut seen, &figures(0, 0), &[&api]);
+        for _ in 0..4 {
+            api.total.observe(Duration::from_micros(90));
+            api.local.observe(Duration::from_micros(30));
+        }
+        let text = render(&mut seen, &figures(0, 0), &[&api]);
+        has(
+            &text,
+            &[
+                "kafka_network_requestmetrics_requests_total{request=\"Fetch\"} 5",
+                "kafka_network_requestmetrics_totaltimems{request=\"Fetch\",quantile=\"0.99\"} 0.1",
+                "kafka_network_requestmetrics_localtimems{request=\"Fetch\",quantile=\"0.99\"} 0.05",
+            ],
+        );
+    }
+
+    #[test]
+    fn partitions_are_told_of_where_that_is_wanted() {
+        let text = render(&mut Seen::default(), &figures(7, 900), &[]);
+        has(
+            &text,
+            &[
+                "kafka_server_replicamanager_underreplicatedpartitions 1",
+                "kafka_server_replicamanager_atminisrpartitioncount 1",
+                "kafka_coordinator_group_groupmetadatamanager_numgroupsstable 2",
+                "kafka_log_log_size{topic=\"orders\",partition=\"3\"} 900",
+                "kafka_cluster_partition_underreplicated{topic=\"orders\",partition=\"3\"} 1",
+            ],
+        );
+        let few = KafkaFigures { has_partitions: false, ..figures(7, 900) };
+        assert!(!render(&mut Seen::default(), &few, &[]).contains("partition=\""));
+    }
+}

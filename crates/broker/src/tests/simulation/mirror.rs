@@ -1,0 +1,278 @@
+//! A second cluster, of one node, that mirrors the first by a link while both have faults.
+//!
+//! What must hold at any moment: what is mirrored is, batch for batch, what was committed first; and
+//! everything that was acknowledged before the time that the link announces is here. At the end the
+//! topics are taken from their source, however it does, and clients write behind what came.
+
+use super::checks::Oracle;
+use super::clients::{ANSWER, Key};
+use super::nodes::{SECOND, Slot, host};
+use super::plan::{NODES, Plan};
+use crate::node::Node;
+use crate::tests::support::{batch, formatted_in};
+use keld_config::link_option;
+use keld_env::sim::{Crash, Process, Simulation, SplitMix};
+use keld_env::{Address, Clock as _, Monotonic};
+use keld_links::{MIRROR_OPTIONS, Report};
+use keld_metadata::ConfigResourceType;
+use keld_transport::Peer;
+use keld_types::{ErrorCode, PartitionIndex, TopicName, Uuid};
+use keld_wire::messages as wire;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two looks at what is announced.
+const LOOK_EVERY: u32 = 10;
+/// How long what was acknowledged is remembered: longer than a seed has faults.
+const REMEMBERED: usize = 2000;
+/// How long the second cluster may take for an answer.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// See the module.
+pub(super) struct Mirror {
+    pub(super) slot: Slot,
+    /// Somebody makes the link, or has made it.
+    has_link: bool,
+    /// How many batches of a partition were found equal.
+    verified: BTreeMap<Key, usize>,
+    /// What was acknowledged by when.
+    acknowledged: VecDeque<(Monotonic, BTreeMap<Key, i64>)>,
+}
+
+impl Mirror {
+    pub(super) fn new() -> Self {
+        Self {
+            slot: Slot::new(SECOND, formatted_in("bWlycm9yLW1pcnJvci1taQ", SECOND)),
+            has_link: false,
+            verified: BTreeMap::new(),
+            acknowledged: VecDeque::new(),
+        }
+    }
+
+    /// Starts what is to start, and has the link made once there is somebody to make it.
+    pub(super) fn tend(
+        &mut self,
+        simulation: &mut Simulation,
+        plan: &Plan,
+        client: &Process,
+    ) -> Result<(), String> {
+        if self.slot.heals_at.is_some_and(|until| until <= simulation.clock().monotonic()) {
+            self.slot.heal();
+        }
+        if let Some((reason, false)) = self.slot.failure() {
+            return Err(format!("the mirrors' node failed: {reason}"));
+        }
+        self.slot.start(simulation, plan);
+        if !self.has_link && self.slot.node().is_some() {
+            self.has_link = true;
+            let request = link_request();
+            let peer = peer(client);
+            let clock = Arc::clone(&client.env().clock);
+            let make = async move {
+                while !peer.call(request.clone(), ANSWER).await.is_ok_and(is_altered) {
+                    clock.sleep_until(clock.monotonic() + ANSWER / 10).await;
+                }
+            };
+            client.env().spawn.spawn("maker of a link", Box::pin(make));
+        }
+        Ok(())
+    }
+
+    /// A fault of the second cluster: its machine, or the way to it.
+    pub(super) fn fault(
+        &mut self,
+        random: &mut SplitMix,
+        until: Monotonic,
+    ) -> Option<&'static str> {
+        match random.below(3) {
+            0 => self.slot.end(&Crash::Killed, until).then_some("kill"),
+            1 => self.slot.end(&Crash::PowerLossAll, until).then_some("power loss"),
+            _ => {
+                let is_paused = self.slot.pause();
+                self.slot.heals_at = Some(until);
+                is_paused.then_some("pause")
+            }
+        }
+    }
+
+    /// Looks at what is mirrored, and at what is announced.
+    pub(super) fn look(
+        &mut self,
+        oracle: &Oracle,
+        acknowledged: &BTreeMap<Key, i64>,
+        now: Monotonic,
+        looks: u32,
+    ) -> Result<(), String> {
+        if !looks.is_multiple_of(LOOK_EVERY) {
+            return Ok(());
+        }
+        self.acknowledged.push_back((now, acknowledged.clone()));
+        if self.acknowledged.len() > REMEMBERED {
+            self.acknowledged.pop_front();
+        }
+        let Some(node) = self.slot.node().cloned() else { return Ok(()) };
+        if self.slot.life().is_some_and(|life| life.is_paused) {
+            return Ok(());
+        }
+        for key in oracle.plan.keys() {
+            let verified = self.verified.entry(key).or_default();
+            *verified += oracle.compare_mirror(key, *verified, &node)?;
+        }
+        for line in node.links.report("first").into_iter().flatten() {
+            let Report::Partition(told) = line else { continue };
+            if let Ok(behind_ms) = u64::try_from(told.behind_ms) {
+                self.check_announced(&node, &told.topic, told.index, behind_ms, now)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// All that was acknowledged before a time is here.
+    fn check_announced(
+        &self,
+        node: &Node,
+        topic: &str,
+        index: i32,
+        behind_ms: u64,
+        now: Monotonic,
+    ) -> Result<(), String> {
+        let Some(end) = end_of(node, topic, index) else { return Ok(()) };
+        let since = now.saturating_sub(Duration::from_millis(behind_ms));
+        let at = topic.strip_prefix('t').and_then(|at| at.parse().ok());
+        let Some(key) = at.map(|at: usize| (at, index)) else { return Ok(()) };
+        let known = self.acknowledged.iter().rev().find(|(at, _)| *at < since);
+        let wanted = known.and_then(|(_, ends)| ends.get(&key)).copied().unwrap_or(0);
+        if end < wanted {
+            return Err(format!(
+                "{topic}-{index}: everything older than {behind_ms} ms is said to be mirrored, {wanted} \
+                 were acknowledged by then, and {end} are here"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether every topic has its mirror.
+    pub(super) fn has_all(&self, plan: &Plan) -> bool {
+        let is_paused = self.slot.life().is_some_and(|life| life.is_paused);
+        let node = self.slot.node().filter(|_| !is_paused);
+        let name = |key: Key| plan.topics[key.0].name.as_str();
+        node.is_some_and(|node| {
+            plan.keys().into_iter().all(|key| end_of(node, name(key), key.1).is_some())
+        })
+    }
+
+    /// Takes the topics from their source, and writes to each partition.
+    pub(super) fn take_over(
+        &mut self,
+        simulation: &mut Simulation,
+        client: &Process,
+        plan: &Plan,
+    ) -> Result<(), String> {
+        let keys = plan.keys();
+        let name = |key: Key| plan.topics[key.0].name.as_str();
+        let node = self.slot.node().cloned().ok_or("the node has gone")?;
+        let peer = peer(client);
+        let topics = plan.topics.iter().map(|topic| topic.name.as_str());
+        let (request, ask) = (failover_request(topics), peer.clone());
+        let altered = async move { ask.call(request, PATIENCE).await };
+        let altered = simulation.run(client, altered).map_err(|stall| stall.to_string())?;
+        if !altered.map_err(|error| error.to_string()).is_ok_and(is_altered) {
+            return Err("the failover was refused".to_owned());
+        }
+        for key in keys {
+            let end = end_of(&node, name(key), key.1).ok_or("the partition has gone")?;
+            let id = node.image().topic(&TopicName::new(name(key))).map(|topic| topic.id.uuid());
+            let (topic, id, ask) = (name(key).to_owned(), id.unwrap_or(Uuid::ZERO), peer.clone());
+            let written = async move {
+                ask.call_with(PATIENCE, |version| write_request((&topic, id), key.1, version)).await
+            };
+            let written = simulation.run(client, written).map_err(|stall| stall.to_string())?;
+            let written: wire::ProduceResponse = written.map_err(|error| error.to_string())?;
+            let answer = written.responses.iter().flat_map(|topic| &topic.partition_responses);
+            let answer = answer.map(|it| (it.error_code, it.base_offset)).next();
+            if answer != Some((ErrorCode::NONE, end)) {
+                return Err(format!("{}-{}: {answer:?} where {end} is next", name(key), key.1));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn end_of(node: &Node, topic: &str, index: i32) -> Option<i64> {
+    let partition = node.partitions.partition(topic, PartitionIndex::new(index))?;
+    partition.with_log(|log| log.log_end_offset().get())
+}
+
+fn peer(client: &Process) -> Peer {
+    Peer::new(client.env(), "operator", Address { host: host(SECOND), port: 9092 })
+}
+
+/// Changes options of a topic, or of all brokers.
+fn altering(
+    resource_type: ConfigResourceType,
+    name: &str,
+    options: impl Iterator<Item = (String, Option<String>)>,
+) -> wire::incremental_alter_configs_request::AlterConfigsResource {
+    use wire::incremental_alter_configs_request as request;
+    let option = |(name, value): (String, Option<String>)| request::AlterableConfig {
+        name: name.into(),
+        config_operation: value.is_none().into(),
+        value: value.map(Into::into),
+        ..Default::default()
+    };
+    request::AlterConfigsResource {
+        resource_type: resource_type.id(),
+        resource_name: name.into(),
+        configs: options.map(option).collect(),
+        ..Default::default()
+    }
+}
+
+fn link_request() -> wire::IncrementalAlterConfigsRequest {
+    let servers: Vec<String> = (1..=NODES).map(|id| format!("{}:9092", host(id))).collect();
+    let options = [("bootstrap.servers", servers.join(",")), ("topics", "t*".to_owned())];
+    let options = options.map(|(name, value)| (link_option("first", name), Some(value)));
+    wire::IncrementalAlterConfigsRequest {
+        resources: vec![altering(ConfigResourceType::Broker, "", options.into_iter())],
+        ..Default::default()
+    }
+}
+
+fn failover_request<'a>(
+    topics: impl Iterator<Item = &'a str>,
+) -> wire::IncrementalAlterConfigsRequest {
+    let ended = |name| {
+        let options = MIRROR_OPTIONS.into_iter().map(|option| (option.to_owned(), None));
+        altering(ConfigResourceType::Topic, name, options)
+    };
+    wire::IncrementalAlterConfigsRequest {
+        resources: topics.map(ended).collect(),
+        ..Default::default()
+    }
+}
+
+fn write_request((topic, id): (&str, Uuid), index: i32, version: i16) -> wire::ProduceRequest {
+    use wire::produce_request as request;
+    let partition = request::PartitionProduceData {
+        index,
+        records: Some(batch(&["own"]).into()),
+        ..Default::default()
+    };
+    let mut data =
+        request::TopicProduceData { partition_data: vec![partition], ..Default::default() };
+    match version {
+        ..=12 => data.name = topic.into(),
+        _ => data.topic_id = id,
+    }
+    wire::ProduceRequest {
+        acks: -1,
+        timeout_ms: 2000,
+        topic_data: vec![data],
+        ..Default::default()
+    }
+}
+
+fn is_altered(answer: wire::IncrementalAlterConfigsResponse) -> bool {
+    answer.responses.iter().all(|it| it.error_code.is_none())
+}

@@ -1,0 +1,137 @@
+//! Pipes and classes as files.
+//!
+//! ```text
+//! pipes/web.properties     source=http
+//! classes.properties       critical.levels=fatal,error,audit
+//! ```
+
+use std::collections::BTreeMap;
+
+use keld_pipes::{Change, Classes, Kinds, Pipe, State};
+
+use super::setting::Setting;
+use crate::failure::Failure;
+
+type Settings = BTreeMap<String, String>;
+
+/// What must change in pipes, or in the classes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct PipeChange {
+    /// For people.
+    pub(super) what: String,
+    pub(super) verb: &'static str,
+    /// What changes in it, without what nobody is to see.
+    pub(super) settings: Vec<Setting>,
+    pub(super) change: Change,
+}
+
+/// How the pipes of a cluster differ from the files.
+#[derive(Default, Debug)]
+pub(super) struct Differences {
+    pub(super) changes: Vec<PipeChange>,
+    /// Pipes that no file names.
+    pub(super) others: Vec<String>,
+}
+
+/// Compares files with what is there.
+pub(super) fn differences(
+    pipes: Option<&BTreeMap<String, Settings>>,
+    classes: Option<&Settings>,
+    there: &State,
+    kinds: Kinds,
+) -> Result<Differences, Failure> {
+    let mut found = Differences::default();
+    if let Some(settings) = classes {
+        let wanted = Classes::parse(settings)
+            .map_err(|reason| Failure::failed(format!("classes.properties: {reason}")))?;
+        let details = compared(&there.classes.settings(), &wanted.settings());
+        if !details.is_empty() {
+            let (what, change) =
+                ("classes of events".to_owned(), Change::Classes(settings.clone()));
+            found.changes.push(PipeChange { what, verb: "change", settings: details, change });
+        }
+    }
+    for (name, settings) in pipes.into_iter().flatten() {
+        let wrong = |reason| Failure::failed(format!("pipes/{name}.properties: {reason}"));
+        let wanted = Pipe::parse(name, settings, kinds).map_err(wrong)?;
+        let present = there.pipes.get(name);
+        if present.is_some_and(|present| present.settings == *settings) {
+            continue;
+        }
+        let shown = present.and_then(|it| Pipe::parse(name, &it.settings, kinds).ok());
+        let shown = shown.map(|pipe| pipe.shown()).unwrap_or_default();
+        found.changes.push(PipeChange {
+            what: format!("pipe {name}"),
+            verb: if present.is_some() { "change" } else { "create" },
+            settings: compared(&shown, &wanted.shown()),
+            change: Change::Declare {
+                name: name.clone(),
+                settings: settings.clone(),
+                is_replaced: true,
+            },
+        });
+    }
+    if let Some(pipes) = pipes {
+        let others = there.pipes.keys().filter(|name| !pipes.contains_key(*name));
+        found.others = others.cloned().collect();
+    }
+    Ok(found)
+}
+
+/// The change by which a pipe goes that no file names.
+pub(super) fn deletion(name: &str) -> PipeChange {
+    let change = Change::Delete(name.to_owned());
+    PipeChange { what: format!("pipe {name}"), verb: "delete", settings: Vec::new(), change }
+}
+
+fn compared(from: &Settings, to: &Settings) -> Vec<Setting> {
+    let names = from.keys().chain(to.keys().filter(|name| !from.contains_key(*name)));
+    let settings = names.map(|name| Setting {
+        name: name.clone(),
+        from: from.get(name).cloned(),
+        to: to.get(name).cloned(),
+    });
+    settings.filter(|setting| setting.from != setting.to).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_pipes::{Declared, Form, Kind, Setting as Known};
+
+    use super::*;
+
+    const WEB: Kind = Kind {
+        name: "web",
+        about: "",
+        settings: &[Known { name: "token", default: Some(""), form: Form::Secret, about: "" }],
+    };
+    const KINDS: Kinds = Kinds { sources: &[&WEB], sinks: &[] };
+
+    fn settings(text: &str) -> Settings {
+        let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn only_what_differs_is_changed_and_secrets_are_not_told() {
+        let declared = |text| Declared { settings: settings(text), is_paused: false };
+        let pipes = [("same", "source=web"), ("other", "source=web"), ("old", "source=web to=a")];
+        let pipes = pipes.map(|(name, text)| (name.to_owned(), declared(text)));
+        let there = State { pipes: pipes.into(), ..State::default() };
+        let files = [
+            ("same", settings("source=web")),
+            ("old", settings("source=web to=b source.token=very-secret")),
+        ];
+        let files = files.map(|(name, settings)| (name.to_owned(), settings)).into();
+        let classes = settings("debug.overload=shed");
+        let found = differences(Some(&files), Some(&classes), &there, KINDS).expect("valid");
+        let told: Vec<(&str, usize)> =
+            found.changes.iter().map(|change| (&*change.what, change.settings.len())).collect();
+        assert_eq!(told, [("classes of events", 1), ("pipe old", 2)]);
+        assert!(!format!("{:?}", found.changes[1].settings).contains("very-secret"));
+        assert_eq!(found.others, ["other"]);
+        let wrong = [("x".to_owned(), settings("source=wbe"))].into();
+        let refused = differences(Some(&wrong), None, &there, KINDS).expect_err("no such source");
+        assert!(refused.message().starts_with("pipes/x.properties: "), "{}", refused.message());
+    }
+}

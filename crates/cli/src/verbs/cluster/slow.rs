@@ -1,0 +1,47 @@
+//! `keld cluster slow`: the slowest requests of the last hour, and what they waited for.
+
+use keld_client::Admin;
+use serde_json::{Value, json};
+
+use crate::console::Console;
+use crate::failure::Outcome;
+use crate::moment;
+use crate::output::{Form, Rows};
+use crate::slow::{slowest, spent};
+
+pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Outcome {
+    admin.client().refresh_topics([], false).await?;
+    let requests = slowest(admin).await?;
+    if form == Form::Json {
+        console.json(requests.into());
+        return Ok(());
+    }
+    if requests.is_empty() {
+        console.line("no request of the last hour took a millisecond");
+        return Ok(());
+    }
+    let now = moment::now(admin.client().env().clock.wall_ms());
+    let mut rows =
+        Rows::new(&["took_ms", "api", "spent", "client", "user", "host", "topics", "at", "broker"]);
+    for request in requests {
+        let of = |name: &str| request[name].clone();
+        let text = |name: &str| match &request[name] {
+            Value::String(text) if text.is_empty() => Value::Null,
+            other => other.clone(),
+        };
+        let at = moment::shown(request["at_ms"].as_i64().unwrap_or_default(), &now);
+        rows.push(vec![
+            of("took_ms"),
+            of("api"),
+            json!(spent(&request)),
+            text("client"),
+            of("user"),
+            of("host"),
+            of("topics"),
+            json!(at),
+            of("broker"),
+        ]);
+    }
+    rows.print(console, form);
+    Ok(())
+}

@@ -1,0 +1,190 @@
+//! `keld pipe test`: what each step makes of a sample.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+
+use clap::Args;
+use keld_client::{Client, ClientConfig};
+use keld_env::Env;
+use keld_pipes::{Classes, Item, Latest, Pipe, Way};
+use serde_json::{Value, json};
+
+use super::super::{Connect, Shown};
+use crate::console::Console;
+use crate::failure::{Failure, Outcome};
+use crate::files;
+use crate::output::Form;
+use crate::pipes::OpenPipes;
+
+/// A sample is no load.
+const SAMPLE_BYTES_MAX: u64 = 16 << 20;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  echo '{\"level\":\"error\",\"msg\":\"no stock\"}' | keld pipe test shop.properties"
+)]
+pub(in crate::verbs) struct Trial {
+    /// The pipe's file.
+    file: String,
+    /// What its source would read [default: standard input].
+    #[arg(value_name = "SAMPLE")]
+    sample: Option<String>,
+    /// A setting, over those of the file; may stand several times.
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+    /// A file of classes, where they are not those that are built in.
+    #[arg(long, value_name = "FILE")]
+    classes: Option<String>,
+    /// What `enrich` finds in a topic, instead of what the cluster has there: lines of a key, a tab, and a
+    /// value; may stand several times.
+    #[arg(long, value_name = "TOPIC=FILE")]
+    records: Vec<String>,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: Shown,
+}
+
+/// What the steps find that look keys up.
+async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Result<Latest, Failure> {
+    if trial.records.is_empty() && pipe.looked_up().next().is_some() {
+        let admin = trial.connect.admin(env)?;
+        let latest = open(env, admin.client().clone()).latest(pipe).await;
+        let hint = "--records TOPIC=FILE gives records where there is no cluster";
+        return latest.map_err(|reason| Failure::failed(reason).with_hint(hint));
+    }
+    let mut latest = pipe.latest();
+    for given in &trial.records {
+        let wrong = || Failure::usage(format!("--records {given}: write TOPIC=FILE"));
+        let (topic, file) = given.split_once('=').ok_or_else(wrong)?;
+        if !pipe.looked_up().any(|known| known == topic) {
+            return Err(Failure::usage(format!("--records {given}: no step looks into {topic}")));
+        }
+        let failed = |reason: String| Failure::failed(format!("{file}: {reason}"));
+        let text = std::fs::read_to_string(file).map_err(|error| failed(error.to_string()))?;
+        for line in text.lines().filter(|line| !line.is_empty()) {
+            let (key, value) = line
+                .split_once('\t')
+                .ok_or_else(|| failed(format!("there is no tab between key and value: {line}")))?;
+            latest.put(topic, Some(key.as_bytes()), Some(value.as_bytes())).map_err(failed)?;
+        }
+    }
+    Ok(latest)
+}
+
+pub(super) async fn run(
+    console: &mut Console,
+    env: &Env,
+    trial: Trial,
+    open: OpenPipes,
+) -> Outcome {
+    // Nobody is connected to.
+    let pipes = open(env, Client::lazy(env.clone(), ClientConfig::new(Vec::new())));
+    let classes = match &trial.classes {
+        None => Classes::default(),
+        Some(file) => Classes::parse(files::properties(Some(file))?.as_map())
+            .map_err(|reason| Failure::failed(format!("{file}: {reason}")))?,
+    };
+    let pipe = super::read(&*pipes, &trial.file, &trial.settings, &classes)?;
+    let latest = latest(env, &trial, &pipe, open).await?;
+    let mut sample = Vec::new();
+    match &trial.sample {
+        Some(file) => {
+            sample = std::fs::read(file)
+                .map_err(|error| Failure::failed(format!("cannot read {file}: {error}")))?;
+        }
+        None => {
+            let input = console.take_input().ok_or(Failure::Silent)?;
+            input.take(SAMPLE_BYTES_MAX).read_to_end(&mut sample)?;
+        }
+    }
+    let now_ns = env.clock.wall_ms().saturating_mul(1_000_000);
+    let items = pipes.sample(&pipe, &sample, now_ns);
+    let items = items.map_err(|reason| Failure::failed(format!("the sample: {reason}")))?;
+    if items.is_empty() {
+        return Err(Failure::failed("there is nothing in the sample"));
+    }
+    let mut all = Vec::new();
+    for item in items {
+        let told = follow(&pipe, &classes, &latest, item);
+        match trial.shown.form() {
+            Form::Table => told.lines().iter().for_each(|line| console.line(line)),
+            Form::Json => all.push(told.json()),
+        }
+    }
+    if trial.shown.form() == Form::Json {
+        console.json(Value::from(all));
+    }
+    Ok(())
+}
+
+/// What became of an item.
+struct Told {
+    /// As it came, and then after each step.
+    steps: Vec<(String, String)>,
+    end: BTreeMap<&'static str, String>,
+}
+
+fn follow(pipe: &Pipe, classes: &Classes, latest: &Latest, mut item: Item) -> Told {
+    let mut steps = vec![(String::new(), item.text().into_owned())];
+    let mut end = BTreeMap::new();
+    for step in &pipe.steps {
+        let result = step.apply(&mut item, latest);
+        let text = match &result {
+            Ok(true) => item.text().into_owned(),
+            Ok(false) => "goes no further".to_owned(),
+            Err(reason) => format!("goes to {}: {reason}", pipe.errors),
+        };
+        steps.push((step.text.clone(), text));
+        if result != Ok(true) {
+            return Told { steps, end };
+        }
+    }
+    match &pipe.way {
+        Way::In { .. } => {
+            let class = pipe.class_of(classes, &item);
+            end.insert("topic", pipe.topic_of(class, &item).0);
+            end.insert("class", class.name.clone());
+        }
+        Way::Out { kind, .. } => {
+            end.insert("sink", kind.name.to_owned());
+        }
+    }
+    if let Some(key) = &item.key {
+        end.insert("key", String::from_utf8_lossy(key).into_owned());
+    }
+    Told { steps, end }
+}
+
+impl Told {
+    fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut last = "";
+        for (step, text) in &self.steps {
+            if !step.is_empty() {
+                lines.push(format!("  {step}"));
+            }
+            if text != last {
+                lines.push(text.clone());
+            }
+            last = text;
+        }
+        let end = self.end.iter().map(|(name, value)| format!("{name} {value}"));
+        if !self.end.is_empty() {
+            lines.push(format!("  -> {}", end.collect::<Vec<_>>().join(", ")));
+        }
+        lines.push(String::new());
+        lines
+    }
+
+    fn json(&self) -> Value {
+        let value = |text: &str| serde_json::from_str(text).unwrap_or_else(|_| json!(text));
+        let steps =
+            self.steps.iter().map(|(step, text)| json!({ "step": step, "value": value(text) }));
+        let mut told = json!({ "steps": steps.collect::<Vec<_>>() });
+        for (name, text) in &self.end {
+            told[*name] = json!(text);
+        }
+        told
+    }
+}

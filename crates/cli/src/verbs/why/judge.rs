@@ -1,0 +1,280 @@
+//! What follows from what was seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use keld_client::TopicDescription;
+use keld_types::TopicPartition;
+
+use super::Cause;
+use super::day::Days;
+use super::keys::HotKey;
+use super::seen::{ClientSeen, QuotaSeen, Seen};
+use crate::verbs::group::Open;
+
+/// Somebody waits in so many of a hundred looks: it matters.
+const AWAITED_PERCENT_MIN: i64 = 5;
+
+/// What is behind at least so many of a hundred waits is their reason.
+const REASON_PERCENT_MIN: i64 = 50;
+
+/// An open transaction that was silent for so long holds readers up.
+const SILENT_MS_MIN: i64 = 3_000;
+
+/// A quota is used up from here on.
+const QUOTA_PERCENT_MIN: i64 = 100;
+
+/// What a topic is judged by.
+pub(super) struct Facts<'a> {
+    pub(super) topic: &'a TopicDescription,
+    pub(super) seen: &'a Seen,
+    pub(super) open: &'a BTreeMap<TopicPartition, Open>,
+    pub(super) key: Option<&'a HotKey>,
+    pub(super) wall_ms: i64,
+    pub(super) cluster: &'a Days,
+}
+
+/// `1 partition`, `2 partitions`.
+fn count(number: usize, what: &str) -> String {
+    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Everything that holds a topic up, the worst first.
+pub(super) fn topic(facts: &Facts<'_>) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    causes.extend(leaderless(facts.topic));
+    causes.extend(waits(facts));
+    causes.extend(quotas(facts.seen, &Days::default()));
+    causes.extend(hot(facts));
+    causes.extend(transactions(facts));
+    causes.extend(out_of_sync(facts));
+    causes
+}
+
+fn leaderless(topic: &TopicDescription) -> Option<Cause> {
+    let count = topic.partitions.iter().filter(|partition| partition.leader.is_none()).count();
+    (count > 0).then(|| Cause {
+        kind: "leader",
+        what: format!(
+            "{} of {} have no leader: nobody can read or write there",
+            count,
+            topic.partitions.len()
+        ),
+        next: "`keld cluster health` says which broker has their records".to_owned(),
+        since_ms: None,
+    })
+}
+
+/// Whom producers wait for: disks, and followers.
+fn waits(facts: &Facts<'_>) -> Vec<Cause> {
+    let partitions = &facts.seen.partitions;
+    let looks: i64 = partitions.iter().map(|partition| partition.looks).max().unwrap_or_default();
+    let busiest = partitions.iter().map(|partition| partition.awaited).max().unwrap_or_default();
+    let awaited: i64 = partitions.iter().map(|partition| partition.awaited).sum();
+    if busiest * 100 < looks * AWAITED_PERCENT_MIN || awaited == 0 {
+        return Vec::new();
+    }
+    let (mut disks, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
+    for partition in partitions {
+        *disks.entry(partition.leader).or_default() += partition.disk;
+        for (id, looks) in &partition.replicas {
+            *replicas.entry(*id).or_default() += looks;
+        }
+    }
+    let part = |looks: i64| looks * 100 / awaited;
+    let mut causes = Vec::new();
+    for (id, looks) in replicas.into_iter().filter(|(_, looks)| part(*looks) >= REASON_PERCENT_MIN)
+    {
+        causes.push((
+            looks,
+            Cause {
+                kind: "follower",
+                what: format!(
+                    "producers wait for broker {id}: its copy was missing in {} of 100 waits",
+                    part(looks).min(100)
+                ),
+                next: format!(
+                    "`keld cluster health`; look at disk, network and load of broker {id}"
+                ),
+                since_ms: None,
+            },
+        ));
+    }
+    for (id, looks) in disks.into_iter().filter(|(_, looks)| part(*looks) >= REASON_PERCENT_MIN) {
+        let round_us = facts.seen.disks.get(&id).copied().unwrap_or_default();
+        let slow = facts.cluster.last("sync_us");
+        causes.push((looks, Cause {
+            kind: "disk",
+            what: format!(
+                "producers wait for the disk of broker {id}, where a sync takes {}.{} ms: {} of 100 waits",
+                round_us / 1_000, round_us % 1_000 / 100, part(looks).min(100)
+            ),
+            next: "let producers write larger batches (`linger.ms`, `batch.size`), which share a sync, or use a faster disk; `keld.durability=replicated` waits for copies instead".to_owned(),
+            since_ms: facts.cluster.since("sync_us", |us| us > 0 && us * 2 >= slow),
+        }));
+    }
+    causes.sort_by_key(|(looks, _)| -looks);
+    causes.into_iter().map(|(_, cause)| cause).collect()
+}
+
+/// Clients that were told to wait, and limits of topics that are used up.
+pub(super) fn quotas(seen: &Seen, days: &Days) -> Vec<Cause> {
+    let since_ms = days.since("quota_percent", |percent| percent >= 100);
+    let mut paused: BTreeMap<(&str, &str, &str, i64), i64> = BTreeMap::new();
+    for ClientSeen { client, user, paused_ms, quota, limit, .. } in &seen.clients {
+        *paused.entry((client, user, quota, *limit)).or_default() += paused_ms;
+    }
+    let mut causes = Vec::new();
+    for ((client, user, quota, limit), ms) in paused.into_iter().filter(|(_, ms)| *ms > 0) {
+        causes.push(Cause {
+            kind: "quota",
+            what: format!(
+                "client {client} ({user}) has used up its quota {quota}={limit}: it was told to wait {ms} ms in {} ms",
+                seen.watched_ms
+            ),
+            next: "`keld kafka-configs --describe --entity-type clients --entity-type users` shows quotas".to_owned(),
+            since_ms,
+        });
+    }
+    let of_topics = seen.quotas.iter().filter_map(|quota| Some((quota, quota.topic.as_ref()?)));
+    for (QuotaSeen { quota, limit, percent, .. }, topic) in of_topics {
+        if *percent >= QUOTA_PERCENT_MIN {
+            causes.push(Cause {
+                kind: "quota",
+                what: format!("topic {topic} has used up what its {quota} allows: {limit} bytes a second at each broker"),
+                next: format!("`keld config get topic:{topic}` shows the limit"),
+                since_ms: None,
+            });
+        }
+    }
+    causes
+}
+
+fn hot(facts: &Facts<'_>) -> Option<Cause> {
+    let (seen, partitions) = (facts.seen, facts.topic.partitions.len());
+    let hot = seen.hot()?;
+    let percent = hot.written * 100 / seen.written().max(1);
+    let name = hot.of(&facts.topic.name);
+    let (kind, by_key) = match facts.key {
+        Some(HotKey { key, percent }) => {
+            ("key", format!("; {percent} of 100 have the key “{key}”"))
+        }
+        None => ("partition", String::new()),
+    };
+    Some(Cause {
+        kind,
+        what: format!("{name}, one of {partitions}, gets {percent} % of all records{by_key}"),
+        next: match facts.key {
+            Some(_) => "records of a key are always in one partition: add something to the key that tells them apart".to_owned(),
+            None => format!("`keld consume {} -p {} --last 100 -f '%k\\n'` shows their keys", name.topic, hot.index),
+        },
+        since_ms: None,
+    })
+}
+
+fn transactions(facts: &Facts<'_>) -> Vec<Cause> {
+    let silent = |open: &&Open| open.hangs || facts.wall_ms - open.last_ms >= SILENT_MS_MIN;
+    let mut seen = BTreeSet::new();
+    let open = facts.open.iter().filter(|(_, open)| silent(open) && seen.insert(open.producer));
+    open.map(|(partition, open)| {
+        let (whose, next) = match &open.id {
+            Some(id) => (
+                format!("the producer {id}"),
+                format!("`keld transaction describe {id}`; `keld transaction abort {id}` ends it"),
+            ),
+            None => (
+                format!("producer id {}", open.producer),
+                format!(
+                    "`keld transaction abort -t {} -p {} --start-offset {}`",
+                    partition.topic, partition.partition, open.start
+                ),
+            ),
+        };
+        Cause {
+            kind: "transaction",
+            what: format!("{partition}: readers of committed records wait for a transaction of {whose}, open from offset {}", open.start),
+            next,
+            since_ms: Some(open.last_ms),
+        }
+    })
+    .collect()
+}
+
+fn out_of_sync(facts: &Facts<'_>) -> Vec<Cause> {
+    let mut behind: BTreeMap<i32, (usize, Option<i64>)> = BTreeMap::new();
+    for (id, ms) in facts.seen.partitions.iter().flat_map(|partition| &partition.out_of_sync) {
+        let (count, longest) = behind.entry(*id).or_default();
+        *count += 1;
+        *longest = (*longest).max(*ms);
+    }
+    behind
+        .into_iter()
+        .map(|(id, (partitions, ms))| Cause {
+            kind: "out-of-sync",
+            what: format!(
+                "broker {id} is out of sync with {}: nobody waits for it, and less can fail",
+                count(partitions, "partition")
+            ),
+            next: "`keld cluster health` says what keeps it out".to_owned(),
+            since_ms: ms.map(|ms| facts.wall_ms - ms),
+        })
+        .collect()
+}
+
+/// What holds the whole cluster up, as far as its figures show it.
+pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let out_of_sync = days.of("out_of_sync").and_then(|day| day.values.last().copied());
+    if let Some(partitions) = out_of_sync.filter(|partitions| *partitions > 0) {
+        causes.push(Cause {
+            kind: "out-of-sync",
+            what: format!(
+                "{} not all replicas in sync",
+                match partitions {
+                    1 => "1 partition has".to_owned(),
+                    partitions => format!("{partitions} partitions have"),
+                }
+            ),
+            next: "`keld cluster health` says what keeps them out".to_owned(),
+            since_ms: days.since("out_of_sync", |partitions| partitions > 0),
+        });
+    }
+    for quota in seen.quotas.iter().filter(|quota| quota.percent >= QUOTA_PERCENT_MIN) {
+        let QuotaSeen { quota: name, user, client, topic, limit, .. } = quota;
+        let whose = match topic {
+            Some(topic) => format!("topic {topic}"),
+            None => format!("client {client} {user}").trim().to_owned(),
+        };
+        causes.push(Cause {
+            kind: "quota",
+            what: format!("{whose} has used up {name}={limit}"),
+            next: format!(
+                "`keld why {}`",
+                topic.as_deref().unwrap_or(if client.is_empty() { user } else { client })
+            ),
+            since_ms: None,
+        });
+    }
+    causes
+}
+
+/// How much is written, for people.
+pub(super) fn traffic(days: &Days) -> String {
+    format!("{} records were written in the last minute", days.last("written"))
+}
+
+/// How writing goes where nothing holds it up.
+pub(super) fn writing(seen: &Seen) -> String {
+    let writes = seen.clients.iter().filter(|client| client.api == "Produce");
+    let (requests, took) = writes.fold((0, 0), |(requests, took), client| {
+        (requests + client.requests, took + client.took_ms)
+    });
+    match (requests, seen.watched_ms) {
+        (_, 0) => "nobody has looked".to_owned(),
+        (0, ms) => format!("nobody wrote in {ms} ms"),
+        (requests, ms) => format!(
+            "{} records came in {ms} ms, and a request to write took {} ms on average",
+            seen.written(),
+            took / requests
+        ),
+    }
+}

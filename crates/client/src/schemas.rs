@@ -1,0 +1,196 @@
+//! The schemas of the registry by the topic `_schemas` itself: no registry has to be reachable.
+//!
+//! ```text
+//! 0  4-byte id  [Protobuf: indexes of the message]  value
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use keld_schemas::{Format, Reference, Schema, message_indexes};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use serde_json::Value;
+
+use crate::{Client, ClientError, SharedLog};
+
+/// How many schemas one may refer to, directly or not.
+const REFERENCES_MAX: usize = 1000;
+
+/// Why a value cannot be read by its schema.
+#[derive(Debug, thiserror::Error)]
+pub enum SchemaFault {
+    /// The cluster does not answer.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The schema is not known, or the value is not as it says.
+    #[error("{0}")]
+    Value(String),
+}
+
+/// Records of the topic by subject and version.
+type Versions = BTreeMap<(String, i64), Value>;
+
+/// The schemas of the default context.
+#[derive(Debug)]
+pub struct Schemas {
+    log: SharedLog,
+    next: Offset,
+    versions: Versions,
+    /// What was read of them, by id.
+    parsed: BTreeMap<i64, Arc<Schema>>,
+}
+
+impl Schemas {
+    /// Reads nothing yet.
+    pub fn new(client: &Client) -> Self {
+        let partition = TopicPartition::new(TopicName::new("_schemas"), PartitionIndex::new(0));
+        let log = SharedLog::new(client, partition);
+        Self { log, next: Offset::ZERO, versions: BTreeMap::new(), parsed: BTreeMap::new() }
+    }
+
+    /// Reads what was registered since the last time.
+    async fn catch_up(&mut self) -> Result<(), ClientError> {
+        let end = match self.log.end().await {
+            Ok(end) => end,
+            // Nobody has registered anything.
+            Err(ClientError::Topic { .. }) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        while self.next < end {
+            let read = self.log.read(self.next, Duration::ZERO).await?;
+            self.next = read.next;
+            for record in read.records {
+                let json = |bytes: &Option<Bytes>| -> Option<Value> {
+                    serde_json::from_slice(bytes.as_deref()?).ok()
+                };
+                let Some(key) = json(&record.key).filter(|key| key["keytype"] == "SCHEMA") else {
+                    continue;
+                };
+                let subject = key["subject"].as_str().unwrap_or_default().to_owned();
+                let version = (subject, key["version"].as_i64().unwrap_or_default());
+                match json(&record.value) {
+                    Some(value) => self.versions.insert(version, value),
+                    None => self.versions.remove(&version),
+                };
+            }
+        }
+        Ok(())
+    }
+
+    /// The schema of an id.
+    pub async fn schema(&mut self, id: i64) -> Result<Arc<Schema>, SchemaFault> {
+        if let Some(schema) = self.parsed.get(&id) {
+            return Ok(Arc::clone(schema));
+        }
+        let is_known = |value: &Value| value["id"] == id;
+        if !self.versions.values().any(is_known) {
+            self.catch_up().await?;
+        }
+        // Other contexts have ids of their own.
+        let mut own = self.versions.iter().filter(|((subject, _), _)| !subject.starts_with(":."));
+        let record = own.find(|(_, value)| is_known(value)).map(|(_, value)| value);
+        let record = record.ok_or_else(|| SchemaFault::Value(Self::not_known(id)))?;
+        let schema = Arc::new(self.parse(record)?);
+        self.parsed.insert(id, Arc::clone(&schema));
+        Ok(schema)
+    }
+
+    /// The id of a subject's latest schema.
+    pub async fn latest(&mut self, subject: &str) -> Result<Option<i64>, SchemaFault> {
+        if self.next == Offset::ZERO {
+            self.catch_up().await?;
+        }
+        let of_subject =
+            self.versions.range((subject.to_owned(), 0)..=(subject.to_owned(), i64::MAX));
+        let latest = of_subject.rev().find(|(_, record)| record["deleted"] != true);
+        Ok(latest.and_then(|(_, record)| record["id"].as_i64()))
+    }
+
+    fn parse(&self, record: &Value) -> Result<Schema, SchemaFault> {
+        let mut references = Vec::new();
+        resolve(&self.versions, record, &mut references);
+        let references: Vec<Reference<'_>> =
+            references.iter().map(|(name, text)| Reference { name, text }).collect();
+        let format = record["schemaType"].as_str().and_then(Format::parse).unwrap_or_default();
+        let text = record["schema"].as_str().unwrap_or_default();
+        Schema::parse_stored(format, text, &references)
+            .map_err(|error| SchemaFault::Value(format!("schema {}: {error}", record["id"])))
+    }
+
+    /// The id of the schema that data name, where they do; ids begin with 1.
+    pub fn id_of(data: &[u8]) -> Option<i32> {
+        let id = data.strip_prefix(&[0])?.first_chunk::<4>()?;
+        Some(i32::from_be_bytes(*id)).filter(|id| *id > 0)
+    }
+
+    /// Why data are not decoded whose schema nobody has registered.
+    pub fn not_known(id: i64) -> String {
+        format!("schema {id} is not known")
+    }
+
+    /// A value as JSON, by the schema that it names, and that schema.
+    pub async fn decode(&mut self, value: &[u8]) -> Result<(String, Arc<Schema>), SchemaFault> {
+        let framed = value.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
+        let reason = "the value does not begin with a 0 and the id of a schema";
+        let (id, payload) = framed.ok_or_else(|| SchemaFault::Value(reason.to_owned()))?;
+        let id = i32::from_be_bytes(*id);
+        let refused = |error| SchemaFault::Value(format!("schema {id}: {error}"));
+        let schema = self.schema(id.into()).await?;
+        let text = match &*schema {
+            Schema::Avro(schema) => schema.read(payload).map_err(refused)?.to_text(),
+            Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
+            Schema::Protobuf(schema) => {
+                let reason = "the indexes of the message are broken";
+                let (indexes, payload) = message_indexes(payload)
+                    .ok_or_else(|| SchemaFault::Value(reason.to_owned()))?;
+                schema.read(&indexes, payload).map_err(refused)?.to_text()
+            }
+        };
+        Ok((text, schema))
+    }
+}
+
+/// The texts that a schema refers to, each after those that it refers to itself.
+fn resolve<'a>(versions: &'a Versions, record: &'a Value, found: &mut Vec<(&'a str, &'a str)>) {
+    for reference in record["references"].as_array().into_iter().flatten() {
+        let name = reference["name"].as_str().unwrap_or_default();
+        if found.len() > REFERENCES_MAX || found.iter().any(|(known, _)| *known == name) {
+            continue;
+        }
+        let subject = reference["subject"].as_str().unwrap_or_default().to_owned();
+        let version = (subject, reference["version"].as_i64().unwrap_or_default());
+        if let Some(record) = versions.get(&version) {
+            // Its place is kept, so that a circle ends.
+            let place = found.len();
+            found.push((name, ""));
+            resolve(versions, record, found);
+            found.remove(place);
+            found.push((name, record["schema"].as_str().unwrap_or_default()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn references_come_after_their_own_even_in_a_circle() {
+        let refers = |names: &[&str]| -> Vec<Value> {
+            let one = |name: &&str| json!({ "name": name, "subject": name, "version": 1 });
+            names.iter().map(one).collect()
+        };
+        let of = |name: &str, names: &[&str]| {
+            let record =
+                json!({ "schema": format!("text of {name}"), "references": refers(names) });
+            ((name.to_owned(), 1), record)
+        };
+        let versions = Versions::from([of("a", &["b", "c"]), of("b", &["c"]), of("c", &["b"])]);
+        let mut found = Vec::new();
+        resolve(&versions, &versions[&("a".to_owned(), 1)], &mut found);
+        assert_eq!(found, [("c", "text of c"), ("b", "text of b")]);
+    }
+}

@@ -1,0 +1,36 @@
+//! Where metrics and traces go by OTLP. What is not set here is asked of the environment.
+
+use std::time::Duration;
+
+use crate::parsed::Parsed;
+use crate::properties::Properties;
+use crate::protection::Secret;
+
+/// See the module.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct OtlpConfig {
+    /// `keld.otlp.endpoint`
+    pub endpoint: Option<String>,
+    /// `keld.otlp.headers`
+    pub headers: Option<Secret>,
+    /// `keld.otlp.metrics.interval.ms`
+    pub interval: Option<Duration>,
+    /// `keld.otlp.traces.ratio`
+    pub ratio: Option<f64>,
+}
+
+impl OtlpConfig {
+    pub(super) fn new(parsed: &Parsed, given: &Properties) -> Self {
+        let interval = || parsed.int("keld.otlp.metrics.interval.ms");
+        let interval = given.contains("keld.otlp.metrics.interval.ms").then(interval);
+        let ratio = || parsed.double("keld.otlp.traces.ratio");
+        Self {
+            endpoint: given
+                .contains("keld.otlp.endpoint")
+                .then(|| parsed.text("keld.otlp.endpoint").trim().to_owned()),
+            headers: parsed.secret("keld.otlp.headers").map(Secret::from),
+            interval: interval.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
+            ratio: given.contains("keld.otlp.traces.ratio").then(ratio),
+        }
+    }
+}

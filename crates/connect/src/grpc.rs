@@ -1,0 +1,107 @@
+//! Calls by gRPC, which are requests of HTTP/2: a message each way, and in the end a status.
+//!
+//! ```text
+//! u8 whether it is packed | u32 length | message
+//! ```
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use http_body_util::{BodyExt as _, Full};
+
+use crate::web::{Reason, Unfit, field, unpacked};
+
+/// A message with nothing in it.
+const NOTHING: [u8; 5] = [0; 5];
+
+/// The status of a call that has done what it should.
+const DONE: u16 = 0;
+
+/// Whether a request is a call.
+pub(crate) fn is_call(headers: &HeaderMap) -> bool {
+    field(headers, header::CONTENT_TYPE).starts_with("application/grpc")
+}
+
+/// The one message of a call.
+pub(crate) fn message(
+    headers: &HeaderMap,
+    body: &[u8],
+    bytes_max: usize,
+) -> Result<Vec<u8>, Unfit> {
+    let unfit = |status, reason: &str| Unfit(status, reason.to_owned());
+    let wrong = || unfit(StatusCode::BAD_REQUEST, "the call has not one whole message");
+    let ([is_packed, length @ ..], message) = body.split_first_chunk::<5>().ok_or_else(wrong)?;
+    if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
+        return Err(wrong());
+    }
+    match (is_packed, headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
+        (0, _) => Ok(message.to_vec()),
+        (1, Some(b"gzip")) => unpacked(message, bytes_max),
+        _ => {
+            let text = "messages come as they are, or by gzip";
+            Err(unfit(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+        }
+    }
+}
+
+/// The status that says the same as an answer by HTTP. Exporters of OpenTelemetry send again what was
+/// answered by 4 and 14.
+fn status(answer: StatusCode) -> u16 {
+    match answer.as_u16() {
+        200 => DONE,
+        400 => 3,
+        401 => 16,
+        403 => 7,
+        404 | 405 | 415 => 12,
+        408 => 4,
+        413 => 8,
+        503 => 14,
+        _ => 13,
+    }
+}
+
+/// Answers a call as a request by HTTP would have been answered.
+pub(crate) fn answer(response: &Response) -> Response {
+    let status = status(response.status());
+    let mut trailers = HeaderMap::new();
+    trailers.insert("grpc-status", status.into());
+    if let Some(Reason(reason)) = response.extensions().get() {
+        let letters = reason.bytes().map(|byte| match byte {
+            b'%' | ..b' ' | 0x7f.. => format!("%{byte:02X}"),
+            _ => char::from(byte).to_string(),
+        });
+        if let Ok(text) = HeaderValue::try_from(letters.collect::<String>()) {
+            trailers.insert("grpc-message", text);
+        }
+    }
+    let head = [
+        (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
+        (header::HeaderName::from_static("grpc-accept-encoding"), HeaderValue::from_static("gzip")),
+    ];
+    let body = Full::from(if status == DONE { &NOTHING[..] } else { &[] });
+    let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
+    (head, Body::new(body)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::outlet::Refused;
+    use crate::web::{later, refusal};
+    use futures_util::FutureExt as _;
+
+    #[test]
+    fn what_may_come_again_is_told_so() {
+        let told = |response: &Response| {
+            let body = answer(response).into_body().collect().now_or_never();
+            let trailers = body.expect("it is there").expect("whole").trailers().cloned();
+            let trailers = trailers.expect("trailers");
+            let text = |name: &str| trailers[name].to_str().expect("text").to_owned();
+            (text("grpc-status"), text("grpc-message"))
+        };
+        assert_eq!(told(&later(&Refused::Busy)).0, "14");
+        let refused = refusal(StatusCode::BAD_REQUEST, "100 % żółw");
+        let reason = "100 %25 %C5%BC%C3%B3%C5%82w".to_owned();
+        assert_eq!(told(&refused), ("3".to_owned(), reason));
+    }
+}

@@ -1,0 +1,51 @@
+//! What sources and sinks there are. A new one has a line here.
+
+use keld_pipes::{Kind, Kinds};
+
+use crate::interface::{SinkKind, Source};
+use crate::{sinks, sources};
+
+/// All kinds, for declarations.
+pub const KINDS: Kinds = Kinds {
+    sources: &[
+        sources::http::SOURCE.kind,
+        sources::file::SOURCE.kind,
+        sources::syslog::SOURCE.kind,
+        sources::otlp::SOURCE.kind,
+        sources::postgres::SOURCE.kind,
+        sources::generate::SOURCE.kind,
+    ],
+    sinks: &[
+        sinks::table::SINK.kind,
+        sinks::postgres::SINK.kind,
+        sinks::opensearch::SINK.kind,
+        sinks::file::SINK.kind,
+        sinks::http::SINK.kind,
+    ],
+};
+
+const SOURCES: [Source; 6] = [
+    sources::http::SOURCE,
+    sources::file::SOURCE,
+    sources::syslog::SOURCE,
+    sources::otlp::SOURCE,
+    sources::postgres::SOURCE,
+    sources::generate::SOURCE,
+];
+const SINKS: [SinkKind; 5] = [
+    sinks::table::SINK,
+    sinks::postgres::SINK,
+    sinks::opensearch::SINK,
+    sinks::file::SINK,
+    sinks::http::SINK,
+];
+
+/// The source of a kind.
+pub(crate) fn source(kind: &Kind) -> Option<Source> {
+    SOURCES.into_iter().find(|source| source.kind.name == kind.name)
+}
+
+/// The sink of a kind.
+pub(crate) fn sink(kind: &Kind) -> Option<SinkKind> {
+    SINKS.into_iter().find(|sink| sink.kind.name == kind.name)
+}

@@ -1,0 +1,73 @@
+//! Tasks that end with the pipe that started them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_env::{Bell, BoxFuture, Env, Spawn};
+use tokio_util::sync::CancellationToken;
+
+/// Whatever is started through its environment ends when it is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Leash(CancellationToken);
+
+#[derive(Debug)]
+struct Leashed {
+    spawn: Arc<dyn Spawn>,
+    end: CancellationToken,
+}
+
+impl Leash {
+    pub(crate) fn env(&self, env: &Env) -> Env {
+        let spawn = Leashed { spawn: Arc::clone(&env.spawn), end: self.0.clone() };
+        Env { spawn: Arc::new(spawn), ..env.clone() }
+    }
+}
+
+impl Drop for Leash {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
+}
+
+impl Leashed {
+    fn bound(&self, task: BoxFuture<()>) -> BoxFuture<()> {
+        let end = self.end.clone();
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = end.cancelled() => {}
+                () = task => {}
+            }
+        })
+    }
+}
+
+impl Spawn for Leashed {
+    fn workers(&self) -> usize {
+        self.spawn.workers()
+    }
+
+    fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
+        self.spawn.spawn(name, self.bound(task));
+    }
+
+    fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>) {
+        self.spawn.spawn_on(worker, name, self.bound(task));
+    }
+
+    fn blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
+        self.spawn.blocking(name, work)
+    }
+
+    fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
+        self.spawn.urgent(name, work);
+    }
+
+    fn pause(&self, duration: Duration) {
+        self.spawn.pause(duration);
+    }
+
+    fn bell(&self) -> Arc<dyn Bell> {
+        self.spawn.bell()
+    }
+}

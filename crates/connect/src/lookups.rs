@@ -1,0 +1,202 @@
+//! Topics in which steps look keys up: read to their ends, then followed. Whoever asks before that waits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use keld_client::{Client, ClientError, Consumer, ConsumerConfig, OffsetReset, Schemas, SharedLog};
+use keld_pipes::{Item, Latest, Payload, Pipe};
+use keld_record::RecordError;
+use keld_transport::timer;
+use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
+use tokio::sync::watch;
+
+use crate::decoding::decode;
+
+/// How long one look for new records takes.
+const POLL: Duration = Duration::from_secs(1);
+
+/// How often is looked whether the topics are still the same.
+const LOOK: Duration = Duration::from_secs(30);
+
+/// The pause while a partition has no leader.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Bytes that are read at once.
+const READ_BYTES_MAX: i32 = 1 << 20;
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub(crate) struct Lookups {
+    pipe: Arc<Pipe>,
+    latest: RwLock<Latest>,
+    is_read: watch::Sender<bool>,
+}
+
+/// Topics by what tells them from others that had their names before, with their partitions.
+type Topics = Vec<(TopicId, Vec<TopicPartition>)>;
+
+/// Topics as they are now, and where each partition goes on.
+struct Read {
+    latest: Latest,
+    topics: Topics,
+    next: BTreeMap<TopicPartition, Offset>,
+}
+
+impl Lookups {
+    pub(crate) fn new(pipe: &Arc<Pipe>) -> Self {
+        let is_asked = pipe.looked_up().next().is_some();
+        Self {
+            pipe: Arc::clone(pipe),
+            latest: RwLock::new(pipe.latest()),
+            is_read: watch::Sender::new(!is_asked),
+        }
+    }
+
+    /// Completes when all topics were read.
+    pub(crate) async fn ready(&self) {
+        if !*self.is_read.borrow() {
+            // Its sender is here.
+            self.is_read.subscribe().wait_for(|is_read| *is_read).await.ok();
+        }
+    }
+
+    /// Carries out the steps of the pipe, as [`Pipe::carry`] does.
+    pub(crate) fn carry(&self, item: &mut Item) -> Result<bool, (String, String)> {
+        self.pipe.carry(item, &self.latest.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Keeps the topics up to date, until it fails.
+    pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, String> {
+        if self.pipe.looked_up().next().is_none() {
+            return std::future::pending().await;
+        }
+        loop {
+            let Read { latest, topics, next } = read(client, &self.pipe).await?;
+            *self.latest.write().unwrap_or_else(PoisonError::into_inner) = latest;
+            self.is_read.send_replace(true);
+            self.follow(client, &topics, next).await?;
+        }
+    }
+
+    /// Takes what comes behind these offsets, until the topics are others.
+    async fn follow(
+        &self,
+        client: &Client,
+        topics: &Topics,
+        next: BTreeMap<TopicPartition, Offset>,
+    ) -> Result<(), String> {
+        let config = ConsumerConfig {
+            isolation: IsolationLevel::ReadCommitted,
+            offset_reset: OffsetReset::Earliest,
+            create_topics: false,
+            ..ConsumerConfig::default()
+        };
+        let mut consumer = Consumer::new(client, config).map_err(told)?;
+        consumer.assign(next.keys().cloned()).map_err(told)?;
+        next.iter().try_for_each(|(partition, at)| consumer.seek(partition, *at)).map_err(told)?;
+        let mut schemas = Schemas::new(client);
+        let clock = &*client.env().clock;
+        let mut looked_at = clock.monotonic();
+        loop {
+            let records = match consumer.poll(POLL).await {
+                Ok(records) => records,
+                // What is known counts until somebody leads again.
+                Err(error) if error.is_retriable() => {
+                    timer::sleep(clock, PAUSE).await;
+                    continue;
+                }
+                Err(error) => return Err(told(error)),
+            };
+            for record in records {
+                let topic = &record.partition.topic;
+                if let Some(item) = plain(&mut schemas, topic, record.key, record.value).await? {
+                    put(&mut self.latest.write().unwrap_or_else(PoisonError::into_inner), &item)?;
+                }
+            }
+            if clock.monotonic().saturating_sub(looked_at) >= LOOK {
+                if self::topics(client, &self.pipe).await? != *topics {
+                    return Ok(());
+                }
+                looked_at = clock.monotonic();
+            }
+        }
+    }
+}
+
+/// What the cluster has now of the topics in which a pipe's steps look keys up.
+pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
+    read(client, pipe).await.map(|read| read.latest)
+}
+
+fn told(error: ClientError) -> String {
+    error.to_string()
+}
+
+async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, String> {
+    let names: BTreeSet<TopicName> = pipe.looked_up().map(TopicName::new).collect();
+    let known = client.refresh_topics(names.iter().cloned(), false).await.map_err(told)?;
+    let found = names.into_iter().map(|name| {
+        let topic = known.topics.get(&name);
+        let topic = topic.ok_or_else(|| format!("`enrich` needs topic {name}: create it"))?;
+        let partitions = topic.partitions.iter().map(|it| it.index);
+        Ok((topic.id, partitions.map(|it| TopicPartition::new(name.clone(), it)).collect()))
+    });
+    found.collect()
+}
+
+async fn read(client: &Client, pipe: &Pipe) -> Result<Read, String> {
+    let topics = topics(client, pipe).await?;
+    let (mut latest, mut schemas, mut next) =
+        (pipe.latest(), Schemas::new(client), BTreeMap::new());
+    for partition in topics.iter().flat_map(|(_, partitions)| partitions) {
+        let damaged = |error: RecordError| format!("{partition}: {error}");
+        let log = SharedLog::sharing(client, partition.clone(), READ_BYTES_MAX);
+        let mut at = log.start().await.map_err(told)?;
+        let end = log.end().await.map_err(told)?;
+        while at < end {
+            let read = log.stored_batches(at).await.map_err(told)?;
+            for batch in &read.batches {
+                for record in batch.records().map_err(damaged)? {
+                    let record = record.map_err(damaged)?;
+                    let topic = &partition.topic;
+                    if let Some(item) = plain(&mut schemas, topic, record.key, record.value).await?
+                    {
+                        put(&mut latest, &item)?;
+                    }
+                }
+            }
+            // What follows belongs to an open transaction: it comes when that has ended.
+            if read.next == at {
+                break;
+            }
+            at = read.next;
+        }
+        next.insert(partition.clone(), at);
+    }
+    Ok(Read { latest, topics, next })
+}
+
+/// A record with its key and value as texts; nothing if they cannot be read.
+async fn plain(
+    schemas: &mut Schemas,
+    topic: &TopicName,
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+) -> Result<Option<Item>, String> {
+    let value = value.map_or(Payload::Nothing, Payload::Bytes);
+    let mut item = Item { topic: topic.to_string(), key, value, ..Item::default() };
+    match decode(schemas, &mut item).await? {
+        Ok(_) => Ok(Some(item)),
+        Err(reason) => {
+            tracing::warn!(%topic, reason, "`enrich` cannot read a record, and passes it over");
+            Ok(None)
+        }
+    }
+}
+
+fn put(latest: &mut Latest, item: &Item) -> Result<(), String> {
+    latest.put(&item.topic, item.key.as_deref(), item.bytes().as_deref())
+}

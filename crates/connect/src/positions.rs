@@ -1,0 +1,158 @@
+//! How far sources have read, kept in a topic: written in one transaction with what was read, so that
+//! readers of committed records see everything once.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use keld_client::{
+    Client, ClientError, ProducerConfig, ProducerRecord, SharedLog, TransactionConfig,
+    TransactionError, TransactionalProducer,
+};
+use keld_pipes::Item;
+use keld_transport::timer;
+use keld_types::{PartitionIndex, TopicName, TopicPartition, TransactionalId};
+use serde_json::Value;
+
+use crate::interface::Inflow;
+use crate::outlet::Tally;
+use crate::store::make_topic;
+
+/// One partition, compacted.
+const TOPIC: &str = "__keld_pipe_positions";
+
+/// The pause while somebody else's transaction is open.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// How often the end of a transaction is asked for again.
+const ENDINGS_MAX: u32 = 5;
+
+/// Writes what a source has read, with how far it is.
+#[derive(Debug)]
+pub(crate) struct Positions {
+    producer: TransactionalProducer,
+    /// Before each key of this pipe and place.
+    prefix: String,
+}
+
+/// Who reads the source.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Whose {
+    /// Each place its own.
+    Place,
+    /// One place at a time, for all.
+    Cluster,
+}
+
+/// A part of a source by its name, and how far it is; nothing when it is gone.
+pub(crate) type Position = (String, Option<Value>);
+
+impl Positions {
+    /// Takes over from whoever ran the pipe before, and gives how far that was.
+    pub(crate) async fn begin(
+        flow: &Inflow,
+        whose: Whose,
+    ) -> Result<(Self, BTreeMap<String, Value>), String> {
+        let client = &flow.place.client;
+        make_topic(client, TOPIC).await.map_err(|error| error.to_string())?;
+        let place = match whose {
+            Whose::Place => &flow.place.name,
+            Whose::Cluster => "*",
+        };
+        let prefix = format!("{}/{place}/", flow.pipe.name);
+        let id = TransactionalId::new(format!("keld-pipe-{}-{place}", flow.pipe.name));
+        let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
+        let producer =
+            TransactionalProducer::init(client, config, TransactionConfig::new(id)).await;
+        let producer = producer.map_err(|error| error.to_string())?;
+        let known = read(client, &prefix).await.map_err(|error| error.to_string())?;
+        Ok((Self { producer, prefix }, known))
+    }
+
+    /// Writes items and positions, all or nothing. After an error the source has to begin again where it
+    /// was.
+    pub(crate) async fn write(
+        &mut self,
+        flow: &Inflow,
+        items: Vec<Item>,
+        positions: Vec<Position>,
+    ) -> Result<(), String> {
+        let classes = flow.outlet.classes();
+        let mut tally = Tally::new();
+        let mut records = Vec::with_capacity(items.len() + positions.len());
+        for item in items {
+            let ready = flow.outlet.prepare(&classes, item, &mut tally).await;
+            if let Some(ready) = ready.map_err(|refused| refused.reason())? {
+                if !ready.class.is_empty() {
+                    tally.entry(ready.class).or_default().written += 1;
+                }
+                records.push(ready.record);
+            }
+        }
+        for (name, position) in positions {
+            records.push(ProducerRecord {
+                topic: TopicName::new(TOPIC),
+                partition: Some(PartitionIndex::new(0)),
+                timestamp: None,
+                key: Some(format!("{}{name}", self.prefix).into()),
+                value: position.map(|value| value.to_string().into()),
+                headers: Vec::new(),
+            });
+        }
+        self.commit(records).await.map_err(|error| error.to_string())?;
+        flow.report.count(tally);
+        Ok(())
+    }
+
+    async fn commit(&mut self, records: Vec<ProducerRecord>) -> Result<(), TransactionError> {
+        self.producer.begin()?;
+        for record in records {
+            // The commit waits for it.
+            drop(self.producer.send(record).await?);
+        }
+        let mut endings = 0;
+        loop {
+            endings += 1;
+            match self.producer.commit().await {
+                Err(TransactionError::Unanswered(_)) if endings < ENDINGS_MAX => {}
+                ended => return ended,
+            }
+        }
+    }
+}
+
+/// The positions under a prefix, as they were committed last.
+async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, ClientError> {
+    let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
+    let log = SharedLog::new(client, partition.clone());
+    let (mut next, end) = (log.start().await?, log.end().await?);
+    let mut known = BTreeMap::new();
+    while next < end {
+        let read = log.stored_batches(next).await?;
+        for batch in &read.batches {
+            let damaged = |error: keld_record::RecordError| ClientError::Records {
+                partition: partition.clone(),
+                offset: next,
+                reason: error.to_string(),
+            };
+            for record in batch.records().map_err(damaged)? {
+                let record = record.map_err(damaged)?;
+                let key = record.key.as_ref().map(|key: &Bytes| String::from_utf8_lossy(key));
+                let Some(name) = key.as_deref().and_then(|key| key.strip_prefix(prefix)) else {
+                    continue;
+                };
+                let value = record.value.and_then(|value| serde_json::from_slice(&value).ok());
+                match value {
+                    Some(value) => known.insert(name.to_owned(), value),
+                    None => known.remove(name),
+                };
+            }
+        }
+        if read.next == next {
+            // What follows belongs to a transaction of another pipe, which ends soon.
+            timer::sleep(&*client.env().clock, PAUSE).await;
+        }
+        next = read.next;
+    }
+    Ok(known)
+}

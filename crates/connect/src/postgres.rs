@@ -1,0 +1,357 @@
+//! PostgreSQL's protocol (version 3), as far as pipes need it.
+//!
+//! Messages have a letter, an i32 length that counts itself, and their content; the first one of a client
+//! has no letter.
+
+use std::future::poll_fn;
+use std::io::ErrorKind;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use keld_config::SslOptions;
+use keld_env::{Address, Env, Stream};
+use keld_pipes::postgres::{EPOCH_US, literal, quoted};
+use keld_pipes::{Form, Options, Setting};
+use keld_security::sasl::scram::ScramHash;
+use keld_security::sasl::{ClientExchange, ClientLogin};
+use keld_transport::tls::TlsConnector;
+
+use crate::place::Place;
+
+const VERSION: u32 = 3 << 16;
+const TLS_REQUEST: u32 = 80_877_103;
+
+/// The longest message: a row cannot be longer than a gigabyte, and one this long fits into no record.
+const MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+const READ_BYTES: usize = 64 * 1024;
+
+/// Settings of whatever speaks to a database.
+pub(crate) const HOST: Setting =
+    Setting { name: "host", default: Some("127.0.0.1"), form: Form::Text, about: "the server" };
+pub(crate) const PORT: Setting = Setting {
+    name: "port",
+    default: Some("5432"),
+    form: Form::Number(1, 65_535),
+    about: "its port",
+};
+pub(crate) const TLS: Setting = Setting {
+    name: "tls",
+    default: Some("false"),
+    form: Form::Word(&["true", "false"]),
+    about: "whether to speak TLS",
+};
+pub(crate) const DATABASE: Setting =
+    Setting { name: "database", default: None, form: Form::Text, about: "the database" };
+pub(crate) const PASSWORD: Setting = Setting {
+    name: "password",
+    default: Some(""),
+    form: Form::Secret,
+    about: "the user's password",
+};
+
+/// How to get in.
+#[derive(Clone)]
+pub(crate) struct Login {
+    address: Address,
+    tls: Option<SslOptions>,
+    database: String,
+    user: String,
+    password: String,
+}
+
+impl Login {
+    /// Says what is wrong with the settings.
+    pub(crate) fn new(place: &Place, options: &Options) -> Result<Self, String> {
+        let port = u16::try_from(options.number("port")).unwrap_or_default();
+        Ok(Self {
+            address: Address { host: options.text("host").to_owned(), port },
+            tls: options.is("tls").then(|| place.outward_tls(options)).transpose()?,
+            database: options.text("database").to_owned(),
+            user: options.text("user").to_owned(),
+            password: options.text("password").to_owned(),
+        })
+    }
+}
+
+/// A connection.
+pub(crate) struct Wire {
+    stream: Box<dyn Stream>,
+    received: BytesMut,
+}
+
+/// A part of an answer.
+pub(crate) enum Row {
+    /// Names and types.
+    Columns(Vec<(String, u32)>),
+    Values(Vec<Option<String>>),
+    End,
+}
+
+/// A message with its length.
+fn message(kind: Option<u8>, content: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(content.len() + 4).unwrap_or(u32::MAX);
+    kind.into_iter().chain(length.to_be_bytes()).chain(content.iter().copied()).collect()
+}
+
+/// Whether a complaint is about values, which no second attempt makes better.
+pub(crate) fn is_of_values(complaint: &str) -> bool {
+    let code = complaint.rsplit_once('(').map_or("", |(_, code)| code);
+    code.starts_with("22") || code.starts_with("23")
+}
+
+/// What the server complains of: fields of a letter and a text each.
+fn complaint(content: &[u8]) -> String {
+    let fields = content.split(|byte| *byte == 0);
+    let text = |wanted: u8| {
+        let mut fields = fields.clone();
+        let found = fields.find_map(|field| field.strip_prefix(&[wanted]));
+        String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
+    };
+    format!("PostgreSQL says: {} ({})", text(b'M'), text(b'C'))
+}
+
+fn lost() -> String {
+    "the connection to PostgreSQL was lost".to_owned()
+}
+
+fn cut() -> String {
+    "PostgreSQL's answer cannot be read".to_owned()
+}
+
+impl Wire {
+    /// Connects and logs in; `is_stream` for a connection that gives changes.
+    pub(crate) async fn open(env: &Env, login: &Login, is_stream: bool) -> Result<Self, String> {
+        let told = |error: std::io::Error| error.to_string();
+        let stream = env.network.connect(login.address.clone()).await.map_err(told)?;
+        let mut wire = Self { stream, received: BytesMut::new() };
+        if let Some(tls) = login.tls.clone() {
+            wire.send(&message(None, &TLS_REQUEST.to_be_bytes())).await?;
+            let mut answer = [0];
+            poll_fn(|context| wire.stream.poll_read(context, &mut answer)).await.map_err(told)?;
+            if answer != *b"S" {
+                return Err("the server has no TLS: set tls=false if that is right".to_owned());
+            }
+            let own = env.clone();
+            let connector = env.block("TLS", move || TlsConnector::new(&own, &tls)).await;
+            let connector = connector.ok_or_else(cut)?.map_err(|error| error.to_string())?;
+            let stream = connector.connect(wire.stream, &login.address).await.map_err(told)?;
+            wire = Self { stream: Box::new(stream), received: BytesMut::new() };
+        }
+        let mut start = VERSION.to_be_bytes().to_vec();
+        let mut parameters = vec![
+            ("user", &*login.user),
+            ("database", &login.database),
+            ("client_encoding", "UTF8"),
+            ("TimeZone", "UTC"),
+            ("DateStyle", "ISO"),
+            ("application_name", "keld"),
+        ];
+        if is_stream {
+            parameters.push(("replication", "database"));
+        }
+        for (name, value) in parameters {
+            start.extend(format!("{name}\0{value}\0").into_bytes());
+        }
+        start.push(0);
+        wire.send(&message(None, &start)).await?;
+        wire.log_in(login, &env.random.uuid().to_string()).await?;
+        Ok(wire)
+    }
+
+    async fn log_in(&mut self, login: &Login, nonce: &str) -> Result<(), String> {
+        let mut exchange = None;
+        loop {
+            let (kind, content) = self.next().await?;
+            match kind {
+                b'R' => {
+                    let (step, rest) = content.split_at_checked(4).ok_or_else(cut)?;
+                    match step {
+                        [.., 0] => {}
+                        [.., 3] if login.tls.is_some() => {
+                            let password = format!("{}\0", login.password);
+                            self.send(&message(Some(b'p'), password.as_bytes())).await?;
+                        }
+                        [.., 10] => {
+                            let hash = ScramHash::Sha256;
+                            let (user, password) = (String::new(), login.password.clone());
+                            let scram =
+                                ClientLogin::Scram { hash, user, password, is_token: false };
+                            let (begun, first) = ClientExchange::begin(scram, nonce);
+                            let length =
+                                u32::try_from(first.len()).unwrap_or_default().to_be_bytes();
+                            let answer = [&b"SCRAM-SHA-256\0"[..], &length, &first].concat();
+                            self.send(&message(Some(b'p'), &answer)).await?;
+                            exchange = Some(begun);
+                        }
+                        [.., 11 | 12] => {
+                            let exchange = exchange.as_mut().ok_or_else(cut)?;
+                            if let Some(answer) = exchange.answer(rest)? {
+                                self.send(&message(Some(b'p'), &answer)).await?;
+                            }
+                        }
+                        _ => {
+                            return Err(
+                                "PostgreSQL wants a password in a form that is not safe: set \
+                                        password_encryption=scram-sha-256 there and give it anew"
+                                    .to_owned(),
+                            );
+                        }
+                    }
+                }
+                b'Z' => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+
+    async fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.stream.write_all(bytes).await.map_err(|error| match error.kind() {
+            ErrorKind::WriteZero => lost(),
+            _ => error.to_string(),
+        })
+    }
+
+    /// The length of the next message, if that is known.
+    fn length(&self) -> Option<usize> {
+        let length = self.received.get(1..5)?.try_into().ok()?;
+        Some(usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX).saturating_add(1))
+    }
+
+    /// Whether another message is here already.
+    pub(crate) fn has_more(&self) -> bool {
+        self.length().is_some_and(|length| self.received.len() >= length)
+    }
+
+    /// The next message; complaints are errors.
+    async fn next(&mut self) -> Result<(u8, Bytes), String> {
+        match self.receive().await? {
+            (b'E', content) => Err(complaint(&content)),
+            message => Ok(message),
+        }
+    }
+
+    /// The next message. May be given up and asked for again.
+    async fn receive(&mut self) -> Result<(u8, Bytes), String> {
+        while !self.has_more() {
+            if self.length().is_some_and(|length| length > MESSAGE_BYTES_MAX) {
+                return Err(format!("PostgreSQL has a row of more than {MESSAGE_BYTES_MAX} bytes"));
+            }
+            let Self { stream, received } = self;
+            let read = poll_fn(|context| stream.poll_read_buf(context, received, READ_BYTES)).await;
+            if read.map_err(|error| error.to_string())? == 0 {
+                return Err(lost());
+            }
+        }
+        let length = self.length().ok_or_else(cut)?;
+        let mut whole = self.received.split_to(length).freeze();
+        let kind = whole.get_u8();
+        let content = whole.get(4..).map(|content| whole.slice_ref(content)).ok_or_else(cut)?;
+        Ok((kind, content))
+    }
+
+    /// Asks by SQL; the answer comes by [`Self::next_row`].
+    pub(crate) async fn ask(&mut self, sql: &str) -> Result<(), String> {
+        self.send(&message(Some(b'Q'), format!("{sql}\0").as_bytes())).await
+    }
+
+    pub(crate) async fn next_row(&mut self) -> Result<Row, String> {
+        loop {
+            let (kind, mut content) = self.next().await?;
+            match kind {
+                b'T' => return columns(&mut content).map(Row::Columns).ok_or_else(cut),
+                b'D' => return values(&mut content).map(Row::Values).ok_or_else(cut),
+                b'Z' => return Ok(Row::End),
+                _ => {}
+            }
+        }
+    }
+
+    /// Asks, and gives all rows of a short answer.
+    pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>, String> {
+        self.ask(sql).await?;
+        let mut rows = Vec::new();
+        loop {
+            match self.next_row().await? {
+                Row::Columns(_) => {}
+                Row::Values(row) => rows.push(row),
+                Row::End => return Ok(rows),
+            }
+        }
+    }
+
+    /// Does something that the server may complain of, which the inner error is: the connection goes on.
+    pub(crate) async fn attempt(&mut self, sql: &str) -> Result<Result<(), String>, String> {
+        self.ask(sql).await?;
+        let mut done = Ok(());
+        loop {
+            match self.receive().await? {
+                (b'E', content) => done = Err(complaint(&content)),
+                (b'Z', _) => return Ok(done),
+                _ => {}
+            }
+        }
+    }
+
+    /// The columns of a table's primary key; none if there is no such table.
+    pub(crate) async fn keys(&mut self, table: &str) -> Result<Vec<String>, String> {
+        let keys = format!(
+            "SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND \
+             a.attnum = ANY (i.indkey) WHERE i.indisprimary AND i.indrelid = {}::regclass",
+            literal(&quoted(table))
+        );
+        Ok(self.rows(&keys).await?.into_iter().flatten().flatten().collect())
+    }
+
+    /// Has the server send what [`Self::next_copied`] gives from then on.
+    pub(crate) async fn begin_copy(&mut self, command: &str) -> Result<(), String> {
+        self.ask(command).await?;
+        while self.next().await?.0 != b'W' {}
+        Ok(())
+    }
+
+    pub(crate) async fn next_copied(&mut self) -> Result<Bytes, String> {
+        loop {
+            match self.next().await? {
+                (b'd', content) => return Ok(content),
+                (b'c', _) => return Err("PostgreSQL has ended the stream of changes".to_owned()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Says up to where changes are written: the server may forget them.
+    pub(crate) async fn confirm(&mut self, place: u64, now_ms: i64) -> Result<(), String> {
+        let place = place.to_be_bytes();
+        let time = (now_ms.saturating_mul(1000) - EPOCH_US).to_be_bytes();
+        let status = [&b"r"[..], &place, &place, &place, &time, &[0]].concat();
+        self.send(&message(Some(b'd'), &status)).await
+    }
+}
+
+/// Each: name, i32 table, i16 place, i32 type, i16 size, i32 modifier, i16 format.
+fn columns(content: &mut Bytes) -> Option<Vec<(String, u32)>> {
+    let count = content.try_get_u16().ok()?;
+    let column = |_| {
+        let end = content.iter().position(|byte| *byte == 0)?;
+        let name = String::from_utf8_lossy(&content.split_to(end)).into_owned();
+        if content.len() < 19 {
+            return None;
+        }
+        content.advance(7);
+        let type_id = content.get_u32();
+        content.advance(8);
+        Some((name, type_id))
+    };
+    (0..count).map(column).collect()
+}
+
+/// Each: i32 length, −1 for null, and the text.
+fn values(content: &mut Bytes) -> Option<Vec<Option<String>>> {
+    let count = content.try_get_u16().ok()?;
+    let value = |_| {
+        let Ok(length) = usize::try_from(content.try_get_i32().ok()?) else { return Some(None) };
+        let text = (content.len() >= length).then(|| content.split_to(length))?;
+        Some(Some(String::from_utf8_lossy(&text).into_owned()))
+    };
+    (0..count).map(value).collect()
+}

@@ -1,0 +1,133 @@
+//! What a node says of the pipes that it runs, told to the cluster when it changes.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use keld_client::{Client, ClientError, Producer, ProducerConfig, ProducerRecord};
+use keld_env::Clock;
+use keld_pipes::{Counts, Status, TOPIC};
+use keld_transport::timer;
+use keld_types::{PartitionIndex, TopicName};
+use tokio::sync::Notify;
+
+/// Counts that change are told this often, everything else at once.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// How one pipe does here.
+#[derive(Debug)]
+pub(crate) struct Report {
+    clock: Arc<dyn Clock>,
+    status: Mutex<Status>,
+    /// Somebody should hear of it now.
+    news: Arc<Notify>,
+}
+
+impl Report {
+    pub(crate) fn new(clock: &Arc<dyn Clock>, news: &Arc<Notify>) -> Arc<Self> {
+        let status = Status { since_ms: clock.wall_ms(), ..Status::default() };
+        let (clock, news) = (Arc::clone(clock), Arc::clone(news));
+        Arc::new(Self { clock, status: Mutex::new(status), news })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Status> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.lock().clone()
+    }
+
+    /// Says how it is from now on, with one sentence on what is wrong.
+    pub(crate) fn is(&self, state: &str, reason: &str) {
+        let mut status = self.lock();
+        if status.state != state || status.reason != reason {
+            state.clone_into(&mut status.state);
+            reason.clone_into(&mut status.reason);
+            status.since_ms = self.clock.wall_ms();
+            drop(status);
+            self.news.notify_one();
+        }
+    }
+
+    pub(crate) fn restarted(&self) {
+        self.lock().restarts += 1;
+    }
+
+    pub(crate) fn listens(&self, at: Vec<String>) {
+        self.lock().at = at;
+        self.news.notify_one();
+    }
+
+    /// Adds what became of some events.
+    pub(crate) fn count(&self, counts: BTreeMap<String, Counts>) {
+        let mut status = self.lock();
+        for (class, more) in counts {
+            status.counts.entry(class).or_default().add(more);
+        }
+    }
+}
+
+/// Tells the cluster how all pipes of a node do.
+#[derive(Debug)]
+pub(crate) struct Teller {
+    client: Client,
+    producer: Producer,
+    /// The name of the node.
+    place: String,
+    told: BTreeMap<String, Status>,
+}
+
+impl Teller {
+    pub(crate) fn new(client: &Client, place: &str) -> Result<Self, ClientError> {
+        let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
+        let producer = Producer::new(client, config)?;
+        Ok(Self {
+            client: client.clone(),
+            producer,
+            place: place.to_owned(),
+            told: BTreeMap::new(),
+        })
+    }
+
+    /// Tells what is new, and forgets pipes that are not run any more.
+    pub(crate) async fn tell(&mut self, reports: &BTreeMap<String, Arc<Report>>) {
+        let mut records = Vec::new();
+        for (pipe, report) in reports {
+            let status = report.status();
+            if self.told.get(pipe) != Some(&status) {
+                records.push(status.record(pipe, &self.place));
+                self.told.insert(pipe.clone(), status);
+            }
+        }
+        let gone = |pipe: &String| !reports.contains_key(pipe);
+        for (pipe, _) in self.told.extract_if(.., |pipe, _| gone(pipe)) {
+            records.push((Status::default().record(&pipe, &self.place).0, None));
+        }
+        for (key, value) in records {
+            let record = ProducerRecord {
+                topic: TopicName::new(TOPIC),
+                partition: Some(PartitionIndex::new(0)),
+                timestamp: None,
+                key: Some(key.into()),
+                value: value.map(Into::into),
+                headers: Vec::new(),
+            };
+            let sent = match self.producer.send(record).await {
+                Ok(delivery) => delivery.await.map(drop),
+                Err(error) => Err(error),
+            };
+            if let Err(error) = sent {
+                // What is true then is told again with the next change.
+                tracing::debug!(%error, "how pipes do cannot be told");
+            }
+        }
+    }
+
+    /// Completes when there is something to tell.
+    pub(crate) async fn wait(&self, news: &Notify) {
+        let clock = &*self.client.env().clock;
+        // Whichever comes first.
+        timer::until(clock, clock.monotonic() + INTERVAL, news.notified()).await.ok();
+    }
+}

@@ -1,0 +1,369 @@
+//! Kafka Connect's REST interface over pipes, for consoles and command-line tools that know it.
+//!
+//! | there | here |
+//! |---|---|
+//! | a connector | a pipe; its configuration is the pipe's file |
+//! | `connector.class` | `HttpSource`, `TableSink` and so on, instead of `source=http` and `sink=table` |
+//! | `topics`, `errors.deadletterqueue.topic.name` | `from`, `errors.topic` |
+//! | a task | a node that runs the pipe |
+//! | paused, stopped | paused |
+//!
+//! What a pipe keeps secret is not shown, and stays as it was where somebody sends back what he was shown.
+
+mod plugins;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use keld_client::Client;
+use keld_http::{pairs, unescaped, whole_body};
+use keld_pipes::{Change, HIDDEN, Pipe, Refused, State, Status, Way};
+use serde_json::{Map, Value, json};
+
+use self::plugins::{class_of, described, end_of, name_there, plugins, settings_of, validated};
+use crate::kinds::KINDS;
+use crate::store::Store;
+use crate::web::answer;
+
+/// What the interface says of itself.
+#[derive(Clone, Debug)]
+pub struct About {
+    /// The cluster.
+    pub cluster_id: String,
+    /// This release.
+    pub version: String,
+}
+
+/// No configuration is longer.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+type Settings = BTreeMap<String, String>;
+
+/// The interface, for a cluster that a client knows.
+pub fn routes(client: Client, about: About) -> Router {
+    Router::new().fallback(move |request: Request| {
+        let (client, about) = (client.clone(), about.clone());
+        async move { serve(&client, &about, request).await }
+    })
+}
+
+/// Why there is no answer, as Kafka Connect says it.
+struct Refusal(StatusCode, String);
+
+impl Refusal {
+    fn missing(name: &str) -> Self {
+        Self(StatusCode::NOT_FOUND, format!("Connector {name} not found"))
+    }
+
+    fn invalid(reason: impl Into<String>) -> Self {
+        Self(StatusCode::BAD_REQUEST, reason.into())
+    }
+}
+
+type Answer = Result<(StatusCode, Value), Refusal>;
+
+async fn serve(client: &Client, about: &About, request: Request) -> Response {
+    let answered = match request.headers().get(header::ORIGIN) {
+        // Whoever looks at a page elsewhere did not mean to change pipes.
+        Some(_) => Err(Refusal(
+            StatusCode::FORBIDDEN,
+            "pages in a browser are not answered: consoles ask by their own servers".to_owned(),
+        )),
+        None => handle(client, about, request).await,
+    };
+    match answered {
+        Ok((status, Value::Null)) => status.into_response(),
+        Ok((status, body)) => answer(status, &body),
+        Err(Refusal(status, message)) => {
+            answer(status, &json!({ "error_code": status.as_u16(), "message": message }))
+        }
+    }
+}
+
+async fn handle(client: &Client, about: &About, request: Request) -> Answer {
+    let (head, body) = request.into_parts();
+    let path = head.uri.path().split('/').filter(|part| !part.is_empty());
+    let path: Vec<String> = path.map(|part| unescaped(part, false)).collect();
+    let path: Vec<&str> = path.iter().map(String::as_str).collect();
+    let body = whole_body(body, BODY_BYTES_MAX).await;
+    let body =
+        body.ok_or_else(|| Refusal::invalid("the body has not come whole, or is too long"))?;
+    let read = || {
+        serde_json::from_slice::<Value>(&body)
+            .map_err(|error| Refusal::invalid(format!("the body is no JSON: {error}")))
+    };
+    let known = async || {
+        let mut store = Store::new(client);
+        let read = store.catch_up(Duration::ZERO).await;
+        read.map_err(|error| Refusal(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+        Ok::<_, Refusal>(store)
+    };
+    let ok = |value: Value| Ok((StatusCode::OK, value));
+    match (head.method, &path[..]) {
+        (Method::GET, []) => ok(json!({
+            "version": about.version,
+            "commit": "keld",
+            "kafka_cluster_id": about.cluster_id,
+        })),
+        (Method::GET, ["health"]) => {
+            known().await?;
+            ok(
+                json!({ "status": "healthy", "message": "Worker has completed startup and is ready to handle requests." }),
+            )
+        }
+        (Method::GET, ["connector-plugins"]) => ok(plugins(&about.version)),
+        (Method::GET, ["connector-plugins", class, "config"]) => {
+            let config = described(class);
+            config.map(|config| (StatusCode::OK, config)).map_err(Refusal::invalid)
+        }
+        (Method::PUT, ["connector-plugins", class, "config", "validate"]) => {
+            let config = texts(&read()?)?;
+            let name = config.get("name").cloned().unwrap_or_else(|| "unnamed".to_owned());
+            let checked = validated(class, |of| parsed(&name, &config, of));
+            checked.map(|checked| (StatusCode::OK, checked)).map_err(Refusal::invalid)
+        }
+        (Method::GET, ["connectors"]) => {
+            let store = known().await?;
+            ok(listed(store.state(), head.uri.query().unwrap_or_default()))
+        }
+        (Method::POST, ["connectors"]) => {
+            let wanted = read()?;
+            let name = wanted["name"].as_str().unwrap_or_default().to_owned();
+            let config = texts(&wanted["config"])?;
+            let mut store = known().await?;
+            if store.state().pipes.contains_key(&name) {
+                let text = format!("Connector {name} already exists");
+                return Err(Refusal(StatusCode::CONFLICT, text));
+            }
+            declare(&mut store, &name, &config).await?;
+            if matches!(wanted["initial_state"].as_str(), Some("PAUSED" | "STOPPED")) {
+                change(&mut store, Change::Pause(name.clone())).await?;
+            }
+            Ok((StatusCode::CREATED, info(store.state(), &name)?))
+        }
+        (method, ["connectors", name, rest @ ..]) => {
+            let mut store = known().await?;
+            let is_there = store.state().pipes.contains_key(*name);
+            if !is_there && (method != Method::PUT || rest != ["config"]) {
+                return Err(Refusal::missing(name));
+            }
+            of_connector(&mut store, name, &method, rest, read).await
+        }
+        _ => Err(Refusal(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned())),
+    }
+}
+
+async fn of_connector(
+    store: &mut Store,
+    name: &str,
+    method: &Method,
+    rest: &[&str],
+    read: impl Fn() -> Result<Value, Refusal>,
+) -> Answer {
+    let ok = |value: Value| Ok((StatusCode::OK, value));
+    let state = store.state();
+    let own = name.to_owned();
+    match (method.as_str(), rest) {
+        ("GET", []) => ok(info(state, name)?),
+        ("GET", ["config"]) => ok(info(state, name)?["config"].clone()),
+        ("GET", ["status"]) => ok(status(state, name)?),
+        ("GET", ["tasks"]) => {
+            let tasks = nodes(state, name).into_iter().enumerate();
+            let task = |(id, _)| json!({ "id": { "connector": name, "task": id }, "config": {} });
+            ok(tasks.map(task).collect())
+        }
+        ("GET", ["tasks", id, "status"]) => {
+            let tasks = status(state, name)?["tasks"].as_array().cloned().unwrap_or_default();
+            let id: Option<usize> = id.parse().ok();
+            let found = id.and_then(|id| tasks.into_iter().nth(id));
+            found.map(|task| (StatusCode::OK, task)).ok_or_else(|| Refusal::missing(name))
+        }
+        ("GET", ["topics"]) => {
+            let pipe = pipe(state, name)?;
+            let topics = match &pipe.way {
+                Way::In { to, .. } => vec![to.clone()],
+                Way::Out { from, .. } => from.clone(),
+            };
+            ok(json!({ name: { "topics": topics } }))
+        }
+        ("PUT", ["config"]) => {
+            let is_new = !state.pipes.contains_key(name);
+            declare(store, name, &texts(&read()?)?).await?;
+            let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+            Ok((status, info(store.state(), name)?))
+        }
+        ("PATCH", ["config"]) => {
+            let mut config = texts(&info(state, name)?["config"])?;
+            for (key, value) in read()?.as_object().into_iter().flatten() {
+                match value {
+                    Value::Null => config.remove(key),
+                    value => config.insert(key.clone(), text(value)),
+                };
+            }
+            declare(store, name, &config).await?;
+            ok(info(store.state(), name)?)
+        }
+        ("DELETE", []) => {
+            change(store, Change::Delete(own)).await?;
+            Ok((StatusCode::NO_CONTENT, Value::Null))
+        }
+        ("PUT", ["pause" | "stop"]) => {
+            change(store, Change::Pause(own)).await?;
+            Ok((StatusCode::ACCEPTED, Value::Null))
+        }
+        ("PUT", ["resume"]) => {
+            change(store, Change::Resume(own)).await?;
+            Ok((StatusCode::ACCEPTED, Value::Null))
+        }
+        ("POST", ["restart"] | ["tasks", _, "restart"]) => {
+            let is_paused = state.pipes.get(name).is_some_and(|pipe| pipe.is_paused);
+            if !is_paused {
+                change(store, Change::Pause(own.clone())).await?;
+                change(store, Change::Resume(own)).await?;
+            }
+            Ok((StatusCode::NO_CONTENT, Value::Null))
+        }
+        _ => Err(Refusal(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned())),
+    }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+fn texts(config: &Value) -> Result<Settings, Refusal> {
+    let members =
+        config.as_object().ok_or_else(|| Refusal::invalid("there is no configuration"))?;
+    let there = members.iter().filter(|(_, value)| !value.is_null());
+    Ok(there.map(|(key, value)| (key.clone(), text(value))).collect())
+}
+
+/// Reads a configuration of a class as the file of a pipe.
+fn parsed(name: &str, config: &Settings, class: &str) -> Result<Settings, String> {
+    let settings = settings_of(config, class)?;
+    Pipe::parse(name, &settings, KINDS).map(|_| settings)
+}
+
+async fn change(store: &mut Store, change: Change) -> Result<(), Refusal> {
+    match store.change(&change, KINDS).await {
+        Ok(_) => Ok(()),
+        Err(Refused::Invalid(reason)) => Err(Refusal::invalid(reason)),
+        Err(Refused::Failed(error)) => {
+            Err(Refusal(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+        }
+    }
+}
+
+async fn declare(store: &mut Store, name: &str, config: &Settings) -> Result<(), Refusal> {
+    let class = config.get("connector.class").cloned().unwrap_or_default();
+    let invalid = |reason: String| {
+        Refusal::invalid(format!(
+            "Connector configuration is invalid and contains the following 1 error(s):\n{reason}"
+        ))
+    };
+    let mut settings = settings_of(config, &class).map_err(invalid)?;
+    if let Some(there) = store.state().pipes.get(name) {
+        for (key, value) in settings.iter_mut().filter(|(_, value)| *value == HIDDEN) {
+            if let Some(known) = there.settings.get(key) {
+                value.clone_from(known);
+            }
+        }
+    }
+    Pipe::parse(name, &settings, KINDS).map_err(invalid)?;
+    let name = name.to_owned();
+    change(store, Change::Declare { name, settings, is_replaced: true }).await
+}
+
+fn pipe(state: &State, name: &str) -> Result<Pipe, Refusal> {
+    let declared = state.pipes.get(name).ok_or_else(|| Refusal::missing(name))?;
+    Pipe::parse(name, &declared.settings, KINDS)
+        .map_err(|reason| Refusal(StatusCode::INTERNAL_SERVER_ERROR, reason))
+}
+
+fn is_source(pipe: &Pipe) -> bool {
+    matches!(pipe.way, Way::In { .. })
+}
+
+/// What nodes say of a pipe, those first that run it.
+fn nodes<'a>(state: &'a State, name: &str) -> Vec<(&'a str, &'a Status)> {
+    let own = state.statuses.iter().filter(|((pipe, _), _)| pipe == name);
+    own.map(|((_, node), status)| (node.as_str(), status)).collect()
+}
+
+fn info(state: &State, name: &str) -> Result<Value, Refusal> {
+    let pipe = pipe(state, name)?;
+    let mut config = Map::new();
+    config.insert("name".to_owned(), name.into());
+    config.insert("connector.class".to_owned(), class_of(pipe.kind(), is_source(&pipe)).into());
+    for (key, value) in pipe.shown() {
+        // The class says those.
+        if !matches!(key.as_str(), "source" | "sink") {
+            config.insert(name_there(&key).to_owned(), value.into());
+        }
+    }
+    let tasks = 0..nodes(state, name).len();
+    Ok(json!({
+        "name": name,
+        "config": config,
+        "tasks": tasks.map(|id| json!({ "connector": name, "task": id })).collect::<Value>(),
+        "type": end_of(is_source(&pipe)),
+    }))
+}
+
+fn status(state: &State, name: &str) -> Result<Value, Refusal> {
+    let pipe = pipe(state, name)?;
+    let is_paused = state.pipes.get(name).is_some_and(|pipe| pipe.is_paused);
+    let nodes = nodes(state, name);
+    let of = |status: &Status| match &*status.state {
+        _ if is_paused => "PAUSED",
+        "failed" => "FAILED",
+        // Another node runs it, and this one would.
+        _ => "RUNNING",
+    };
+    let all = match nodes.iter().map(|(_, status)| of(status)).max() {
+        _ if is_paused => "PAUSED",
+        Some(state) => state,
+        None => "UNASSIGNED",
+    };
+    let tasks = nodes.iter().enumerate().map(|(id, (node, status))| {
+        let mut task = json!({ "id": id, "state": of(status), "worker_id": node });
+        if !status.reason.is_empty() && of(status) == "FAILED" {
+            task["trace"] = status.reason.as_str().into();
+        }
+        task
+    });
+    Ok(json!({
+        "name": name,
+        "connector": { "state": all, "worker_id": nodes.first().map_or("", |(node, _)| node) },
+        "tasks": tasks.collect::<Value>(),
+        "type": end_of(is_source(&pipe)),
+    }))
+}
+
+/// Names, or with `expand` what is asked for of each.
+fn listed(state: &State, query: &str) -> Value {
+    let wanted: Vec<String> =
+        pairs(query).filter(|(name, _)| name == "expand").map(|(_, what)| what).collect();
+    // One that a later release has declared says nothing here.
+    let known = state.pipes.keys().filter(|name| pipe(state, name).is_ok());
+    if wanted.is_empty() {
+        return known.map(|name| Value::from(name.as_str())).collect();
+    }
+    let expanded = known.map(|name| {
+        let mut parts = Map::new();
+        for what in &wanted {
+            let part = match what.as_str() {
+                "status" => status(state, name),
+                "info" => info(state, name),
+                _ => continue,
+            };
+            parts.extend(part.ok().map(|part| (what.clone(), part)));
+        }
+        (name.clone(), Value::from(parts))
+    });
+    Value::Object(expanded.collect())
+}

@@ -1,0 +1,154 @@
+//! Sources and sinks as plug-ins of Kafka Connect, with what can be set.
+
+use std::collections::BTreeMap;
+
+use keld_pipes::{Form, Kind, Setting};
+use serde_json::{Value, json};
+
+use crate::kinds::KINDS;
+
+/// Settings that Kafka Connect has for every connector, and that say nothing here.
+const IDLE: [&str; 3] = ["name", "connector.class", "tasks.max"];
+
+/// Settings of pipes by the names that tools know.
+const NAMES: [(&str, &str); 2] =
+    [("topics", "from"), ("errors.deadletterqueue.topic.name", "errors.topic")];
+
+/// What tools call a setting of a pipe.
+pub(super) fn name_there(here: &str) -> &str {
+    NAMES.iter().find(|(_, known)| *known == here).map_or(here, |(there, _)| *there)
+}
+
+fn name_here(there: &str) -> &str {
+    NAMES.iter().find(|(known, _)| *known == there).map_or(there, |(_, here)| *here)
+}
+
+/// What a file of a pipe and tools call its end.
+pub(super) fn end_of(is_source: bool) -> &'static str {
+    if is_source { "source" } else { "sink" }
+}
+
+/// `HttpSource` for the source `http`.
+pub(super) fn class_of(kind: &Kind, is_source: bool) -> String {
+    let (first, rest) = kind.name.split_at(1);
+    let end = if is_source { "Source" } else { "Sink" };
+    format!("{}{rest}{end}", first.to_ascii_uppercase())
+}
+
+fn all() -> impl Iterator<Item = (&'static Kind, bool)> {
+    let sources = KINDS.sources.iter().map(|kind| (*kind, true));
+    sources.chain(KINDS.sinks.iter().map(|kind| (*kind, false)))
+}
+
+fn find(class: &str) -> Result<(&'static Kind, bool), String> {
+    // With or without a package in front.
+    let short = class.rsplit('.').next().unwrap_or_default();
+    all().find(|(kind, is_source)| class_of(kind, *is_source) == short).ok_or_else(|| {
+        let known: Vec<String> = all().map(|(kind, is_source)| class_of(kind, is_source)).collect();
+        format!(
+            "Failed to find any class that implements Connector and which name matches {class}, available \
+             connectors are: {}",
+            known.join(", ")
+        )
+    })
+}
+
+/// The file of the pipe that a configuration means.
+pub(super) fn settings_of(
+    config: &BTreeMap<String, String>,
+    class: &str,
+) -> Result<BTreeMap<String, String>, String> {
+    let (kind, is_source) = find(class)?;
+    let mut settings = BTreeMap::new();
+    settings.insert(end_of(is_source).to_owned(), kind.name.to_owned());
+    for (key, value) in config.iter().filter(|(key, _)| !IDLE.contains(&key.as_str())) {
+        settings.insert(name_here(key).to_owned(), value.clone());
+    }
+    Ok(settings)
+}
+
+/// The list of all.
+pub(super) fn plugins(version: &str) -> Value {
+    let plugin = |(kind, is_source): (&Kind, bool)| {
+        json!({
+            "class": class_of(kind, is_source),
+            "type": end_of(is_source),
+            "version": version,
+        })
+    };
+    all().map(plugin).collect()
+}
+
+fn definition(name: &str, required: bool, default: Option<&str>, form: Form, about: &str) -> Value {
+    let kind = match form {
+        Form::Number(..) => "LONG",
+        Form::Secret => "PASSWORD",
+        Form::Text | Form::Word(_) | Form::Pattern => "STRING",
+    };
+    json!({
+        "name": name,
+        "type": kind,
+        "required": required,
+        "default_value": default,
+        "importance": if required { "HIGH" } else { "MEDIUM" },
+        "documentation": about,
+        "group": "Pipe",
+        "width": "MEDIUM",
+        "display_name": name,
+        "dependents": [],
+        "order": 0,
+    })
+}
+
+/// What can be set for a class.
+pub(super) fn described(class: &str) -> Result<Value, String> {
+    let (kind, is_source) = find(class)?;
+    let text = |name: &str, required: bool, about: &str| {
+        definition(name, required, None, Form::Text, about)
+    };
+    let common = match is_source {
+        true => text("to", false, "The topic; {class} stands for the class of each event."),
+        false => text("topics", true, "The topics, comma separated."),
+    };
+    let prefix = end_of(is_source);
+    let own = kind.settings.iter().map(|setting: &Setting| {
+        let is_needed = setting.default.is_none() && !setting.name.ends_with('.');
+        let name = format!("{prefix}.{}", setting.name);
+        definition(&name, is_needed, setting.default, setting.form, setting.about)
+    });
+    let class = text("connector.class", true, kind.about);
+    Ok([class, common].into_iter().chain(own).collect())
+}
+
+/// What is wrong with a configuration, beside the setting that it is about.
+pub(super) fn validated(
+    class: &str,
+    parse: impl Fn(&str) -> Result<BTreeMap<String, String>, String>,
+) -> Result<Value, String> {
+    let definitions = described(class)?;
+    let definitions = definitions.as_array().cloned().unwrap_or_default();
+    let reason = parse(class).err();
+    let names = || definitions.iter().filter_map(|definition| definition["name"].as_str());
+    let about = reason.as_ref().map(|reason| {
+        let mut named = names().filter(|name| reason.starts_with(name_here(name)));
+        named.next().unwrap_or("connector.class").to_owned()
+    });
+    let configs = definitions.iter().map(|definition| {
+        let is_wrong = definition["name"].as_str() == about.as_deref() && about.is_some();
+        let errors: Vec<&String> = reason.iter().filter(|_| is_wrong).collect();
+        let value = json!({
+            "name": definition["name"],
+            "value": definition["default_value"],
+            "recommended_values": [],
+            "errors": errors,
+            "visible": true,
+        });
+        json!({ "definition": definition, "value": value })
+    });
+    Ok(json!({
+        "name": class,
+        "error_count": usize::from(reason.is_some()),
+        "groups": ["Pipe"],
+        "configs": configs.collect::<Value>(),
+    }))
+}

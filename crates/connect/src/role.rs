@@ -1,0 +1,239 @@
+//! The role: runs what the topic of pipes says, as one of the group of nodes that do.
+//!
+//! Sources that listen or follow files run on every node, so that each has a part of the work and none is
+//! waited for when it dies. Everything else is shared by a consumer group of the pipe's own, which finds
+//! out who is gone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_env::BoxFuture;
+use keld_pipes::{Classes, Declared, Pipe, State};
+use keld_transport::timer;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::job::Job;
+use crate::kinds::KINDS;
+use crate::place::Place;
+use crate::report::{Report, Teller};
+use crate::run::keep;
+use crate::store::Store;
+
+/// How long a look for changes waits for one.
+const WAIT: Duration = Duration::from_secs(5);
+
+/// The pause after the cluster did not answer.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// How long pipes have to leave their groups when the node stops.
+const STOP_MAX: Duration = Duration::from_secs(5);
+
+/// Pipes that run here.
+#[derive(Clone, Debug, Default)]
+pub struct Running {
+    end: CancellationToken,
+    tasks: TaskTracker,
+    /// Of pipes that the cluster does not know of.
+    own: BTreeMap<String, Arc<Report>>,
+    /// Of those that it does.
+    reports: watch::Sender<BTreeMap<String, Arc<Report>>>,
+}
+
+/// A pipe that runs, as it was declared.
+#[derive(Debug)]
+struct One {
+    declared: Declared,
+    report: Arc<Report>,
+    end: CancellationToken,
+}
+
+impl Running {
+    /// Ends all of them, so that other nodes take over at once.
+    pub async fn stop(&self, place: &Place) {
+        self.end.cancel();
+        self.tasks.close();
+        let clock = &*place.env.clock;
+        let stopped = timer::until(clock, clock.monotonic() + STOP_MAX, self.tasks.wait()).await;
+        if stopped.is_err() {
+            tracing::warn!("not all pipes have ended: others take them over when they are missed");
+        }
+    }
+
+    /// How the pipes do that the cluster does not know of.
+    pub fn state(&self, place: &Place) -> State {
+        let status = |(pipe, report): (&String, &Arc<Report>)| {
+            ((pipe.clone(), place.name.clone()), report.status())
+        };
+        State { statuses: self.own.iter().map(status).collect(), ..State::default() }
+    }
+
+    /// What became of events since the node began with each pipe, and which pipes fail, for Prometheus.
+    pub fn metrics(&self) -> String {
+        let reports = self.reports.borrow().clone();
+        let (mut events, mut failures) = (String::new(), String::new());
+        // Names of pipes, classes and topics have no letters that would have to be escaped.
+        for (pipe, report) in &reports {
+            let status = report.status();
+            let is_failed = u8::from(status.state == "failed");
+            failures.push_str(&format!("keld_pipe_failed{{pipe=\"{pipe}\"}} {is_failed}\n"));
+            for (class, counts) in &status.counts {
+                for (outcome, count) in counts.named() {
+                    events.push_str(&format!(
+                        "keld_pipe_events_total{{pipe=\"{pipe}\",class=\"{class}\",outcome=\"{outcome}\"}} {count}\n"
+                    ));
+                }
+            }
+        }
+        if failures.is_empty() {
+            return failures;
+        }
+        format!(
+            "# HELP keld_pipe_events What became of events, by class, or by topic where a pipe goes out.\n\
+             # TYPE keld_pipe_events counter\n{events}\
+             # HELP keld_pipe_failed Whether a pipe fails on this node.\n\
+             # TYPE keld_pipe_failed gauge\n{failures}"
+        )
+    }
+
+    /// Runs a task until it ends by itself.
+    fn spawn(&self, place: &Place, worker: usize, task: impl Future<Output = ()> + Send + 'static) {
+        place.env.spawn.spawn_on(worker, "pipe", Box::pin(self.tasks.track_future(task)));
+    }
+}
+
+/// Runs the pipes of the cluster as they are declared, and tells how they do. Nothing is done before
+/// somebody has declared one, which `wanted` waits for.
+pub fn start(place: Place, wanted: BoxFuture<()>) -> Running {
+    let running = Running::default();
+    let (own, at) = (running.clone(), place.clone());
+    let follow = async move {
+        tokio::select! {
+            () = own.end.cancelled() => return,
+            () = wanted => {}
+        }
+        follow(at, own).await;
+    };
+    running.spawn(&place, 0, follow);
+    running
+}
+
+/// Runs some pipes that the cluster need not know of.
+pub fn start_own(place: &Place, pipes: Vec<Pipe>, classes: Classes) -> Running {
+    let mut running = Running::default();
+    let (_, classes) = watch::channel(Arc::new(classes));
+    let news = Arc::new(Notify::new());
+    for (worker, pipe) in pipes.into_iter().enumerate() {
+        let report = Report::new(&place.env.clock, &news);
+        running.own.insert(pipe.name.clone(), Arc::clone(&report));
+        let job = Job {
+            place: place.clone(),
+            pipe: Arc::new(pipe),
+            classes: classes.clone(),
+            report,
+            end: running.end.child_token(),
+        };
+        running.spawn(place, worker, keep(job));
+    }
+    running
+}
+
+async fn follow(place: Place, running: Running) {
+    let clock = Arc::clone(&place.env.clock);
+    let mut store = Store::new(&place.client);
+    let (classes_are, classes) = watch::channel(Arc::new(Classes::default()));
+    let news = Arc::new(Notify::new());
+    let told = running.reports.subscribe();
+    running.spawn(&place, 0, telling(place.clone(), told, Arc::clone(&news), running.end.clone()));
+    let mut pipes: BTreeMap<String, One> = BTreeMap::new();
+    let mut started = 0;
+    loop {
+        let read = tokio::select! {
+            () = running.end.cancelled() => return,
+            read = store.catch_up(WAIT) => read,
+        };
+        match read {
+            Ok(true) => {}
+            Ok(false) => timer::sleep(&*clock, PAUSE).await,
+            Err(error) => {
+                tracing::debug!(%error, "the pipes of the cluster cannot be read");
+                timer::sleep(&*clock, PAUSE).await;
+                continue;
+            }
+        }
+        let state = store.state();
+        if **classes_are.borrow() != state.classes {
+            classes_are.send_replace(Arc::new(state.classes.clone()));
+        }
+        let wanted = wanted(state, &place.name);
+        let mut is_changed = false;
+        pipes.retain(|name, one| {
+            let stays = wanted.get(name).is_some_and(|declared| **declared == one.declared);
+            if !stays {
+                one.end.cancel();
+                is_changed = true;
+            }
+            stays
+        });
+        for (name, declared) in wanted {
+            if pipes.contains_key(name) {
+                continue;
+            }
+            let report = Report::new(&clock, &news);
+            let end = running.end.child_token();
+            match Pipe::parse(name, &declared.settings, KINDS) {
+                Ok(pipe) => {
+                    started += 1;
+                    let (place, classes) = (place.clone(), classes.clone());
+                    let (report, end) = (Arc::clone(&report), end.clone());
+                    let job = Job { pipe: Arc::new(pipe), place, classes, report, end };
+                    running.spawn(&job.place.clone(), started, keep(job));
+                }
+                // Declared by a node of a later release.
+                Err(reason) => report.is("failed", &reason),
+            }
+            pipes.insert(name.clone(), One { declared: declared.clone(), report, end });
+            is_changed = true;
+        }
+        if is_changed {
+            let reports = pipes.iter().map(|(name, one)| (name.clone(), Arc::clone(&one.report)));
+            running.reports.send_replace(reports.collect());
+            news.notify_one();
+        }
+    }
+}
+
+/// The pipes that shall run on a node.
+fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a Declared> {
+    let is_for = |declared: &Declared| {
+        let nodes = declared.settings.get("nodes").map(|nodes| nodes.trim()).unwrap_or_default();
+        nodes.is_empty() || nodes.split(',').any(|one| one.trim() == node)
+    };
+    let pipes = state.pipes.iter();
+    pipes.filter(|(_, declared)| !declared.is_paused && is_for(declared)).collect()
+}
+
+async fn telling(
+    place: Place,
+    reports: watch::Receiver<BTreeMap<String, Arc<Report>>>,
+    news: Arc<Notify>,
+    end: CancellationToken,
+) {
+    let mut teller = match Teller::new(&place.client, &place.name) {
+        Ok(teller) => teller,
+        Err(error) => {
+            tracing::error!(%error, "nobody can be told how pipes do");
+            return;
+        }
+    };
+    loop {
+        tokio::select! {
+            () = end.cancelled() => return,
+            () = teller.wait(&news) => {}
+        }
+        let reports = reports.borrow().clone();
+        teller.tell(&reports).await;
+    }
+}

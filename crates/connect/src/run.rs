@@ -1,0 +1,150 @@
+//! One pipe on one node: run, and started again with growing pauses whenever it fails.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use keld_client::{ConsumerConfig, RebalanceEvent};
+use keld_pipes::{Restarts, TOPIC, Way};
+use keld_transport::timer;
+use keld_types::TopicName;
+use tokio_util::sync::CancellationToken;
+
+use crate::interface::{Endless, Inflow, Outflow, Source};
+use crate::job::{Job, LEAVE_MAX, join};
+use crate::kinds::{sink, source};
+use crate::leash::Leash;
+use crate::lookups::Lookups;
+use crate::outlet::Outlet;
+use crate::place::Place;
+use crate::sinking::drain;
+
+/// How long a node that runs a source, or waits for that, looks for news of its group.
+const TURN: Duration = Duration::from_secs(1);
+
+/// Runs a pipe until it shall end.
+pub(crate) async fn keep(job: Job) {
+    let clock = Arc::clone(&job.place.env.clock);
+    let mut restarts = Restarts::default();
+    while !job.end.is_cancelled() {
+        let began = clock.monotonic();
+        let leash = Leash::default();
+        let place = Place { env: leash.env(&job.place.env), ..job.place.clone() };
+        let job = Job { place, ..job.clone() };
+        job.report.is("running", "");
+        let ended = AssertUnwindSafe(once(&job)).catch_unwind().await;
+        drop(leash);
+        let reason = match ended {
+            Ok(None) => return,
+            Ok(Some(reason)) => reason,
+            Err(_panic) => "a fault of Keld's own has ended it: see the node's log".to_owned(),
+        };
+        let pause = restarts.failed(clock.monotonic() - began);
+        let seconds = pause.as_secs();
+        tracing::warn!(
+            pipe = job.pipe.name,
+            reason,
+            "a pipe failed and begins again in {seconds} s"
+        );
+        job.report.is("failed", &reason);
+        tokio::select! {
+            () = job.end.cancelled() => return,
+            () = timer::sleep(&*clock, pause) => job.report.restarted(),
+        }
+    }
+}
+
+/// Runs it until it fails, and gives the reason, or until it shall end.
+async fn once(job: &Job) -> Option<String> {
+    let lookups = Arc::new(Lookups::new(&job.pipe));
+    tokio::select! {
+        biased;
+        Err(reason) = lookups.keep(&job.place.client) => Some(reason),
+        ended = carry(job, &lookups) => ended,
+    }
+}
+
+async fn carry(job: &Job, lookups: &Arc<Lookups>) -> Option<String> {
+    match &job.pipe.way {
+        Way::In { kind, options, .. } => {
+            let Some(source) = source(kind) else {
+                return Some(format!("there is no {}", kind.name));
+            };
+            let outlet = Arc::new(Outlet::new(job, lookups));
+            let Job { place, pipe, report, .. } = job.clone();
+            let flow = Inflow { place, pipe, options: options.clone(), outlet, report };
+            if source.is_alone {
+                return in_turn(source, flow, &job.end).await;
+            }
+            tokio::select! {
+                biased;
+                () = job.end.cancelled() => None,
+                Err(reason) = (source.run)(flow) => Some(reason),
+            }
+        }
+        Way::Out { from, kind, options } => {
+            let Some(sink) = sink(kind) else { return Some(format!("there is no {}", kind.name)) };
+            let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
+            let flow = Outflow { place, pipe, options: options.clone() };
+            let opened = async {
+                lookups.ready().await;
+                (sink.open)(flow).await
+            };
+            let opened = tokio::select! {
+                () = job.end.cancelled() => return None,
+                opened = opened => opened,
+            };
+            match opened {
+                Ok(sink) => drain(job, lookups, from, sink).await,
+                Err(reason) => Some(reason),
+            }
+        }
+    }
+}
+
+/// Runs a source while this node is the one of its group that has the one partition of the topic of
+/// pipes, of which it reads nothing.
+async fn in_turn(source: Source, flow: Inflow, end: &CancellationToken) -> Option<String> {
+    let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
+    let mut consumer = match join(&flow.place.client, &flow.pipe, topics, config) {
+        Ok(consumer) => consumer,
+        Err(error) => return Some(error.to_string()),
+    };
+    flow.report.is("waiting", "another node runs it");
+    let mut running: Option<Endless> = None;
+    let ended = loop {
+        let run = async {
+            match &mut running {
+                Some(run) => run.await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = end.cancelled() => break None,
+            Err(reason) = run => break Some(reason),
+            polled = consumer.poll(TURN) => {
+                if let Err(error) = polled {
+                    break Some(error.to_string());
+                }
+            }
+        }
+        for event in consumer.take_events() {
+            running = None;
+            if let RebalanceEvent::Assigned(partitions) = event {
+                // It is all that is there to be read.
+                consumer.pause(&partitions).ok();
+                running = Some((source.run)(flow.clone()));
+            }
+        }
+        match running {
+            Some(_) => flow.report.is("running", ""),
+            None => flow.report.is("waiting", "another node runs it"),
+        }
+    };
+    drop(running);
+    // The next one need not wait until this one is missed.
+    consumer.close(LEAVE_MAX).await.ok();
+    ended
+}

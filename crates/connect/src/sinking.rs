@@ -1,0 +1,294 @@
+//! From topics into a sink: read as a group, written, and only then committed.
+//!
+//! While a sink takes nothing, the node stays a member of the group and tries again with growing pauses.
+//! After a rebalance everything begins again at what was committed, so nothing is passed over.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_client::{
+    Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata,
+    OffsetReset, Producer, ProducerConfig, RebalanceEvent, Schemas,
+};
+use keld_pipes::{Item, Payload, Restarts};
+use keld_transport::timer;
+use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
+
+use crate::decoding::decode;
+use crate::interface::{Batch, Sink, Written};
+use crate::job::{Job, LEAVE_MAX, join};
+use crate::letters::letter;
+use crate::lookups::Lookups;
+use crate::outlet::Tally;
+use crate::topics::Topics;
+
+/// How long one look for records takes.
+const POLL: Duration = Duration::from_secs(1);
+
+/// Records that are written together at most.
+const RECORDS_MAX: usize = 1000;
+
+struct Drain<'a> {
+    job: &'a Job,
+    lookups: &'a Lookups,
+    consumer: Consumer,
+    sink: Box<dyn Sink>,
+    topics: Topics,
+    letters: Option<Producer>,
+    schemas: Schemas,
+}
+
+/// Runs until it fails, and gives the reason, or until it shall end.
+pub(crate) async fn drain(
+    job: &Job,
+    lookups: &Lookups,
+    from: &[String],
+    sink: Box<dyn Sink>,
+) -> Option<String> {
+    let config = ConsumerConfig {
+        // All partitions are given back before any is given anew: what is held then is forgotten.
+        assignors: vec![Assignor::Range],
+        offset_reset: OffsetReset::Earliest,
+        isolation: IsolationLevel::ReadCommitted,
+        poll_records_max: RECORDS_MAX,
+        ..ConsumerConfig::default()
+    };
+    let from = from.iter().map(|topic| TopicName::new(topic.as_str()));
+    let consumer = match join(&job.place.client, &job.pipe, from, config) {
+        Ok(consumer) => consumer,
+        Err(error) => return Some(error.to_string()),
+    };
+    let topics = Topics::new(&job.place.client);
+    let schemas = Schemas::new(&job.place.client);
+    let mut drain = Drain { job, lookups, consumer, sink, topics, letters: None, schemas };
+    let ended = tokio::select! {
+        biased;
+        () = job.end.cancelled() => None,
+        Err(reason) = drain.run() => Some(reason),
+    };
+    if ended.is_none() {
+        // What is not safe in time is read again by whoever goes on.
+        let clock = &*job.place.env.clock;
+        let settled = drain.sink.settle(true);
+        if let Ok(Ok(safe)) = timer::until(clock, clock.monotonic() + LEAVE_MAX, settled).await {
+            drain.commit(safe, "").await;
+        }
+    }
+    // Others need not wait until this node is missed.
+    drain.consumer.close(LEAVE_MAX).await.ok();
+    ended
+}
+
+impl Drain<'_> {
+    async fn run(&mut self) -> Result<Infallible, String> {
+        loop {
+            let records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
+            self.take_partitions().await?;
+            for batch in batches(records) {
+                if !self.carry(batch).await? {
+                    // It comes again, to whomever it belongs now.
+                    break;
+                }
+            }
+            self.settle().await?;
+        }
+    }
+
+    /// Commits what the sink has collected and made safe, however long that takes.
+    async fn settle(&mut self) -> Result<(), String> {
+        let mut restarts = Restarts::default();
+        let safe = loop {
+            match self.sink.settle(false).await {
+                Ok(safe) => break safe,
+                Err(reason) => {
+                    if !self.rest_after(&reason, &mut restarts).await? {
+                        return Ok(());
+                    }
+                }
+            }
+        };
+        if !safe.is_empty() {
+            self.job.report.is("running", "");
+            self.commit(safe, "").await;
+        }
+        Ok(())
+    }
+
+    /// Commits where partitions go on, each with the sink's note.
+    async fn commit(&mut self, safe: Vec<(TopicPartition, Offset)>, note: &str) {
+        let offset = |offset| OffsetAndMetadata { offset, metadata: note.to_owned() };
+        let offsets = safe.into_iter().map(|(partition, next)| (partition, offset(next)));
+        if let Err(error) = self.consumer.commit_offsets(&offsets.collect()).await {
+            // Either the next commit says more, or the records come again after a rebalance.
+            tracing::debug!(pipe = self.job.pipe.name, %error, "offsets were not committed");
+        }
+    }
+
+    /// Makes the sink ready for what the group has given. Whether there was anything new.
+    async fn take_partitions(&mut self) -> Result<bool, String> {
+        let events = self.consumer.take_events();
+        let is_changed = !events.is_empty();
+        for event in events {
+            let partitions = match event {
+                RebalanceEvent::Assigned(partitions) => partitions,
+                RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
+                    self.sink.leave(&partitions);
+                    continue;
+                }
+            };
+            let committed = self.consumer.committed(&partitions).await;
+            let committed = committed.map_err(|error| error.to_string())?;
+            for partition in &partitions {
+                let known = committed.get(partition).and_then(|known| known.as_ref().ok());
+                let note = known.map_or("", |known| &known.metadata);
+                self.sink.begin(partition, note).await?;
+            }
+        }
+        Ok(is_changed)
+    }
+
+    /// Writes a batch, however long it takes. False if the group was rebalanced meanwhile.
+    async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
+        let mut tally = Tally::new();
+        let counts = tally.entry(batch.partition.topic.to_string()).or_default();
+        let mut letters = Vec::new();
+        let mut items = Vec::with_capacity(batch.items.len());
+        for mut item in std::mem::take(&mut batch.items) {
+            match decode(&mut self.schemas, &mut item).await? {
+                Ok(schema) => batch.schema = schema.or(batch.schema),
+                Err(reason) => {
+                    letters.push(letter(&self.job.pipe, &item, "schema", &reason));
+                    continue;
+                }
+            }
+            match self.lookups.carry(&mut item) {
+                Ok(true) => items.push(item),
+                Ok(false) => counts.filtered += 1,
+                Err((stage, reason)) => {
+                    letters.push(letter(&self.job.pipe, &item, &stage, &reason));
+                }
+            }
+        }
+        batch.items = items;
+        let mut restarts = Restarts::default();
+        let Written { note, refused, is_held } = loop {
+            match self.sink.write(&batch).await {
+                Ok(written) => break written,
+                Err(reason) => {
+                    if !self.rest_after(&reason, &mut restarts).await? {
+                        return Ok(false);
+                    }
+                }
+            }
+        };
+        self.job.report.is("running", "");
+        for (place, reason) in &refused {
+            if let Some(item) = batch.items.get(*place) {
+                letters.push(letter(&self.job.pipe, item, "sink", reason));
+            }
+        }
+        counts.written += (batch.items.len() - refused.len()) as u64;
+        counts.errors += letters.len() as u64;
+        if !letters.is_empty() {
+            self.post(letters).await.map_err(|error| error.to_string())?;
+        }
+        if !is_held {
+            self.commit(vec![(batch.partition, batch.next)], &note).await;
+        }
+        self.job.report.count(tally);
+        Ok(true)
+    }
+
+    /// Tells why the sink has failed, and rests before it is tried again. False if the group was
+    /// rebalanced meanwhile.
+    async fn rest_after(&mut self, reason: &str, restarts: &mut Restarts) -> Result<bool, String> {
+        self.job.report.is("failed", reason);
+        let is_same = self.rest(restarts.failed(Duration::ZERO)).await?;
+        if is_same {
+            self.job.report.restarted();
+        }
+        Ok(is_same)
+    }
+
+    /// Lets time pass as a member of the group. False if it was rebalanced.
+    async fn rest(&mut self, pause: Duration) -> Result<bool, String> {
+        let clock = Arc::clone(&self.job.place.env.clock);
+        let until = clock.monotonic() + pause;
+        let told = |error: ClientError| error.to_string();
+        while clock.monotonic() < until {
+            let held = self.consumer.assignment();
+            self.consumer.pause(&held).map_err(told)?;
+            let left = until.saturating_sub(clock.monotonic());
+            let records = self.consumer.poll(left.min(POLL)).await.map_err(told)?;
+            // Of partitions that have just come: they are read again from there.
+            for batch in batches(records) {
+                if let Some(first) = batch.items.first() {
+                    self.consumer
+                        .seek(&batch.partition, Offset::new(first.offset))
+                        .map_err(told)?;
+                }
+            }
+            if self.take_partitions().await? {
+                return Ok(false);
+            }
+        }
+        let held = self.consumer.assignment();
+        self.consumer.resume(&held).map_err(told)?;
+        Ok(true)
+    }
+
+    async fn post(&mut self, letters: Vec<keld_client::ProducerRecord>) -> Result<(), ClientError> {
+        let classes = Arc::clone(&self.job.classes.borrow());
+        if !self.topics.has(&self.job.pipe.errors) {
+            self.topics.ensure(&self.job.pipe.errors, &classes.strictest(), false).await?;
+        }
+        let producer = match &self.letters {
+            Some(producer) => producer.clone(),
+            None => {
+                let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
+                self.letters.insert(Producer::new(&self.job.place.client, config)?).clone()
+            }
+        };
+        let mut sent = Vec::with_capacity(letters.len());
+        for letter in letters {
+            sent.push(producer.send(letter).await?);
+        }
+        for delivery in sent {
+            delivery.await?;
+        }
+        Ok(())
+    }
+}
+
+/// Records by partition, in the order of the first of each.
+fn batches(records: Vec<ConsumerRecord>) -> Vec<Batch> {
+    let mut places: BTreeMap<TopicPartition, usize> = BTreeMap::new();
+    let mut batches: Vec<Batch> = Vec::new();
+    for record in records {
+        let place = *places.entry(record.partition.clone()).or_insert(batches.len());
+        if place == batches.len() {
+            let partition = record.partition.clone();
+            batches.push(Batch { partition, items: Vec::new(), next: record.offset, schema: None });
+        }
+        if let Some(batch) = batches.get_mut(place) {
+            batch.next = record.offset + 1;
+            batch.items.push(item(record));
+        }
+    }
+    batches
+}
+
+fn item(record: ConsumerRecord) -> Item {
+    Item {
+        topic: record.partition.topic.to_string(),
+        partition: record.partition.partition.get(),
+        offset: record.offset.get(),
+        timestamp_ms: record.timestamp,
+        key: record.key,
+        value: record.value.map_or(Payload::Nothing, Payload::Bytes),
+        headers: record.headers.into_iter().map(|header| (header.key, header.value)).collect(),
+        ..Item::default()
+    }
+}

@@ -1,0 +1,188 @@
+//! Records as lines of files, one file a partition, each line once.
+//!
+//! With an offset goes how long the file was then. Whoever begins again cuts what was written behind
+//! that, and writes it anew. A file that somebody has renamed is begun anew, as log rotation wants it.
+
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use keld_env::{Disk, File, OpenMode};
+use keld_pipes::{Form, Item, Kind, Payload, Setting};
+use keld_types::TopicPartition;
+
+use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
+use crate::place::Place;
+
+pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
+
+const KIND: Kind = Kind {
+    name: "file",
+    about: "Writes each value as a line of FOLDER/TOPIC-PARTITION.jsonl, each once.",
+    settings: &[Setting {
+        name: "folder",
+        default: None,
+        form: Form::Text,
+        about: "the folder of the files, which must be there",
+    }],
+};
+
+struct Files {
+    place: Place,
+    folder: PathBuf,
+    open: BTreeMap<TopicPartition, Held>,
+}
+
+/// A file and how much of it counts.
+#[derive(Clone, Debug)]
+struct Held {
+    path: PathBuf,
+    file: Arc<dyn File>,
+    length: u64,
+}
+
+fn open(flow: Outflow) -> Opening {
+    Box::pin(async move {
+        let folder = PathBuf::from(flow.options.text("folder"));
+        flow.place.folders.check(&folder)?;
+        Ok(Box::new(Files { place: flow.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
+    })
+}
+
+impl Sink for Files {
+    fn begin<'a>(
+        &'a mut self,
+        partition: &'a TopicPartition,
+        note: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let name = format!("{}-{}.jsonl", partition.topic, partition.partition);
+            let path = self.folder.join(name);
+            // Another node has other files.
+            let own = note.rsplit_once(' ').filter(|(place, _)| *place == self.place.name);
+            let length = own.and_then(|(_, length)| length.parse::<u64>().ok());
+            let disk = Arc::clone(&self.place.env.disk);
+            let opened =
+                self.place.env.block("open a sink's file", move || cut(&*disk, path, length));
+            let opened = opened.await.unwrap_or_else(|| Err(io::Error::other("it has failed")));
+            let opened = opened.map_err(|error| error.to_string())?;
+            self.open.insert(partition.clone(), opened);
+            Ok(())
+        })
+    }
+
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+        Box::pin(async move {
+            let held = self.open.get(&batch.partition).cloned();
+            let held = held.ok_or_else(|| format!("{} was not begun", batch.partition))?;
+            let mut text = Vec::new();
+            for item in &batch.items {
+                text.extend_from_slice(line(item).as_bytes());
+                text.push(b'\n');
+            }
+            let disk = Arc::clone(&self.place.env.disk);
+            let write = move || append(&*disk, held, &text);
+            let written = self.place.env.block("write a sink's file", write).await;
+            let written = written.unwrap_or_else(|| Err(io::Error::other("it has failed")));
+            let written = written.map_err(|error| error.to_string())?;
+            let note = format!("{} {}", self.place.name, written.length);
+            self.open.insert(batch.partition.clone(), written);
+            Ok(Written { note, ..Written::default() })
+        })
+    }
+}
+
+/// A value as one line: as it is where it has no line's end in it, else as JSON.
+fn line(item: &Item) -> String {
+    let text = item.text();
+    if !text.contains(['\n', '\r']) {
+        return text.into_owned();
+    }
+    match &item.value {
+        Payload::Bytes(bytes) => match serde_json::from_slice::<serde_json::Value>(bytes) {
+            Ok(value) => value.to_string(),
+            Err(_) => serde_json::Value::from(text).to_string(),
+        },
+        Payload::Nothing | Payload::Json(_) => text.into_owned(),
+    }
+}
+
+/// Opens a file and cuts what is behind the length that was committed with it.
+fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<Held> {
+    let file = disk.open(&path, OpenMode::Create)?;
+    let found = file.len()?;
+    let length = length.unwrap_or(found);
+    if length < found {
+        file.truncate(length)?;
+    }
+    // A shorter one is another file: the one that was committed has been taken away.
+    Ok(Held { path, file, length: length.min(found) })
+}
+
+fn append(disk: &dyn Disk, mut held: Held, text: &[u8]) -> io::Result<Held> {
+    if !is_at(&*held.file, &held.path) {
+        held.file = disk.open(&held.path, OpenMode::Create)?;
+        held.length = held.file.len()?;
+    }
+    let written = held.file.write_all_at(&mut [IoSlice::new(text)], held.length);
+    if let Err(error) = written.and_then(|()| held.file.sync_data()) {
+        // Half of it would stand there until the next attempt is longer.
+        held.file.truncate(held.length).ok();
+        let text = format!("{} cannot be written: {error}", held.path.display());
+        return Err(io::Error::new(error.kind(), text));
+    }
+    held.length += text.len() as u64;
+    Ok(held)
+}
+
+/// Whether the path still leads to the file.
+fn is_at(file: &dyn File, path: &Path) -> bool {
+    let Some(descriptor) = file.descriptor() else { return true };
+    let id = |stat: rustix::fs::Stat| (stat.st_dev, stat.st_ino);
+    let found = rustix::fs::stat(path).map(id);
+    found.is_ok() && found.ok() == rustix::fs::fstat(descriptor.as_fd()).map(id).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_env::os::OsDisk;
+
+    use super::*;
+
+    #[test]
+    fn what_was_not_committed_is_cut_and_rotated_files_are_begun_anew() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("a-0.jsonl");
+        let read = |path: &Path| std::fs::read_to_string(path).expect("there");
+        let held = cut(&OsDisk, path.clone(), None).expect("made");
+        let held = append(&OsDisk, held, b"one\n").expect("written");
+        append(&OsDisk, held.clone(), b"two\n").expect("written");
+        // Killed before the second was committed.
+        let held = cut(&OsDisk, path.clone(), Some(held.length)).expect("opened");
+        assert_eq!(read(&path), "one\n");
+        let held = append(&OsDisk, held, b"two\n").expect("written");
+        let old = folder.path().join("a-0.jsonl.1");
+        std::fs::rename(&path, &old).expect("renamed");
+        let held = append(&OsDisk, held, b"three\n").expect("written");
+        assert_eq!(
+            (read(&old), read(&path), held.length),
+            ("one\ntwo\n".into(), "three\n".into(), 6)
+        );
+        let held = cut(&OsDisk, path.clone(), Some(100)).expect("opened");
+        assert_eq!(held.length, 6, "the committed file was taken away");
+    }
+
+    #[test]
+    fn each_value_is_one_line() {
+        let of = |text: &'static str| {
+            line(&Item { value: Payload::Bytes(text.into()), ..Item::default() })
+        };
+        assert_eq!(of("plain, \"quoted\""), "plain, \"quoted\"");
+        assert_eq!(of("{\n \"a\": 1 }"), "{\"a\":1}");
+        assert_eq!(of("two\nlines"), "\"two\\nlines\"");
+        assert_eq!(line(&Item::default()), "null");
+    }
+}

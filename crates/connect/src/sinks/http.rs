@@ -1,0 +1,281 @@
+//! Records sent by HTTP: only to the URL that the pipe names, and never where an answer points to.
+//!
+//! | answer | what it means |
+//! |---|---|
+//! | 2xx | all of them are taken |
+//! | 400, 413, 422 | some will never be: halves are sent until the one is found, which becomes a letter |
+//! | everything else, and none | nothing is known: all are sent again after a pause |
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use keld_pipes::{Form, Item, Kind, Options, Payload, Setting, time};
+use keld_transport::https::{Answer, Endpoint, Request};
+use keld_types::TopicPartition;
+use serde_json::{Value, json};
+
+use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
+use crate::place::{AUTHORITIES, Place};
+
+pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
+
+const KIND: Kind = Kind {
+    name: "http",
+    about: "Posts values to a URL, several in one request.",
+    settings: &[
+        Setting {
+            name: "url",
+            default: None,
+            form: Form::Text,
+            about: "where to send them, https:// or http://",
+        },
+        Setting {
+            name: "format",
+            default: Some("json"),
+            form: Form::Word(&["json", "ndjson", "cloudevents"]),
+            about: "a list of values; a line each; or a batch of CloudEvents, whose ids tell repeated ones",
+        },
+        Setting {
+            name: "batch",
+            default: Some("100"),
+            form: Form::Number(1, 1000),
+            about: "how many values a request has at most",
+        },
+        Setting {
+            name: "timeout.ms",
+            default: Some("30000"),
+            form: Form::Number(1, 240_000),
+            about: "how long an answer may take",
+        },
+        HEADER,
+        AUTHORITIES,
+    ],
+};
+
+/// Headers that receivers want.
+pub(super) const HEADER: Setting = Setting {
+    name: "header.",
+    default: None,
+    form: Form::Secret,
+    about: "a header of each request, such as sink.header.Authorization=Bearer ...",
+};
+
+/// More of an answer is not read.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+struct Poster {
+    endpoint: Endpoint,
+    /// Without a password that may stand in it.
+    shown: String,
+    pipe: String,
+    head: String,
+    format: String,
+    batch: usize,
+    timeout: Duration,
+    begun: Option<Begun>,
+}
+
+/// A batch that was not taken to its end: what was is not sent again.
+struct Begun {
+    partition: TopicPartition,
+    first_offset: i64,
+    /// Items that are settled.
+    settled: usize,
+    refused: Vec<(usize, String)>,
+}
+
+fn open(flow: Outflow) -> Opening {
+    Box::pin(async move {
+        let options = &flow.options;
+        let format = options.text("format").to_owned();
+        let kind = match &*format {
+            "ndjson" => "application/x-ndjson",
+            "cloudevents" => "application/cloudevents-batch+json",
+            _ => "application/json",
+        };
+        let head = head(options, kind)?;
+        let url = options.text("url").to_owned();
+        let endpoint = endpoint(&flow.place, options, "sink.url", url.clone()).await?;
+        Ok(Box::new(Poster {
+            endpoint,
+            shown: url.split('?').next().unwrap_or_default().to_owned(),
+            pipe: flow.pipe.name.clone(),
+            head,
+            format,
+            batch: usize::try_from(options.number("batch")).unwrap_or(1),
+            timeout: Duration::from_millis(options.number("timeout.ms")),
+            begun: None,
+        }) as Box<dyn Sink>)
+    })
+}
+
+/// What each request begins with, with the headers that the pipe names.
+pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
+    let mut head = format!("Content-Type: {kind}\r\nUser-Agent: keld\r\n");
+    for (name, value) in options.all("header.") {
+        let is_name =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        if !is_name || value.contains(|letter: char| letter.is_control()) {
+            return Err(format!("sink.header.{name} is no header"));
+        }
+        head.push_str(&format!("{name}: {value}\r\n"));
+    }
+    Ok(head)
+}
+
+/// What is at the URL that a setting of the pipe names.
+pub(super) async fn endpoint(
+    place: &Place,
+    options: &Options,
+    setting: &str,
+    url: String,
+) -> Result<Endpoint, String> {
+    let (env, tls) = (place.env.clone(), place.outward_tls(options)?);
+    // Certificates are read.
+    let open = move || Endpoint::new(&env, &url, &tls);
+    let endpoint = place.env.block("open a URL", open).await;
+    let endpoint = endpoint.ok_or_else(|| format!("{setting} cannot be opened"))?;
+    endpoint.map_err(|error| format!("{setting}: {error}"))
+}
+
+/// What an answer says of the values that were sent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Verdict {
+    Taken,
+    Refused(String),
+    Again(String),
+}
+
+/// What an answer says, in a line for people.
+pub(super) fn said(answer: &Answer) -> String {
+    let text = String::from_utf8_lossy(&answer.body);
+    let text: String = text.chars().filter(|letter| !letter.is_control()).take(200).collect();
+    format!("it answers {}: {text}", answer.status)
+}
+
+fn judge(answer: &Answer) -> Verdict {
+    match answer.status {
+        200..300 => Verdict::Taken,
+        400 | 413 | 422 => Verdict::Refused(said(answer)),
+        300..400 => Verdict::Again(format!(
+            "it answers {} and points elsewhere, where nothing is sent: name that URL if it is right",
+            answer.status
+        )),
+        _ => Verdict::Again(said(answer)),
+    }
+}
+
+impl Poster {
+    async fn post(&self, items: &[Item]) -> Verdict {
+        let body = self.body(items);
+        let key = match (items.first(), items.last()) {
+            (Some(first), Some(last)) => {
+                let place = format!("{}-{}", first.topic, first.partition);
+                format!(
+                    "Idempotency-Key: {}-{place}-{}-{}\r\n",
+                    self.pipe, first.offset, last.offset
+                )
+            }
+            _ => String::new(),
+        };
+        let head = format!("{}{key}", self.head);
+        let request = Request {
+            method: "POST",
+            head: &head,
+            body: body.as_bytes(),
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            timeout: self.timeout,
+        };
+        match self.endpoint.ask(request).await {
+            Ok(answer) => judge(&answer),
+            Err(error) => Verdict::Again(error.to_string()),
+        }
+    }
+
+    fn body(&self, items: &[Item]) -> String {
+        let values = items.iter().map(|item| match &*self.format {
+            "cloudevents" => self.cloud_event(item),
+            _ => value(item),
+        });
+        match &*self.format {
+            "ndjson" => values.map(|value| format!("{value}\n")).collect(),
+            _ => values.collect::<Value>().to_string(),
+        }
+    }
+
+    fn cloud_event(&self, item: &Item) -> Value {
+        json!({
+            "specversion": "1.0",
+            "id": format!("{}/{}/{}", item.topic, item.partition, item.offset),
+            "source": format!("keld/{}", self.pipe),
+            "type": item.topic,
+            "time": time::text(item.timestamp_ms.saturating_mul(1_000_000)),
+            "data": value(item),
+        })
+    }
+}
+
+/// JSON as it is, everything else as a text.
+pub(super) fn value(item: &Item) -> Value {
+    match &item.value {
+        Payload::Nothing => Value::Null,
+        Payload::Json(value) => value.clone(),
+        Payload::Bytes(bytes) => {
+            serde_json::from_slice(bytes).unwrap_or_else(|_| item.text().into_owned().into())
+        }
+    }
+}
+
+impl Sink for Poster {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+        Box::pin(async move {
+            let first_offset = batch.items.first().map_or(0, |item| item.offset);
+            let begun = self.begun.take().filter(|begun| {
+                begun.partition == batch.partition && begun.first_offset == first_offset
+            });
+            let (settled, mut refused) =
+                begun.map_or((0, Vec::new()), |begun| (begun.settled, begun.refused));
+            // Stretches that are still to be sent, the next one last.
+            let rest =
+                batch.items.get(settled..).unwrap_or_default().chunks(self.batch).enumerate();
+            let mut left: Vec<(usize, &[Item])> =
+                rest.map(|(at, items)| (settled + at * self.batch, items)).collect();
+            left.reverse();
+            while let Some((place, items)) = left.pop() {
+                match (self.post(items).await, items) {
+                    (Verdict::Taken, _) => {}
+                    (Verdict::Again(reason), _) => {
+                        let partition = batch.partition.clone();
+                        self.begun =
+                            Some(Begun { partition, first_offset, settled: place, refused });
+                        return Err(format!("{}: {reason}", self.shown));
+                    }
+                    (Verdict::Refused(reason), [_] | []) => refused.push((place, reason)),
+                    (Verdict::Refused(_), items) => {
+                        let (first, second) = items.split_at(items.len() / 2);
+                        left.push((place + first.len(), second));
+                        left.push((place, first));
+                    }
+                }
+            }
+            Ok(Written { refused, ..Written::default() })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_wrong_with_the_values_refuses_them() {
+        let judged = |status: u16| {
+            judge(&Answer { status, head: String::new(), body: b"no\r\nway".to_vec() })
+        };
+        assert_eq!(judged(204), Verdict::Taken);
+        assert_eq!(judged(422), Verdict::Refused("it answers 422: noway".to_owned()));
+        for status in [301, 401, 404, 429, 500, 503] {
+            assert!(matches!(judged(status), Verdict::Again(_)), "{status}");
+        }
+    }
+}

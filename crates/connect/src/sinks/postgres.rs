@@ -1,0 +1,249 @@
+//! Records as rows of PostgreSQL, each key as its last record has it.
+//!
+//! How far a partition is stands in a table of the same database, `keld_offsets`, and changes in one
+//! transaction with the rows: what comes again is passed over.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::BoxFuture;
+use keld_env::Env;
+use keld_pipes::postgres::{literal, quoted};
+use keld_pipes::upsert::{Misfit, Target};
+use keld_pipes::{Form, Item, Kind, Setting};
+use keld_types::{TopicName, TopicPartition};
+use serde_json::{Value, json};
+
+use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
+use crate::place::AUTHORITIES;
+use crate::postgres::{self, Login, Wire, is_of_values};
+
+pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
+
+const KIND: Kind = Kind {
+    name: "postgres",
+    about: "Keeps tables of PostgreSQL as the records say: new rows by key, deletions by empty values.",
+    settings: &[
+        postgres::HOST,
+        postgres::PORT,
+        postgres::TLS,
+        AUTHORITIES,
+        postgres::DATABASE,
+        Setting {
+            name: "user",
+            default: None,
+            form: Form::Text,
+            about: "a user who may write to the tables, and make one for offsets",
+        },
+        postgres::PASSWORD,
+        Setting {
+            name: "table",
+            default: Some(""),
+            form: Form::Text,
+            about: "the table; {topic} stands for the topic's name, whose last part is meant when empty",
+        },
+    ],
+};
+
+/// Where offsets are kept; `refused` has items of the last batch that the database did not take.
+const OFFSETS: &str = "CREATE TABLE IF NOT EXISTS keld_offsets (pipe text, topic text, part int, \
+                       topic_id text, next bigint, refused text, PRIMARY KEY (pipe, topic, part))";
+
+struct Upserts {
+    env: Env,
+    client: keld_client::Client,
+    pipe: String,
+    login: Login,
+    table: String,
+    wire: Option<Wire>,
+    /// Tells topics from others that had their names before.
+    ids: BTreeMap<TopicName, String>,
+    targets: BTreeMap<TopicName, Target>,
+}
+
+fn open(flow: Outflow) -> Opening {
+    let login = Login::new(&flow.place, &flow.options);
+    let sink = |login| Upserts {
+        env: flow.place.env.clone(),
+        client: flow.place.client.clone(),
+        pipe: flow.pipe.name.clone(),
+        login,
+        table: flow.options.text("table").to_owned(),
+        wire: None,
+        ids: BTreeMap::new(),
+        targets: BTreeMap::new(),
+    };
+    let sink = login.map(|login| Box::new(sink(login)) as Box<dyn Sink>);
+    Box::pin(std::future::ready(sink))
+}
+
+impl Upserts {
+    async fn connected(&mut self) -> Result<Wire, String> {
+        if let Some(wire) = self.wire.take() {
+            return Ok(wire);
+        }
+        let mut wire = Wire::open(&self.env, &self.login, false).await?;
+        // Texts are quoted as the standard has it, whatever the server is set to.
+        wire.rows("SET standard_conforming_strings = on").await?;
+        wire.rows(OFFSETS).await?;
+        Ok(wire)
+    }
+
+    /// The table of a topic, as it is now.
+    async fn target(&mut self, wire: &mut Wire, topic: &TopicName) -> Result<Target, String> {
+        if let Some(target) = self.targets.get(topic) {
+            return Ok(target.clone());
+        }
+        let name = match &*self.table {
+            "" => topic.as_str().rsplit('.').next().unwrap_or_default().to_owned(),
+            table => table.replace("{topic}", topic.as_str()),
+        };
+        let columns = format!(
+            "SELECT attname, atttypid FROM pg_attribute WHERE attrelid = {}::regclass AND attnum > 0 \
+             AND NOT attisdropped AND attgenerated = ''",
+            literal(&quoted(&name))
+        );
+        let columns = wire.rows(&columns).await?.into_iter().filter_map(|row| match &row[..] {
+            [Some(name), Some(kind)] => Some((name.clone(), kind.parse().ok()?)),
+            _ => None,
+        });
+        let target = Target { columns: columns.collect(), keys: wire.keys(&name).await?, name };
+        self.targets.insert(topic.clone(), target.clone());
+        Ok(target)
+    }
+
+    /// Brings a batch into its table; everything in one transaction.
+    async fn carry(&mut self, wire: &mut Wire, batch: &Batch) -> Result<Written, String> {
+        let TopicPartition { topic, partition } = &batch.partition;
+        let target = self.target(wire, topic).await?;
+        let id = self.ids.get(topic).cloned().unwrap_or_default();
+        let place = format!(
+            "pipe = {} AND topic = {} AND part = {partition}",
+            literal(&self.pipe),
+            literal(topic.as_str())
+        );
+        wire.rows("BEGIN").await?;
+        let first = format!(
+            "INSERT INTO keld_offsets VALUES ({}, {}, {partition}, {}, 0, '[]') ON CONFLICT DO NOTHING",
+            literal(&self.pipe),
+            literal(topic.as_str()),
+            literal(&id)
+        );
+        wire.rows(&first).await?;
+        // Whoever else believes to have the partition waits here.
+        let known =
+            format!("SELECT topic_id, next, refused FROM keld_offsets WHERE {place} FOR UPDATE");
+        let known = wire.rows(&known).await?.into_iter().next().unwrap_or_default();
+        let (next, told) = match &known[..] {
+            [Some(known), Some(next), Some(refused)] if *known == id => {
+                (next.parse().unwrap_or(0), serde_json::from_str(refused).unwrap_or_default())
+            }
+            _ => (0, Value::Null),
+        };
+        let new = batch.items.partition_point(|item| item.offset < next);
+        let (old, items) = batch.items.split_at(new);
+        // The offsets were not committed, so nobody has heard of these either.
+        let mut refused: Vec<(usize, String)> = told
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|told| {
+                let place = old.iter().position(|item| told[0] == item.offset)?;
+                Some((place, told[1].as_str()?.to_owned()))
+            })
+            .collect();
+        if next < batch.next.get() {
+            let found = insert(wire, &target, items).await?;
+            let offsets = found.iter().filter_map(|(place, reason)| {
+                items.get(*place).map(|item| json!([item.offset, reason]))
+            });
+            let offsets = literal(&offsets.collect::<Value>().to_string());
+            let moved = format!(
+                "UPDATE keld_offsets SET topic_id = {}, next = {}, refused = {offsets} WHERE {place}",
+                literal(&id),
+                batch.next
+            );
+            wire.rows(&moved).await?;
+            refused.extend(found.into_iter().map(|(place, reason)| (new + place, reason)));
+        }
+        wire.rows("COMMIT").await?;
+        Ok(Written { refused, ..Written::default() })
+    }
+}
+
+/// Brings items in, but for those that the database will never take: halves are tried until the one is
+/// found.
+async fn insert(
+    wire: &mut Wire,
+    target: &Target,
+    items: &[Item],
+) -> Result<Vec<(usize, String)>, String> {
+    let mut refused = Vec::new();
+    // Stretches that are still to come, the next one last.
+    let mut left = vec![(0, items)];
+    while let Some((place, items)) = left.pop() {
+        if items.is_empty() {
+            continue;
+        }
+        let reason = match target.sql(items) {
+            Ok(statements) => {
+                wire.rows("SAVEPOINT batch").await?;
+                let sql = statements.join("; ");
+                match wire.attempt(&sql).await? {
+                    Ok(()) => {
+                        wire.rows("RELEASE batch").await?;
+                        continue;
+                    }
+                    Err(reason) if !is_of_values(&reason) => return Err(reason),
+                    Err(reason) => {
+                        wire.rows("ROLLBACK TO batch").await?;
+                        reason
+                    }
+                }
+            }
+            Err(Misfit::Table(reason)) => return Err(reason),
+            Err(Misfit::Item(wrong, reason)) => {
+                refused.push((place + wrong, reason));
+                let (before, rest) = items.split_at(wrong);
+                left.push((place + wrong + 1, rest.get(1..).unwrap_or_default()));
+                left.push((place, before));
+                continue;
+            }
+        };
+        if let [_] = items {
+            refused.push((place, reason));
+            continue;
+        }
+        let (first, second) = items.split_at(items.len() / 2);
+        left.push((place + first.len(), second));
+        left.push((place, first));
+    }
+    Ok(refused)
+}
+
+impl Sink for Upserts {
+    fn begin<'a>(
+        &'a mut self,
+        partition: &'a TopicPartition,
+        _note: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let topic = self.client.topic(&partition.topic, false).await;
+            let id = topic.map_err(|error| error.to_string())?.id.to_string();
+            self.ids.insert(partition.topic.clone(), id);
+            Ok(())
+        })
+    }
+
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+        Box::pin(async move {
+            let mut wire = self.connected().await?;
+            let written = self.carry(&mut wire, batch).await;
+            match &written {
+                Ok(_) => self.wire = Some(wire),
+                // The connection ends, and with it what was not committed. Perhaps the table has changed.
+                Err(_) => self.targets.clear(),
+            }
+            written
+        })
+    }
+}

@@ -1,0 +1,445 @@
+//! Records as rows of tables, a table a topic, which every engine reads that knows Apache Iceberg.
+//!
+//! Records are collected for a while, as a file of each batch would be small. How far the table is stands
+//! in the table itself and changes with its files, so whoever goes on after a kill, or beside somebody who
+//! is thought to be dead, writes what is not there yet and nothing else.
+
+mod objects;
+mod s3;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use keld_pipes::{Form, Kind, Setting};
+use keld_schemas::Schema;
+use keld_tables::{Change, Columns, File, Refused, Row, Span, Stamp, Table, merged, written};
+use keld_types::{Offset, TopicName, TopicPartition};
+
+use self::objects::Objects;
+use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
+use crate::place::{AUTHORITIES, Place};
+
+pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
+
+const KIND: Kind = Kind {
+    name: "table",
+    about: "Writes each topic as a table of Apache Iceberg: Parquet files, for analysis without a broker.",
+    settings: &[
+        Setting {
+            name: "location",
+            default: None,
+            form: Form::Text,
+            about: "a folder, or s3://BUCKET/PREFIX; the tables are below it, by the names of their topics",
+        },
+        Setting {
+            name: "interval.ms",
+            default: Some("60000"),
+            form: Form::Number(100, 3_600_000),
+            about: "how often records go into the table",
+        },
+        Setting {
+            name: "file.bytes",
+            default: Some("67108864"),
+            form: Form::Number(1 << 20, 1 << 30),
+            about: "small files are merged up to this size, in memory",
+        },
+        Setting {
+            name: "history.ms",
+            default: Some("3600000"),
+            form: Form::Number(60_000, i64::MAX as u64),
+            about: "how long whoever reads the table finds what has been replaced since",
+        },
+        Setting {
+            name: "column.",
+            default: None,
+            form: Form::Word(&keld_tables::Kind::NAMES),
+            about: "what a new column holds, such as sink.column.total=double; else its first values tell",
+        },
+        Setting {
+            name: "s3.endpoint",
+            default: Some(""),
+            form: Form::Text,
+            about: "the URL of the object store; Amazon's of the region when empty",
+        },
+        Setting {
+            name: "s3.region",
+            default: Some("us-east-1"),
+            form: Form::Text,
+            about: "its region",
+        },
+        Setting {
+            name: "s3.key",
+            default: Some(""),
+            form: Form::Text,
+            about: "the id of the access key",
+        },
+        Setting {
+            name: "s3.secret",
+            default: Some(""),
+            form: Form::Secret,
+            about: "the access key",
+        },
+        AUTHORITIES,
+    ],
+};
+
+/// Bytes of records that are collected at most: they do not wait for the interval then.
+const HELD_BYTES_MAX: usize = 16 << 20;
+
+/// What a record takes beside its bytes.
+const ROW_BYTES: usize = 100;
+
+/// How often a commit is tried while others commit, too.
+const ATTEMPTS_MAX: u32 = 100;
+
+struct Tables {
+    place: Place,
+    /// Before the names of properties that say how far partitions are.
+    prefix: String,
+    objects: Objects,
+    interval: Duration,
+    file_bytes_max: i64,
+    history_ms: i64,
+    /// What the pipe says of new columns.
+    told: BTreeMap<String, keld_tables::Kind>,
+    /// The same with what the last schema says.
+    kinds: Arc<BTreeMap<String, keld_tables::Kind>>,
+    schema: Option<Arc<Schema>>,
+    /// As they were when this was the last to commit; perhaps somebody else has since.
+    open: BTreeMap<TopicName, Arc<Table>>,
+    held: BTreeMap<TopicPartition, Held>,
+}
+
+/// What was collected of a partition.
+struct Held {
+    /// Tells the topic from another one that had its name before.
+    topic_id: String,
+    rows: Arc<Vec<Row>>,
+    bytes: usize,
+    /// Where the partition goes on.
+    next: i64,
+    /// When the first of it came.
+    since: Option<Duration>,
+}
+
+/// Files that wait for their commit.
+struct Made {
+    columns: Columns,
+    files: Vec<File>,
+    merged: BTreeSet<String>,
+    /// Properties, with what they must have been.
+    moves: Vec<(String, Option<String>, String)>,
+}
+
+fn open(flow: Outflow) -> Opening {
+    Box::pin(async move {
+        let options = &flow.options;
+        let kinds = options.all("column.").filter_map(|(name, kind)| {
+            keld_tables::Kind::parse(kind).map(|kind| (name.to_owned(), kind))
+        });
+        let told: BTreeMap<String, keld_tables::Kind> = kinds.collect();
+        let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
+        let tables = Tables {
+            prefix: format!("keld.{}.", flow.pipe.name),
+            objects: Objects::new(&flow.place, options).await?,
+            interval: Duration::from_millis(options.number("interval.ms")),
+            file_bytes_max: signed("file.bytes"),
+            history_ms: signed("history.ms"),
+            kinds: Arc::new(told.clone()),
+            told,
+            schema: None,
+            open: BTreeMap::new(),
+            held: BTreeMap::new(),
+            place: flow.place.clone(),
+        };
+        Ok(Box::new(tables) as Box<dyn Sink>)
+    })
+}
+
+/// How far a partition is, as a property says; a topic that was made anew begins anew.
+fn position(told: Option<&str>, topic_id: &str) -> i64 {
+    let told = told.and_then(|told| told.split_once(' ')).filter(|(id, _)| *id == topic_id);
+    told.and_then(|(_, next)| next.parse().ok()).unwrap_or_default()
+}
+
+impl Tables {
+    fn path(topic: &TopicName, path: &str) -> String {
+        format!("{topic}/{path}")
+    }
+
+    fn property(&self, partition: &TopicPartition) -> String {
+        format!("{}{}", self.prefix, partition.partition)
+    }
+
+    /// Reads the newest version of a table.
+    async fn load(&self, topic: &TopicName) -> Result<Table, String> {
+        let get = |path: &str| self.objects.get(Self::path(topic, path));
+        let whole = async |path: &str| {
+            get(path).await?.ok_or_else(|| format!("{} is missing", Self::path(topic, path)))
+        };
+        let location = self.objects.location(topic.as_str());
+        let hint = get(Table::HINT).await?.unwrap_or_default();
+        let hint = String::from_utf8_lossy(&hint).trim().parse().unwrap_or(0);
+        let mut table = match hint {
+            0 => Table::new(&location),
+            hint => Table::read(&location, hint, &whole(&Table::path_of(hint)).await?)?,
+        };
+        while let Some(bytes) = get(&table.next_path()).await? {
+            table = Table::read(&location, table.version() + 1, &bytes)?;
+        }
+        if let Some(list) = table.list_path()?.map(str::to_owned) {
+            for path in table.take_list(&whole(&list).await?)? {
+                table.take_manifest(&path, &whole(&path).await?)?;
+            }
+        }
+        Ok(table)
+    }
+
+    async fn table(&mut self, topic: &TopicName) -> Result<Arc<Table>, String> {
+        if let Some(table) = self.open.get(topic) {
+            return Ok(Arc::clone(table));
+        }
+        let table = Arc::new(self.load(topic).await?);
+        self.open.insert(topic.clone(), Arc::clone(&table));
+        Ok(table)
+    }
+
+    fn token(&self) -> String {
+        format!("{:016x}", self.place.env.random.next_u64())
+    }
+
+    /// Puts everything that was collected of a topic into its table; where its partitions go on.
+    async fn flush(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, Offset)>, String> {
+        let mut is_there = false;
+        for _ in 0..ATTEMPTS_MAX {
+            let made = self.make(topic).await?;
+            if made.files.is_empty() || self.commit(topic, &made).await? {
+                is_there = true;
+                break;
+            }
+            self.take_back(topic, &made).await;
+        }
+        if !is_there {
+            return Err(format!("too many others write to the table {topic} at the same time"));
+        }
+        let mut safe = Vec::new();
+        for (partition, held) in &mut self.held {
+            if partition.topic == *topic && held.since.take().is_some() {
+                (held.rows, held.bytes) = (Arc::default(), 0);
+                safe.push((partition.clone(), Offset::new(held.next)));
+            }
+        }
+        for (partition, _) in &safe {
+            if let Err(reason) = self.merge(partition).await {
+                // The table is whole without that, and the next commit tries again.
+                tracing::warn!(%partition, reason, "small files of a table were not merged");
+            }
+        }
+        Ok(safe)
+    }
+
+    /// Writes files of what is not in the table yet.
+    async fn make(&mut self, topic: &TopicName) -> Result<Made, String> {
+        let table = self.table(topic).await?;
+        let (mut made, mut columns) = (Vec::new(), table.columns());
+        let mut moves = Vec::new();
+        for (partition, held) in self.held.iter().filter(|(at, _)| at.topic == *topic) {
+            let name = self.property(partition);
+            let told = table.property(&name);
+            let first = position(told, &held.topic_id);
+            let span = Span { partition: partition.partition.get(), first, next: held.next };
+            let (rows, kinds) = (Arc::clone(&held.rows), Arc::clone(&self.kinds));
+            let known = rows.partition_point(|row| row.offset < first);
+            if known == rows.len() {
+                continue;
+            }
+            let token = self.token();
+            let write = move || {
+                let rows = rows.get(known..).unwrap_or_default();
+                let kind = |name: &str| kinds.get(name).copied();
+                let file = written(span, rows, &mut columns, &kind, &token);
+                file.map(|file| (file, columns))
+            };
+            let file = self.place.env.block("write a table's file", write).await;
+            let ((file, bytes), grown) = file.ok_or("a table's file was not written")??;
+            columns = grown;
+            self.objects.put(Self::path(topic, &file.path), bytes).await?;
+            made.push(file);
+            moves.push((name, told.map(str::to_owned), format!("{} {}", held.topic_id, held.next)));
+        }
+        Ok(Made { columns, files: made, merged: BTreeSet::new(), moves })
+    }
+
+    /// Makes files part of a table, also while others commit; false if they have to be made anew.
+    async fn commit(&mut self, topic: &TopicName, made: &Made) -> Result<bool, String> {
+        let env = self.place.env.clone();
+        loop {
+            let table = self.table(topic).await?;
+            let is_same = |(name, told, _): &(String, Option<String>, String)| {
+                table.property(name) == told.as_deref()
+            };
+            if !made.moves.iter().all(is_same) {
+                return Ok(false);
+            }
+            let properties = made.moves.iter().map(|(name, _, next)| (name.clone(), next.clone()));
+            let change = Change {
+                added: &made.files,
+                merged: &made.merged,
+                columns: &made.columns,
+                properties: properties.collect(),
+            };
+            let stamp = Stamp {
+                now_ms: env.clock.wall_ms(),
+                random: u128::from_be_bytes(env.random.bytes16()),
+                history_ms: self.history_ms,
+            };
+            let commit = match table.next(&change, stamp) {
+                Ok(commit) => commit,
+                Err(Refused::Moved) => return Ok(false),
+                Err(Refused::Failed(reason)) => return Err(reason),
+            };
+            let mut paths = Vec::new();
+            for (path, bytes) in commit.files {
+                self.objects.put(Self::path(topic, &path), bytes).await?;
+                paths.push(path);
+            }
+            let (path, bytes) = commit.metadata;
+            // Whatever comes of it: the table that is known may not be the newest.
+            self.open.remove(topic);
+            if self.objects.put_new(Self::path(topic, &path), bytes).await? {
+                self.tell(topic, commit.table.version()).await?;
+                self.open.insert(topic.clone(), Arc::new(commit.table));
+                self.forget(topic, commit.expired).await;
+                return Ok(true);
+            }
+            self.forget(topic, paths).await;
+        }
+    }
+
+    /// Says which version is the newest. Others may have said so of an older one meanwhile.
+    async fn tell(&self, topic: &TopicName, mut version: u64) -> Result<(), String> {
+        loop {
+            let hint = version.to_string().into_bytes();
+            self.objects.put(Self::path(topic, Table::HINT), hint).await?;
+            version += 1;
+            if self.objects.get(Self::path(topic, &Table::path_of(version))).await?.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Deletes files; one that stays is in nobody's way.
+    async fn forget(&self, topic: &TopicName, paths: Vec<String>) {
+        for path in paths {
+            let path = Self::path(topic, &path);
+            if let Err(reason) = self.objects.delete(path).await {
+                tracing::debug!(reason, "a file of a table was not deleted");
+            }
+        }
+    }
+
+    async fn take_back(&self, topic: &TopicName, made: &Made) {
+        self.forget(topic, made.files.iter().map(|file| file.path.clone()).collect()).await;
+    }
+
+    /// Makes one of a partition's small files, where there are many.
+    async fn merge(&mut self, partition: &TopicPartition) -> Result<(), String> {
+        let topic = &partition.topic;
+        let table = self.table(topic).await?;
+        let due = table.due(partition.partition.get(), self.file_bytes_max);
+        let mut spans = due.iter().filter_map(|file| Span::of_path(&file.path));
+        let (Some(first), Some(last)) = (spans.next(), spans.next_back()) else { return Ok(()) };
+        let mut parts = Vec::with_capacity(due.len());
+        for file in due {
+            let bytes = self.objects.get(Self::path(topic, &file.path)).await?;
+            parts.push((file, bytes.ok_or("one of them is missing")?));
+        }
+        let merged_paths = parts.iter().map(|(file, _)| file.path.clone()).collect();
+        let path = Span { next: last.next, ..first }.path(&self.token());
+        let columns = table.columns();
+        let merge = move || merged(path, &columns, &parts).map(|file| (file, columns));
+        let file = self.place.env.block("merge a table's files", merge).await.flatten();
+        let ((file, bytes), columns) = file.ok_or("one of them cannot be read")?;
+        self.objects.put(Self::path(topic, &file.path), bytes).await?;
+        let made = Made { columns, files: vec![file], merged: merged_paths, moves: Vec::new() };
+        if !self.commit(topic, &made).await? {
+            self.take_back(topic, &made).await;
+        }
+        Ok(())
+    }
+}
+
+impl Sink for Tables {
+    fn begin<'a>(
+        &'a mut self,
+        partition: &'a TopicPartition,
+        _note: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let topic = self.place.client.topic(&partition.topic, false).await;
+            let topic_id = topic.map_err(|error| error.to_string())?.id.to_string();
+            let table = self.table(&partition.topic).await?;
+            let next = position(table.property(&self.property(partition)), &topic_id);
+            let held = Held { topic_id, rows: Arc::default(), bytes: 0, next, since: None };
+            self.held.insert(partition.clone(), held);
+            Ok(())
+        })
+    }
+
+    fn leave(&mut self, partitions: &[TopicPartition]) {
+        self.held.retain(|partition, _| !partitions.contains(partition));
+        // Others write to their tables until they come back: they are read again then, once each.
+        self.open.retain(|topic, _| partitions.iter().all(|partition| partition.topic != *topic));
+    }
+
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+        let now = self.place.env.clock.monotonic();
+        if let Some(schema) = &batch.schema
+            && self.schema.as_ref().is_none_or(|known| !Arc::ptr_eq(known, schema))
+        {
+            // What the pipe says counts before the schema.
+            let mut kinds = keld_tables::kinds(schema);
+            kinds.extend(self.told.clone());
+            (self.kinds, self.schema) = (Arc::new(kinds), Some(Arc::clone(schema)));
+        }
+        let held = self.held.get_mut(&batch.partition);
+        let written =
+            held.ok_or_else(|| format!("{} was not begun", batch.partition)).map(|held| {
+                let rows = Arc::make_mut(&mut held.rows);
+                for item in batch.items.iter().filter(|item| item.offset >= held.next) {
+                    let (key, value) = (item.key.clone(), item.bytes());
+                    let length =
+                        |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |it| it.len());
+                    held.bytes += length(&key) + length(&value) + ROW_BYTES;
+                    rows.push(Row { offset: item.offset, time_ms: item.timestamp_ms, key, value });
+                }
+                held.next = held.next.max(batch.next.get());
+                held.since.get_or_insert(now);
+                Written { is_held: true, ..Written::default() }
+            });
+        Box::pin(std::future::ready(written))
+    }
+
+    fn settle(
+        &mut self,
+        is_last: bool,
+    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, String>> {
+        Box::pin(async move {
+            let now = self.place.env.clock.monotonic();
+            let is_all = is_last
+                || self.held.values().map(|held| held.bytes).sum::<usize>() >= HELD_BYTES_MAX;
+            let is_due = |held: &Held| {
+                held.since.is_some_and(|since| is_all || since + self.interval <= now)
+            };
+            let due = self.held.iter().filter(|(_, held)| is_due(held));
+            let topics: BTreeSet<TopicName> = due.map(|(at, _)| at.topic.clone()).collect();
+            let mut safe = Vec::new();
+            for topic in topics {
+                safe.extend(self.flush(&topic).await?);
+            }
+            Ok(safe)
+        })
+    }
+}

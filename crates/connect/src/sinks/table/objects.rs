@@ -1,0 +1,127 @@
+//! Where the files of tables are: a folder, or an object store.
+//!
+//! Of both a table needs one thing beyond writing and reading: making a file only if nobody else has.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::path::{Path, PathBuf};
+
+use keld_env::{Disk, Env, OpenMode};
+use keld_pipes::Options;
+
+use super::s3::S3;
+use crate::place::Place;
+
+/// No file of a table is longer.
+const BYTES_MAX: u64 = 2 << 30;
+
+/// See the module's documentation. Paths are relative.
+pub(super) enum Objects {
+    Folder { env: Env, root: PathBuf },
+    Store(Box<S3>),
+}
+
+impl Objects {
+    /// Says in a sentence what is wrong with the settings.
+    pub(super) async fn new(place: &Place, options: &Options) -> Result<Self, String> {
+        let location = options.text("location").trim_end_matches('/');
+        if location.starts_with("s3://") {
+            let store = S3::new(place, location, options).await?;
+            return Ok(Self::Store(Box::new(store)));
+        }
+        let root = PathBuf::from(location);
+        if !root.is_absolute() || location.contains("://") {
+            let text = "write a folder from / on, or s3://BUCKET/PREFIX";
+            return Err(format!("sink.location={location}: {text}"));
+        }
+        place.folders.check(&root)?;
+        Ok(Self::Folder { env: place.env.clone(), root })
+    }
+
+    /// What other programs call a place in it.
+    pub(super) fn location(&self, path: &str) -> String {
+        match self {
+            Self::Folder { root, .. } => format!("{}/{path}", root.display()),
+            Self::Store(store) => store.location(path),
+        }
+    }
+
+    /// Works on the disk beside the tasks.
+    async fn work<T: Send + 'static>(
+        env: &Env,
+        path: PathBuf,
+        work: impl FnOnce(&dyn Disk, &Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let disk = env.disk.clone();
+        let work =
+            move || work(&*disk, &path).map_err(|error| format!("{}: {error}", path.display()));
+        let done = env.block("files of a table", work).await;
+        done.unwrap_or_else(|| Err("files of a table: it has failed".to_owned()))
+    }
+
+    /// The bytes of a file that is there.
+    pub(super) async fn get(&self, path: String) -> Result<Option<Vec<u8>>, String> {
+        let (env, root) = match self {
+            Self::Folder { env, root } => (env, root),
+            Self::Store(store) => return store.get(&path).await,
+        };
+        let read = |disk: &dyn Disk, path: &Path| match disk.read_file(path, BYTES_MAX) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        };
+        Self::work(env, root.join(path), read).await
+    }
+
+    /// Writes a file whole, over one that may be there.
+    pub(super) async fn put(&self, path: String, bytes: Vec<u8>) -> Result<(), String> {
+        self.write(path, bytes, false).await.map(drop)
+    }
+
+    /// Writes a file whole if there is none; false if there is.
+    pub(super) async fn put_new(&self, path: String, bytes: Vec<u8>) -> Result<bool, String> {
+        self.write(path, bytes, true).await
+    }
+
+    async fn write(&self, path: String, bytes: Vec<u8>, is_new: bool) -> Result<bool, String> {
+        let (env, root) = match self {
+            Self::Folder { env, root } => (env, root),
+            Self::Store(store) => return store.put(&path, &bytes, is_new).await,
+        };
+        let token = env.random.next_u64();
+        let write = move |disk: &dyn Disk, path: &Path| {
+            let folder = path.parent().unwrap_or(path);
+            disk.create_dir_all(folder)?;
+            let temporary = folder.join(format!(".{token:016x}.tmp"));
+            let file = disk.open(&temporary, OpenMode::Create)?;
+            let done = file
+                .write_all_at(&mut [IoSlice::new(&bytes)], 0)
+                .and_then(|()| file.sync_data())
+                .and_then(|()| match is_new {
+                    // A second name is given only where there is none.
+                    true => std::fs::hard_link(&temporary, path),
+                    false => disk.rename(&temporary, path),
+                });
+            if is_new || done.is_err() {
+                disk.remove_file(&temporary).ok();
+            }
+            match done {
+                Err(error) if is_new && error.kind() == ErrorKind::AlreadyExists => Ok(false),
+                done => done.and_then(|()| disk.sync_dir(folder)).map(|()| true),
+            }
+        };
+        Self::work(env, root.join(path), write).await
+    }
+
+    /// Deletes a file; it need not be there.
+    pub(super) async fn delete(&self, path: String) -> Result<(), String> {
+        let (env, root) = match self {
+            Self::Folder { env, root } => (env, root),
+            Self::Store(store) => return store.delete(&path).await,
+        };
+        let delete = |disk: &dyn Disk, path: &Path| match disk.remove_file(path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        };
+        Self::work(env, root.join(path), delete).await
+    }
+}

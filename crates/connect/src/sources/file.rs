@@ -1,0 +1,211 @@
+//! Lines of files as they grow, each once: through rotation, truncation and restarts.
+//!
+//! A file is known by its device and inode, not by its name. It is read to its end although it was renamed,
+//! and the one that has its name now from its start. How far each was read is written in one transaction
+//! with its lines.
+//!
+//! | what happens to a file | what is done |
+//! |---|---|
+//! | it grows | its new lines are read; one without an end waits for it |
+//! | it is renamed, or deleted | it is read to its end, then forgotten |
+//! | it is shorter than what was read | it was emptied: it is read from its start |
+//! | another file gets its inode | its first bytes are others: it is read from its start |
+
+mod files;
+mod followed;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_pipes::lines::{Begins, Piece};
+use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
+use keld_transport::timer;
+use serde_json::Value;
+
+use self::files::{Glob, Id, look, read};
+use self::followed::Followed;
+use crate::interface::{Endless, Inflow, Source};
+use crate::positions::{Position, Positions, Whose};
+
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+
+const KIND: Kind = Kind {
+    name: "file",
+    about: "Follows files on each node that runs it, an event a line.",
+    settings: &[
+        Setting {
+            name: "paths",
+            default: None,
+            form: Form::Text,
+            about: "files, comma separated; * stands for any letters of a name, as in /var/log/shop/*.log",
+        },
+        Setting {
+            name: "events",
+            default: Some("lines"),
+            form: Form::Text,
+            about: "where an event begins: with each of the lines; with each that is not indented (traces); or \
+                    with each that matches a pattern, such as ^[0-9]{4}-",
+        },
+        Setting {
+            name: "from",
+            default: Some("start"),
+            form: Form::Word(&["start", "end"]),
+            about: "where files are read from that are there when the pipe first runs",
+        },
+        Setting {
+            name: "event.bytes.max",
+            default: Some("524288"),
+            form: Form::Number(1024, 900_000),
+            about: "longer lines become several events, with attrs.part",
+        },
+    ],
+};
+
+/// How often is looked for files that are new.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// How often files are looked at that had nothing new.
+const REST: Duration = Duration::from_millis(100);
+
+/// The name of the position that says that the pipe has run before.
+const BEGUN: &str = "begun";
+
+/// Events that are written in one transaction at most.
+const EVENTS_MAX: usize = 5000;
+
+fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+    let mut followed = Followed::of_sample(begins(options)?, bytes_max(options));
+    followed.push(body);
+    let mut pieces = Vec::new();
+    while let Some(piece) = followed.next_piece() {
+        pieces.push(piece);
+    }
+    pieces.extend(followed.rest());
+    Ok(pieces.into_iter().map(|piece| item(piece, "sample", now_ns)).collect())
+}
+
+fn bytes_max(options: &Options) -> usize {
+    usize::try_from(options.number("event.bytes.max")).unwrap_or(usize::MAX)
+}
+
+fn begins(options: &Options) -> Result<Begins, String> {
+    match options.text("events") {
+        "lines" => Ok(Begins::Each),
+        "traces" => Ok(Begins::Unindented),
+        pattern => match regex::Regex::new(pattern) {
+            Ok(pattern) => Ok(Begins::Matching(pattern)),
+            Err(_) => {
+                Err(format!("source.events={pattern} is none of lines, traces, and no pattern"))
+            }
+        },
+    }
+}
+
+fn item(piece: Piece, path: &str, now_ns: i64) -> Item {
+    let mut event = Event::of_line(&piece.text, now_ns);
+    event.attrs.insert("file".to_owned(), path.into());
+    if piece.part > 0 {
+        event.attrs.insert("part".to_owned(), piece.part.into());
+    }
+    if piece.is_guessed {
+        event.attrs.insert("encoding".to_owned(), "guessed".into());
+    }
+    event.into_item(now_ns.div_euclid(1_000_000))
+}
+
+fn run(flow: Inflow) -> Endless {
+    Box::pin(async move {
+        let options = &flow.options;
+        let globs = options.list("paths").map(Glob::parse).collect::<Result<Vec<_>, _>>()?;
+        let globs: Arc<[Glob]> = globs.into();
+        let (begins, bytes_max) = (begins(options)?, bytes_max(options));
+        let (mut positions, mut known) = Positions::begin(&flow, Whose::Place).await?;
+        let mut is_new = known.remove(BEGUN).is_none();
+        let mut known: BTreeMap<Id, Value> =
+            known.into_iter().filter_map(|(name, at)| Some((Id::parse(&name)?, at))).collect();
+        let mut files: BTreeMap<Id, Followed> = BTreeMap::new();
+        let env = &flow.place.env;
+        let mut look_at = env.clock.monotonic();
+        let mut turn = 0;
+        loop {
+            let now = env.clock.monotonic();
+            let mut changes: Vec<Position> = Vec::new();
+            if now >= look_at {
+                look_at = now + LOOK;
+                let path = |(id, at): (&Id, &Value)| Some((*id, at["path"].as_str()?.to_owned()));
+                let lost = known.iter().filter_map(path).collect();
+                let there = files.iter().map(|(id, file)| (*id, file.path.clone())).collect();
+                let (disk, folders) = (Arc::clone(&env.disk), flow.place.folders.clone());
+                let globs = Arc::clone(&globs);
+                let work = move || look(&*disk, &globs, &folders, there, lost);
+                let found = env.block("look for files", work).await;
+                let found = found.ok_or("files cannot be looked for")?;
+                flow.report.is("running", found.problems.first().map_or("", |problem| problem));
+                for (id, file) in &mut files {
+                    let path = found.paths.get(id);
+                    file.is_named = path.is_some();
+                    if let Some(path) = path {
+                        file.path.clone_from(path);
+                    }
+                }
+                for new in found.new {
+                    let (id, is_named, at) = (new.id, new.is_named, known.remove(&new.id));
+                    let is_from_end = is_new && options.text("from") == "end";
+                    let begins = begins.clone();
+                    let mut file = Followed::new(new, begins, bytes_max, at.as_ref(), is_from_end);
+                    file.is_named = is_named;
+                    // Also that nothing was read of it is remembered.
+                    changes.push((id.to_string(), Some(file.position())));
+                    files.insert(id, file);
+                }
+                // What is nowhere any more was read as far as it could be.
+                let gone = std::mem::take(&mut known).into_keys();
+                changes.extend(gone.map(|id| (id.to_string(), None)));
+                if std::mem::take(&mut is_new) {
+                    changes.push((BEGUN.to_owned(), Some(true.into())));
+                }
+            }
+            let wanted = files.iter().filter_map(|(id, file)| Some((*id, file.wanted()?)));
+            let mut wanted: Vec<_> = wanted.collect();
+            // So that the last ones have their turn, too.
+            turn = (turn + 1) % wanted.len().max(1);
+            wanted.rotate_left(turn);
+            let reads = env.block("read files", move || read(wanted)).await;
+            for (id, bytes) in reads.ok_or("files cannot be read")? {
+                if let Some(file) = files.get_mut(&id) {
+                    file.take(bytes, now);
+                }
+            }
+            let now_ns = flow.now_ns();
+            let mut items = Vec::new();
+            let mut done = Vec::new();
+            for (id, file) in &mut files {
+                let before = file.end;
+                while items.len() < EVENTS_MAX
+                    && let Some(piece) = file.next_piece()
+                {
+                    items.push(item(piece, &file.path, now_ns));
+                }
+                file.is_behind = items.len() >= EVENTS_MAX;
+                if !file.is_behind {
+                    items.extend(file.overdue(now).map(|piece| item(piece, &file.path, now_ns)));
+                }
+                if file.is_done(now) {
+                    done.push(*id);
+                    changes.push((id.to_string(), None));
+                } else if file.end != before {
+                    changes.push((id.to_string(), Some(file.position())));
+                }
+            }
+            for id in done {
+                files.remove(&id);
+            }
+            if items.is_empty() && changes.is_empty() {
+                timer::sleep(&*env.clock, REST).await;
+                continue;
+            }
+            positions.write(&flow, items, changes).await?;
+        }
+    })
+}

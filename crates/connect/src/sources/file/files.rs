@@ -1,0 +1,284 @@
+//! Finding and reading files. Everything here blocks.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use keld_config::{InvalidText, Text};
+use keld_env::{Disk, File, FileKind, OpenMode};
+
+use crate::place::Folders;
+
+/// How much of a file is read at once.
+const READ_BYTES: usize = 256 * 1024;
+
+/// How much of all files together.
+const ROUND_BYTES: usize = 4 << 20;
+
+/// The first bytes, by which a file is told from another one with its inode.
+pub(super) const HEAD_BYTES: usize = 256;
+
+/// More files than one pipe follows, and a bound on what is open.
+const FILES_MAX: usize = 1000;
+
+/// What a file is known by, whatever its name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Id {
+    device: u64,
+    inode: u64,
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.device, self.inode)
+    }
+}
+
+impl Id {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (device, inode) = text.split_once('-')?;
+        Some(Self { device: device.parse().ok()?, inode: inode.parse().ok()? })
+    }
+
+    fn of(stat: rustix::fs::Stat) -> Self {
+        Self { device: stat.st_dev, inode: stat.st_ino }
+    }
+}
+
+/// Names with `*` for any letters and `?` for one, in folders and in the file's own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Glob(Vec<String>);
+
+impl Glob {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let parts = text.strip_prefix('/').ok_or_else(|| {
+            format!("source.paths: {text} does not begin with /: pipes have no folder of their own")
+        })?;
+        let parts: Vec<String> = parts.split('/').map(str::to_owned).collect();
+        if parts.iter().any(|part| matches!(part.as_str(), "" | "." | "..")) {
+            return Err(format!("source.paths: {text} is no plain path of a file"));
+        }
+        Ok(Self(parts))
+    }
+
+    fn find(&self, disk: &dyn Disk) -> Vec<PathBuf> {
+        let mut found = vec![PathBuf::from("/")];
+        for part in &self.0 {
+            if !part.contains(['*', '?']) {
+                found.iter_mut().for_each(|path| path.push(part));
+                continue;
+            }
+            let below = |folder: &PathBuf| {
+                // One that cannot be listed has nothing that could be read.
+                let entries = disk.list(folder).unwrap_or_default().into_iter();
+                let named = entries.filter(|entry| matches(part, &entry.name));
+                named.map(|entry| folder.join(entry.name)).collect::<Vec<_>>()
+            };
+            found = found.iter().flat_map(below).take(FILES_MAX * 10).collect();
+        }
+        found
+    }
+}
+
+/// Whether a name is as a pattern has it. Hidden files have to be named.
+fn matches(pattern: &str, name: &str) -> bool {
+    if name.starts_with('.') && !pattern.starts_with('.') {
+        return false;
+    }
+    let (pattern, name): (Vec<char>, Vec<char>) =
+        (pattern.chars().collect(), name.chars().collect());
+    let (mut at, mut place) = (0, 0);
+    // Where the last star stands, and up to where it reaches.
+    let mut star: Option<(usize, usize)> = None;
+    while place < name.len() {
+        match (pattern.get(at), star) {
+            (Some('*'), _) => {
+                star = Some((at, place));
+                at += 1;
+            }
+            (Some(letter), _) if *letter == '?' || Some(letter) == name.get(place) => {
+                at += 1;
+                place += 1;
+            }
+            (_, Some((from, reach))) => {
+                star = Some((from, reach + 1));
+                (at, place) = (from + 1, reach + 1);
+            }
+            _ => return false,
+        }
+    }
+    pattern.get(at..).unwrap_or_default().iter().all(|letter| *letter == '*')
+}
+
+/// A file that was not followed yet.
+#[derive(Clone, Debug)]
+pub(super) struct New {
+    pub(super) id: Id,
+    pub(super) path: String,
+    pub(super) file: Arc<dyn File>,
+    pub(super) length: u64,
+    pub(super) head: Vec<u8>,
+    /// The pipe's paths lead to it.
+    pub(super) is_named: bool,
+}
+
+/// What a look at the folders has found.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    /// Where files are now that were followed already.
+    pub(super) paths: BTreeMap<Id, String>,
+    pub(super) new: Vec<New>,
+    pub(super) problems: Vec<String>,
+}
+
+/// Looks for the files of a pipe. `known` are those that are followed. `lost` are paths where some were
+/// when the pipe ran last: one that was renamed since is still in its folder.
+pub(super) fn look(
+    disk: &dyn Disk,
+    globs: &[Glob],
+    folders: &Folders,
+    known: BTreeMap<Id, String>,
+    lost: Vec<(Id, String)>,
+) -> Found {
+    let mut found = Found::default();
+    let named = globs.iter().flat_map(|glob| glob.find(disk)).map(|path| (path, true));
+    let beside = lost.iter().filter_map(|(id, path)| {
+        let folder = Path::new(path).parent()?;
+        let mut entries = disk.list(folder).ok()?.into_iter().map(|entry| folder.join(entry.name));
+        entries.find(|path| rustix::fs::stat(path).is_ok_and(|stat| Id::of(stat) == *id))
+    });
+    for (path, is_named) in named.chain(beside.map(|path| (path, false))) {
+        let shown = path.display().to_string();
+        let Ok(stat) = rustix::fs::stat(&path) else { continue };
+        let id = Id::of(stat);
+        if known.contains_key(&id) {
+            found.paths.entry(id).or_insert(shown);
+            continue;
+        }
+        if found.new.iter().any(|new| new.id == id) {
+            continue;
+        }
+        if known.len() + found.new.len() >= FILES_MAX {
+            found
+                .problems
+                .push(format!("there are more than {FILES_MAX} files: {shown} is not read"));
+            break;
+        }
+        match open(disk, &path, folders) {
+            Ok(Some((file, length, head))) => {
+                found.new.push(New { id, path: shown, file, length, head, is_named });
+            }
+            Ok(None) => {}
+            Err(problem) => found.problems.push(problem),
+        }
+    }
+    found
+}
+
+/// A file with its length and its first bytes.
+type Opened = (Arc<dyn File>, u64, Vec<u8>);
+
+/// A file that is open, and from where it is read on.
+pub(super) type Wanted = (Arc<dyn File>, u64);
+
+/// Opens a file for its text; nothing where it is none.
+fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened>, String> {
+    if !matches!(disk.stat(path), Ok(Some((FileKind::File, _)))) {
+        return Ok(None);
+    }
+    folders.check(path)?;
+    let told = |error: io::Error| error.to_string();
+    let file = disk.open(path, OpenMode::Read).map_err(told)?;
+    let head = head(&*file).map_err(told)?;
+    if let Err(InvalidText::Other(what)) = Text::decode(head.clone()) {
+        // As old logs are: their lines were read before they were packed.
+        tracing::debug!(path = %path.display(), "not followed: it is {what}");
+        return Ok(None);
+    }
+    let length = file.len().map_err(told)?;
+    Ok(Some((file, length, head)))
+}
+
+/// What came of a file: bytes from where it was read to, or its length where that is less.
+#[derive(Debug)]
+pub(super) enum Bytes {
+    More(Vec<u8>),
+    Cut,
+    Failed(io::Error),
+}
+
+/// Reads on in files, each from a position, until enough is read; the others have their turn later.
+pub(super) fn read(wanted: Vec<(Id, Wanted)>) -> Vec<(Id, Bytes)> {
+    let mut taken = 0;
+    let read = |file: &dyn File, position: u64| {
+        let length = file.len()?;
+        if length < position {
+            return Ok(Bytes::Cut);
+        }
+        let left = usize::try_from(length - position).unwrap_or(usize::MAX);
+        let mut buffer = vec![0; left.min(READ_BYTES)];
+        let filled = file.read_at(&mut buffer, position)?;
+        buffer.truncate(filled);
+        Ok(Bytes::More(buffer))
+    };
+    let each = wanted.into_iter().map_while(|(id, (file, position))| {
+        let bytes = (taken < ROUND_BYTES).then(|| read(&*file, position))?;
+        let bytes = bytes.unwrap_or_else(Bytes::Failed);
+        taken += if let Bytes::More(bytes) = &bytes { bytes.len() } else { 0 };
+        Some((id, bytes))
+    });
+    each.collect()
+}
+
+/// The first bytes of an open file.
+pub(super) fn head(file: &dyn File) -> io::Result<Vec<u8>> {
+    let mut head = vec![0; HEAD_BYTES];
+    let read = file.read_at(&mut head, 0)?;
+    head.truncate(read);
+    Ok(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_env::os::OsDisk;
+
+    use super::*;
+
+    #[test]
+    fn stars_stand_for_letters_of_a_name() {
+        for (pattern, name, expected) in [
+            ("*.log", "a.log", true),
+            ("*.log", "a.log.1", false),
+            ("*a*b", "xaaxbb", true),
+            ("a?c", "abc", true),
+            ("a?c", "ac", false),
+            ("*", ".hidden", false),
+            (".*", ".hidden", true),
+            ("a", "a", true),
+            ("", "a", false),
+        ] {
+            assert_eq!(matches(pattern, name), expected, "{pattern} {name}");
+        }
+        assert!(Glob::parse("relative/*.log").is_err() && Glob::parse("/a/../b").is_err());
+    }
+
+    #[test]
+    fn files_are_found_below_folders_that_may_be_read_and_packed_ones_are_not_text() {
+        let root = tempfile::tempdir().expect("a folder");
+        for (name, text) in
+            [("a/x.log", &b"one\n"[..]), ("b/x.log", b"two\n"), ("b/y.log", b"\x1f\x8b\x08")]
+        {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().expect("a parent")).expect("made");
+            std::fs::write(path, text).expect("written");
+        }
+        let glob = Glob::parse(&format!("{}/*/*.log", root.path().display())).expect("valid");
+        let folders = Folders::Below(vec![root.path().join("b")]);
+        let found = look(&OsDisk, &[glob], &folders, BTreeMap::new(), Vec::new());
+        let names: Vec<&str> = found.new.iter().map(|new| &*new.path).collect();
+        assert_eq!(names, [root.path().join("b/x.log").to_str().expect("text")]);
+        assert!(found.problems[0].contains("keld.pipes.folders"), "{:?}", found.problems);
+    }
+}

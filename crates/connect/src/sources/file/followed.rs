@@ -1,0 +1,184 @@
+//! One file that is followed: what was read of it, and what that says when the pipe begins again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_env::{File, Monotonic};
+use keld_pipes::lines::{Begins, Cutter, Encoding, Joiner, Piece};
+use serde_json::{Value, json};
+
+use super::files::{self, Bytes, New};
+
+/// How long an event may go on in a next line, and half a line of a file that nobody names any more.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long a file that was renamed or deleted is still looked at: its writer may not know yet.
+const FAREWELL: Duration = Duration::from_secs(10);
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Followed {
+    pub(super) path: String,
+    file: Option<Arc<dyn File>>,
+    encoding: Encoding,
+    cutter: Cutter,
+    joiner: Joiner,
+    begins: Begins,
+    bytes_max: usize,
+    /// The end of the last event that was given.
+    pub(super) end: u64,
+    /// The first bytes, by which it is told from others.
+    head: Vec<u8>,
+    /// The pipe's paths lead to it.
+    pub(super) is_named: bool,
+    /// When something came last.
+    grew: Monotonic,
+    /// There may be more events in what was read: nothing more is read before they are given.
+    pub(super) is_behind: bool,
+}
+
+/// FNV-1a.
+fn sum(bytes: &[u8]) -> u64 {
+    let step = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
+}
+
+impl Followed {
+    /// A file that is new here, or was read up to a position.
+    pub(super) fn new(
+        new: New,
+        begins: Begins,
+        bytes_max: usize,
+        position: Option<&Value>,
+        is_from_end: bool,
+    ) -> Self {
+        let (encoding, mark) = Encoding::of_head(&new.head);
+        let known = position.and_then(|position| {
+            let length = usize::try_from(position["head"].as_u64()?).ok()?;
+            let is_same = sum(new.head.get(..length)?) == position["sum"].as_u64()?;
+            position["end"].as_u64().filter(|end| is_same && *end <= new.length)
+        });
+        let end = match known {
+            Some(end) => end,
+            None if is_from_end && position.is_none() => new.length,
+            None => mark as u64,
+        };
+        let mut followed = Self {
+            path: new.path,
+            file: Some(new.file),
+            head: new.head,
+            ..Self::of_sample(begins, bytes_max)
+        };
+        followed.begin_again(encoding, end);
+        followed
+    }
+
+    /// What somebody shows as an example.
+    pub(super) fn of_sample(begins: Begins, bytes_max: usize) -> Self {
+        Self {
+            path: String::new(),
+            file: None,
+            encoding: Encoding::Narrow,
+            cutter: Cutter::new(0, Encoding::Narrow, bytes_max),
+            joiner: Joiner::new(begins.clone(), bytes_max),
+            begins,
+            bytes_max,
+            end: 0,
+            head: Vec::new(),
+            is_named: true,
+            grew: Duration::ZERO,
+            is_behind: false,
+        }
+    }
+
+    /// How far it was read, for whoever begins again.
+    pub(super) fn position(&self) -> Value {
+        json!({ "path": self.path, "end": self.end, "head": self.head.len(), "sum": sum(&self.head) })
+    }
+
+    /// The file, and from where it is read on.
+    pub(super) fn wanted(&self) -> Option<(Arc<dyn File>, u64)> {
+        let file = self.file.clone().filter(|_| !self.is_behind)?;
+        Some((file, self.cutter.position()))
+    }
+
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        self.cutter.push(bytes);
+    }
+
+    /// Takes what was read.
+    pub(super) fn take(&mut self, bytes: Bytes, now: Monotonic) {
+        match bytes {
+            Bytes::More(bytes) if bytes.is_empty() => {}
+            Bytes::More(bytes) => {
+                self.grew = now;
+                self.push(&bytes);
+                if self.head.len() < files::HEAD_BYTES
+                    && let Some(file) = &self.file
+                {
+                    self.head = files::head(&**file).unwrap_or_default();
+                    let (encoding, mark) = Encoding::of_head(&self.head);
+                    // It was empty, or nearly, when that was looked at.
+                    if self.end < mark as u64 || encoding != self.encoding && self.end <= 3 {
+                        self.begin_again(encoding, mark as u64);
+                    }
+                }
+            }
+            Bytes::Cut => {
+                tracing::info!(path = self.path, "a file was emptied, and is read from its start");
+                let head = self.file.as_ref().and_then(|file| files::head(&**file).ok());
+                self.head = head.unwrap_or_default();
+                let (encoding, mark) = Encoding::of_head(&self.head);
+                self.begin_again(encoding, mark as u64);
+            }
+            Bytes::Failed(error) => {
+                tracing::debug!(path = self.path, %error, "a file cannot be read")
+            }
+        }
+    }
+
+    fn begin_again(&mut self, encoding: Encoding, position: u64) {
+        self.encoding = encoding;
+        self.cutter = Cutter::new(position, encoding, self.bytes_max);
+        self.joiner = Joiner::new(self.begins.clone(), self.bytes_max);
+        self.end = position;
+    }
+
+    /// The next event that is whole.
+    pub(super) fn next_piece(&mut self) -> Option<Piece> {
+        loop {
+            let piece = self.cutter.next_piece()?;
+            if let Some(whole) = self.joiner.push(piece) {
+                self.end = whole.end;
+                return Some(whole);
+            }
+        }
+    }
+
+    /// What waits for lines that do not come.
+    pub(super) fn overdue(&mut self, now: Monotonic) -> Option<Piece> {
+        if now.saturating_sub(self.grew) < PATIENCE {
+            return None;
+        }
+        let piece = self
+            .joiner
+            .take()
+            .or_else(|| (!self.is_named).then(|| self.cutter.rest()).flatten())?;
+        self.end = piece.end;
+        Some(piece)
+    }
+
+    /// Everything that is left, whole or not.
+    pub(super) fn rest(&mut self) -> impl Iterator<Item = Piece> + use<> {
+        let last = self.cutter.rest();
+        let whole = last.and_then(|last| self.joiner.push(last));
+        whole.into_iter().chain(self.joiner.take())
+    }
+
+    /// Whether nothing more is to be expected of it.
+    pub(super) fn is_done(&self, now: Monotonic) -> bool {
+        let is_read = self.end == self.cutter.position();
+        let is_silent = now.saturating_sub(self.grew) > FAREWELL;
+        !self.is_named && is_read && is_silent
+    }
+}

@@ -1,0 +1,74 @@
+//! Events out of nothing, for trials: numbered, of every level, at a steady pace.
+
+use std::time::Duration;
+
+use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
+use keld_transport::timer;
+use serde_json::{Value, json};
+
+use crate::interface::{Endless, Inflow, Source};
+use crate::positions::{Positions, Whose};
+
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: true, sample, run };
+
+const KIND: Kind = Kind {
+    name: "generate",
+    about: "Makes numbered events of every level, on one node at a time.",
+    settings: &[
+        Setting {
+            name: "rate",
+            default: Some("10"),
+            form: Form::Number(1, 100_000),
+            about: "events a second",
+        },
+        Setting {
+            name: "count",
+            default: Some("0"),
+            form: Form::Number(0, u64::MAX),
+            about: "how many there are in all; 0 for no end",
+        },
+    ],
+};
+
+/// So often a second events are made.
+const ROUNDS: u64 = 10;
+
+/// How levels follow each other: most events say little.
+const LEVELS: [&str; 10] =
+    ["debug", "info", "debug", "trace", "info", "debug", "warn", "debug", "info", "error"];
+
+fn item(number: u64, now_ns: i64) -> Item {
+    let level = usize::try_from(number).ok().and_then(|number| LEVELS.get(number % LEVELS.len()));
+    let mut event = Event::of_text(format!("event {number}"), now_ns);
+    level.copied().unwrap_or_default().clone_into(&mut event.level);
+    "generate".clone_into(&mut event.logger);
+    event.attrs.insert("number".to_owned(), json!(number));
+    event.into_item(now_ns.div_euclid(1_000_000))
+}
+
+fn sample(_options: &Options, _body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+    Ok((0..LEVELS.len() as u64).map(|number| item(number, now_ns)).collect())
+}
+
+fn run(flow: Inflow) -> Endless {
+    Box::pin(async move {
+        let clock = &*flow.place.env.clock;
+        let (rate, count) = (flow.options.number("rate"), flow.options.number("count"));
+        let (mut positions, known) = Positions::begin(&flow, Whose::Cluster).await?;
+        let mut made = known.get("made").and_then(Value::as_u64).unwrap_or_default();
+        loop {
+            let most = if count == 0 { u64::MAX } else { count - made.min(count) };
+            if most == 0 {
+                std::future::pending::<()>().await;
+            }
+            let next = made + rate.div_ceil(ROUNDS).min(most);
+            let now_ns = flow.now_ns();
+            let items = (made..next).map(|number| item(number, now_ns)).collect();
+            let position = ("made".to_owned(), Some(json!(next)));
+            positions.write(&flow, items, vec![position]).await?;
+            let pause = Duration::from_millis((next - made) * 1000 / rate.max(1));
+            made = next;
+            timer::sleep(clock, pause).await;
+        }
+    })
+}

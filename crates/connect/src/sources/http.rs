@@ -1,0 +1,164 @@
+//! Events by HTTP, one or many in a request, answered when the promises of their classes hold.
+//!
+//! | body | what it is |
+//! |---|---|
+//! | JSON | an event, a list of them, or one behind the other in lines |
+//! | CloudEvents | one in a body of its own, a batch, or one in headers with its data as the body |
+//! | a form | one event, as Python's `HTTPHandler` sends it |
+//! | plain text | an event a line |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::Response;
+use keld_http::unescaped;
+use keld_pipes::{Event, Form, Item, Kind, Options, Setting, bodies};
+use serde_json::{Map, Value, json};
+
+use crate::interface::{Endless, Inflow, Source};
+use crate::outlet::Tally;
+use crate::web::{self, Gate, answer, field, refusal};
+
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+
+const KIND: Kind = Kind {
+    name: "http",
+    about: "Takes events by POST: JSON, lines of JSON, CloudEvents, forms, plain text.",
+    settings: &[
+        Setting {
+            name: "listen",
+            default: Some("127.0.0.1:8088"),
+            form: Form::Text,
+            about: "addresses, comma separated; https://host:port for TLS",
+        },
+        Setting {
+            name: "envelope",
+            default: Some("true"),
+            form: Form::Word(&["true", "false"]),
+            about: "whether each becomes an event with ts, level, msg and so on; false keeps JSON as it is",
+        },
+        web::TOKEN,
+        web::ORIGINS,
+        web::BODY,
+    ],
+};
+
+fn run(flow: Inflow) -> Endless {
+    web::serve(flow, take)
+}
+
+fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+    Ok(items(options, bodies::values(body)?, now_ns))
+}
+
+async fn take(gate: Arc<Gate>, request: Request) -> Response {
+    let (headers, body) = match gate.read(request).await {
+        Ok(read) => read,
+        Err(response) => return response,
+    };
+    let values = match values(&headers, &body) {
+        Ok(values) => values,
+        Err(reason) => return refusal(StatusCode::BAD_REQUEST, &reason),
+    };
+    let flow = gate.flow();
+    match flow.outlet.write(items(&flow.options, values, flow.now_ns())).await {
+        Ok(tally) => answer(StatusCode::OK, &told(&tally)),
+        Err(refused) => web::later(&refused),
+    }
+}
+
+/// What became of the events of a request, all classes together.
+fn told(tally: &Tally) -> Value {
+    let mut all = keld_pipes::Counts::default();
+    tally.values().for_each(|counts| all.add(*counts));
+    let counts = all.named().into_iter().filter(|(name, count)| *name == "written" || *count > 0);
+    counts.map(|(name, count)| (name.to_owned(), json!(count))).collect::<Map<_, _>>().into()
+}
+
+fn items(options: &Options, values: Vec<Value>, now_ns: i64) -> Vec<Item> {
+    let now_ms = now_ns.div_euclid(1_000_000);
+    let is_event = options.is("envelope");
+    let item = |value: Value| match is_event {
+        true => Event::of_json(value, now_ns).into_item(now_ms),
+        false => Item::new(value, now_ms),
+    };
+    values.into_iter().map(item).collect()
+}
+
+fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
+    let kind = field(headers, header::CONTENT_TYPE).to_ascii_lowercase();
+    let kind = kind.split(';').next().unwrap_or_default().trim();
+    // Programs that send JSON without a word about it, as curl does, call it a form.
+    let looks_like_json = matches!(body.trim_ascii_start().first(), Some(b'{' | b'['));
+    if headers.contains_key("ce-specversion") {
+        return Ok(vec![cloud_event(headers, kind, body)]);
+    }
+    match kind {
+        "application/x-www-form-urlencoded" if !looks_like_json => Ok(vec![form(body)]),
+        "text/plain" if !looks_like_json => {
+            let text = keld_config::Text::of_bytes(body.to_vec()).text;
+            Ok(text.lines().filter(|line| !line.is_empty()).map(Value::from).collect())
+        }
+        _ => bodies::values(body),
+    }
+}
+
+/// One whose attributes are headers: `ce-type` and so on.
+fn cloud_event(headers: &HeaderMap, kind: &str, body: &[u8]) -> Value {
+    let attributes = headers.iter().filter_map(|(name, value)| {
+        let name = name.as_str().strip_prefix("ce-")?;
+        // Letters beyond ASCII are escaped as in addresses.
+        let value = unescaped(&String::from_utf8_lossy(value.as_bytes()), false);
+        Some((name.to_owned(), Value::from(value)))
+    });
+    let mut event: Map<String, Value> = attributes.collect();
+    let is_json = kind.ends_with("json") || kind.is_empty();
+    let read = || is_json.then(|| serde_json::from_slice(body).ok()).flatten();
+    let data = read().unwrap_or_else(|| String::from_utf8_lossy(body).into_owned().into());
+    event.insert("data".to_owned(), data);
+    event.into()
+}
+
+/// `name=value&name=value`. Python writes `None` for what it does not know.
+fn form(body: &[u8]) -> Value {
+    let text = String::from_utf8_lossy(body);
+    let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (unescaped(name, true), unescaped(value, true))
+    });
+    let pairs: BTreeMap<String, String> = pairs.collect();
+    let is_python = pairs.contains_key("levelname");
+    let says_something = |value: &String| !is_python || !matches!(&**value, "None" | "()" | "");
+    let pairs = pairs.into_iter().filter(|(_, value)| says_something(value));
+    pairs.map(|(name, value)| (name, value.into())).collect::<Map<_, _>>().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bodies_are_read_by_what_they_are_called_and_by_what_they_are() {
+        let read = |kind: &str, body: &str| {
+            let headers = [(header::CONTENT_TYPE, kind.parse().expect("a type"))];
+            values(&headers.into_iter().collect(), body.as_bytes())
+        };
+        let form = "application/x-www-form-urlencoded";
+        assert_eq!(read(form, "{\"a\":1}"), Ok(vec![json!({ "a": 1 })]));
+        assert_eq!(read(form, "a=1+2&b=%C5%BC"), Ok(vec![json!({ "a": "1 2", "b": "ż" })]));
+        let python = read(form, "levelname=INFO&args=%28%29&exc_info=None&name=shop");
+        assert_eq!(python, Ok(vec![json!({ "levelname": "INFO", "name": "shop" })]));
+        assert_eq!(read("text/plain; charset=utf-8", "a\n\nb"), Ok(vec![json!("a"), json!("b")]));
+        assert!(read("application/json", "a").is_err());
+        let headers = [("ce-specversion", "1.0"), ("ce-type", "order%20made")];
+        let headers = headers.map(|(name, value)| {
+            (header::HeaderName::from_static(name), value.parse().expect("a value"))
+        });
+        let event = values(&headers.into_iter().collect(), b"{\"total\":5}").expect("an event");
+        let expected =
+            json!({ "specversion": "1.0", "type": "order made", "data": { "total": 5 } });
+        assert_eq!(event, [expected]);
+    }
+}

@@ -1,0 +1,81 @@
+//! Logs of OpenTelemetry's exporters: by gRPC, and over HTTP in protobuf or JSON.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use keld_pipes::{Event, Form, Item, Kind, Options, Setting, otlp};
+
+use crate::grpc;
+use crate::interface::{Endless, Inflow, Source};
+use crate::web::{self, Gate, field, refusal};
+
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+
+const KIND: Kind = Kind {
+    name: "otlp",
+    about: "Takes logs of OpenTelemetry's exporters, by gRPC and over HTTP at /v1/logs.",
+    settings: &[
+        Setting {
+            name: "listen",
+            default: Some("127.0.0.1:4318"),
+            form: Form::Text,
+            about: "addresses, comma separated, each for both ways; https://host:port for TLS",
+        },
+        web::TOKEN,
+        web::ORIGINS,
+        web::BODY,
+    ],
+};
+
+const PROTOBUF: &str = "application/x-protobuf";
+
+/// Where logs are sent, and what is called to take them.
+const PATH: &str = "/v1/logs";
+const CALL: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
+
+fn run(flow: Inflow) -> Endless {
+    web::serve(flow, take)
+}
+
+fn items(events: Vec<Event>, now_ns: i64) -> Vec<Item> {
+    let now_ms = now_ns.div_euclid(1_000_000);
+    events.into_iter().map(|event| event.into_item(now_ms)).collect()
+}
+
+fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+    Ok(items(otlp::of_json(body, now_ns)?, now_ns))
+}
+
+async fn take(gate: Arc<Gate>, request: Request) -> Response {
+    let is_call = grpc::is_call(request.headers());
+    let response = taken(&gate, request, is_call).await.unwrap_or_else(|refused| refused);
+    if is_call { grpc::answer(&response) } else { response }
+}
+
+async fn taken(gate: &Gate, request: Request, is_call: bool) -> Result<Response, Response> {
+    if request.uri().path() != if is_call { CALL } else { PATH } {
+        let text = "only logs are taken, at /v1/logs and by gRPC";
+        return Err(refusal(StatusCode::NOT_FOUND, text));
+    }
+    let (headers, mut body) = gate.read(request).await?;
+    if is_call {
+        body = grpc::message(&headers, &body, gate.bytes_max())?;
+    }
+    let flow = gate.flow();
+    let now_ns = flow.now_ns();
+    let is_json = field(&headers, header::CONTENT_TYPE).starts_with("application/json");
+    let events = match is_json {
+        true => otlp::of_json(&body, now_ns),
+        false => otlp::of_protobuf(&body, now_ns).map_err(|error| error.to_string()),
+    };
+    let events = events.map_err(|reason| refusal(StatusCode::BAD_REQUEST, &reason))?;
+    flow.outlet.write(items(events, now_ns)).await.map_err(|refused| web::later(&refused))?;
+    // An answer without anything in it: all of them are taken.
+    if is_json {
+        return Ok(web::answer(StatusCode::OK, &serde_json::json!({})));
+    }
+    let kind = HeaderValue::from_static(PROTOBUF);
+    Ok((StatusCode::OK, [(header::CONTENT_TYPE, kind)]).into_response())
+}

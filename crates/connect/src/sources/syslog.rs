@@ -1,0 +1,221 @@
+//! Syslog by UDP, TCP and TLS.
+//!
+//! Nobody answers a message of syslog, so a connection is not read on until what came by it is written:
+//! its sender waits, and keeps what is not sent. Datagrams that find no reader are dropped by the system.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::stream::FuturesUnordered;
+use keld_env::{Address, Datagrams, Stream};
+use keld_pipes::syslog::Frames;
+use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
+use keld_transport::timer;
+use keld_transport::tls::TlsAcceptor;
+
+use crate::interface::{Endless, Inflow, Source};
+use crate::outlet::Refused;
+use crate::web::listener;
+
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+
+const KIND: Kind = Kind {
+    name: "syslog",
+    about: "Takes messages of syslog, RFC 5424 and 3164, by UDP, TCP and TLS.",
+    settings: &[Setting {
+        name: "listen",
+        default: Some("udp://127.0.0.1:5514,tcp://127.0.0.1:5514"),
+        form: Form::Text,
+        about: "addresses, comma separated, with udp://, tcp:// or tls:// in front",
+    }],
+};
+
+/// Connections that wait to be accepted.
+const BACKLOG: u32 = 128;
+
+/// The largest datagram.
+const DATAGRAM_BYTES_MAX: usize = 65_536;
+
+/// How much of a connection is read at once.
+const READ_BYTES: usize = 64 * 1024;
+
+/// Datagrams that are written together, and such writes that are under way.
+const DATAGRAMS_MAX: usize = 500;
+const WRITES_MAX: usize = 8;
+
+/// The pause before what could not be written is tried again.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// No handshake of TLS may take longer.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+
+fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+    let mut frames = Frames::default();
+    frames.push(body);
+    let mut items = Vec::new();
+    while let Some(message) = frames.next_message().map_err(|error| error.to_string())? {
+        items.push(item(&message, now_ns));
+    }
+    items.extend(frames.rest().map(|message| item(&message, now_ns)));
+    Ok(items)
+}
+
+fn item(message: &[u8], now_ns: i64) -> Item {
+    Event::of_syslog(message, now_ns).into_item(now_ns.div_euclid(1_000_000))
+}
+
+fn run(flow: Inflow) -> Endless {
+    Box::pin(async move {
+        let (mut at, mut tasks) = (Vec::new(), Vec::new());
+        for text in flow.options.list("listen") {
+            let found = listener(text, "tls", flow.place.https.as_ref())?;
+            let address = Address { host: found.at.host, port: found.at.port };
+            let network = &flow.place.env.network;
+            let told = |error: std::io::Error| format!("source.listen: {error}");
+            let scheme = text.split_once("://").map_or("", |(scheme, _)| scheme);
+            let task: BoxFuture<'_, Result<Infallible, String>> = match scheme {
+                "udp" => {
+                    let socket = network.datagrams(address).await.map_err(told)?;
+                    at.push(format!("udp://{}", socket.local_address()));
+                    Box::pin(receive(&flow, socket))
+                }
+                "tcp" | "tls" => {
+                    let tls = found.ssl.map(|ssl| TlsAcceptor::new(&flow.place.env, &ssl));
+                    let tls = tls.transpose().map_err(|error| format!("source.listen: {error}"))?;
+                    let listener = network.listen(address, BACKLOG).await.map_err(told)?;
+                    at.push(format!("{scheme}://{}", listener.local_address()));
+                    Box::pin(accept(&flow, listener, tls.map(Arc::new)))
+                }
+                _ => {
+                    return Err(format!(
+                        "source.listen: write udp://, tcp:// or tls:// before {text}"
+                    ));
+                }
+            };
+            tasks.push(task);
+        }
+        if tasks.is_empty() {
+            return Err("source.listen names no address".to_owned());
+        }
+        flow.report.listens(at);
+        match try_join_all(tasks).await {
+            Err(reason) => Err(reason),
+            Ok(_) => Err("nothing is listened at any more".to_owned()),
+        }
+    })
+}
+
+/// Writes messages, again and again until they are: their sender will not send them again.
+async fn write(flow: &Inflow, items: Vec<Item>) {
+    // What is critical stays; what may be shed has been, if it had to.
+    while let Err(refused) = flow.outlet.write(items.clone()).await {
+        if let Refused::Failed(reason) = &refused {
+            flow.report.is("failed", reason);
+        }
+        timer::sleep(&*flow.place.env.clock, PAUSE).await;
+    }
+    flow.report.is("running", "");
+}
+
+async fn receive(flow: &Inflow, mut socket: Box<dyn Datagrams>) -> Result<Infallible, String> {
+    let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+    let mut writes = FuturesUnordered::new();
+    loop {
+        let now_ns = flow.now_ns();
+        let mut items = Vec::new();
+        // All that are there, as one write costs little more than one message.
+        let came = poll_fn(|context| {
+            while items.len() < DATAGRAMS_MAX {
+                match socket.poll_receive(context, &mut buffer) {
+                    Poll::Ready(Ok((length, _))) => {
+                        items.push(item(buffer.get(..length).unwrap_or_default(), now_ns));
+                    }
+                    Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
+                    Poll::Pending if items.is_empty() => return Poll::Pending,
+                    Poll::Pending => break,
+                }
+            }
+            Poll::Ready(Ok(()))
+        });
+        tokio::select! {
+            biased;
+            Some(()) = writes.next(), if !writes.is_empty() => continue,
+            came = came, if writes.len() < WRITES_MAX => {
+                came.map_err(|error| format!("datagrams cannot be read: {error}"))?;
+            }
+        }
+        writes.push(write(flow, items));
+    }
+}
+
+async fn accept(
+    flow: &Inflow,
+    mut listener: Box<dyn keld_env::Listener>,
+    tls: Option<Arc<TlsAcceptor>>,
+) -> Result<Infallible, String> {
+    loop {
+        let accepted = poll_fn(|context| listener.poll_accept(context)).await;
+        let (stream, peer) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::debug!(%error, "a connection of syslog cannot be accepted");
+                timer::sleep(&*flow.place.env.clock, PAUSE).await;
+                continue;
+            }
+        };
+        let (flow, tls) = (flow.clone(), tls.clone());
+        let spawn = Arc::clone(&flow.place.env.spawn);
+        let serve = async move {
+            let clock = &*flow.place.env.clock;
+            let stream: Box<dyn Stream> = match tls {
+                None => stream,
+                Some(tls) => {
+                    let deadline = clock.monotonic() + HANDSHAKE_MAX;
+                    match timer::until(clock, deadline, tls.accept(stream)).await {
+                        Ok(Ok(stream)) => Box::new(stream),
+                        _ => return,
+                    }
+                }
+            };
+            if let Err(reason) = read(&flow, stream).await {
+                tracing::warn!(pipe = flow.pipe.name, %peer, reason, "a connection of syslog was ended");
+            }
+        };
+        spawn.spawn("syslog", Box::pin(serve));
+    }
+}
+
+async fn read(flow: &Inflow, mut stream: Box<dyn Stream>) -> Result<(), String> {
+    let mut frames = Frames::default();
+    let mut buffer = vec![0; READ_BYTES];
+    loop {
+        let length = poll_fn(|context| stream.poll_read(context, &mut buffer)).await;
+        let length = length.map_err(|error| error.to_string())?;
+        frames.push(buffer.get(..length).unwrap_or_default());
+        let now_ns = flow.now_ns();
+        let mut items = Vec::new();
+        let broken = loop {
+            match frames.next_message() {
+                Ok(Some(message)) => items.push(item(&message, now_ns)),
+                Ok(None) => break None,
+                Err(error) => break Some(error.to_string()),
+            }
+        };
+        if length == 0 {
+            items.extend(frames.rest().map(|message| item(&message, now_ns)));
+        }
+        if !items.is_empty() {
+            write(flow, items).await;
+        }
+        match broken {
+            Some(reason) => return Err(reason),
+            None if length == 0 => return Ok(()),
+            None => {}
+        }
+    }
+}

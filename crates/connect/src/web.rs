@@ -1,0 +1,268 @@
+//! What sources share that are served over HTTP: listeners, bodies, and who may send.
+//!
+//! They listen as everything else that is served over HTTP does. Pages of the web can send to any address
+//! that a browser reaches, this machine's own included, and say so by `Origin`: only those are let in that
+//! the pipe names.
+
+use std::io::Read as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use flate2::read::MultiGzDecoder;
+use keld_config::{HostPort, HttpConfig, HttpListener, SslOptions};
+use keld_http::{Site, whole_body};
+use keld_pipes::{Form, Options, Setting};
+use keld_transport::timer;
+use tokio::sync::Semaphore;
+
+use crate::interface::{Endless, Inflow};
+use crate::outlet::Refused;
+
+/// Settings of every such source.
+pub(crate) const TOKEN: Setting = Setting {
+    name: "token",
+    default: Some(""),
+    form: Form::Secret,
+    about: "what senders have to show, as `Authorization: Bearer TOKEN`; nothing lets in everybody who reaches it",
+};
+pub(crate) const ORIGINS: Setting = Setting {
+    name: "origins",
+    default: Some(""),
+    form: Form::Text,
+    about: "pages that may send from a browser, such as https://shop.example, comma separated",
+};
+pub(crate) const BODY: Setting = Setting {
+    name: "body.bytes.max",
+    default: Some("4194304"),
+    form: Form::Number(1, 64 << 20),
+    about: "the longest body, unpacked",
+};
+
+/// Bodies that are read at once: others wait before theirs are.
+const BODIES_MAX: usize = 64;
+
+/// How long a body may take to come.
+const BODY_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Who may send, and how much.
+#[derive(Debug)]
+pub(crate) struct Gate {
+    flow: Inflow,
+    bytes_max: usize,
+    bodies: Semaphore,
+}
+
+impl Gate {
+    fn new(flow: Inflow) -> Arc<Self> {
+        let bytes_max = usize::try_from(flow.options.number(BODY.name)).unwrap_or(usize::MAX);
+        Arc::new(Self { flow, bytes_max, bodies: Semaphore::new(BODIES_MAX) })
+    }
+
+    pub(crate) fn flow(&self) -> &Inflow {
+        &self.flow
+    }
+
+    /// The longest body, unpacked.
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    /// Reads a request of somebody who may send; otherwise says why not.
+    pub(crate) async fn read(&self, request: Request) -> Result<(HeaderMap, Vec<u8>), Response> {
+        let (head, body) = request.into_parts();
+        let origin = head.headers.get(header::ORIGIN);
+        if let Some(origin) = origin
+            && !is_named(&self.flow.options, origin)
+        {
+            let page = String::from_utf8_lossy(origin.as_bytes());
+            return Err(refusal(
+                StatusCode::FORBIDDEN,
+                &format!("pages of {page} may not send: add it to source.origins if they should"),
+            ));
+        }
+        if head.method == Method::OPTIONS {
+            return Err(StatusCode::NO_CONTENT.into_response());
+        }
+        if !matches!(head.method, Method::POST | Method::PUT) {
+            return Err(refusal(StatusCode::METHOD_NOT_ALLOWED, "events are sent by POST"));
+        }
+        let token = self.flow.options.text(TOKEN.name);
+        let shown = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
+        let shown = shown.and_then(|shown| shown.strip_prefix(b"Bearer ")).unwrap_or_default();
+        if !token.is_empty() && !is_same(token.as_bytes(), shown) {
+            return Err(refusal(StatusCode::UNAUTHORIZED, "the token is missing, or another one"));
+        }
+        // Before anything of it is held.
+        self.flow.outlet.ready().await.map_err(|refused| later(&refused))?;
+        // It is never closed.
+        let _turn = self.bodies.acquire().await;
+        let clock = &*self.flow.place.env.clock;
+        let read = whole_body(body, self.bytes_max);
+        let read = timer::until(clock, clock.monotonic() + BODY_PATIENCE, read).await;
+        let late = |_| refusal(StatusCode::REQUEST_TIMEOUT, "the body took too long to come");
+        let body = read.map_err(late)?.ok_or_else(|| too_long(self.bytes_max))?;
+        let packing = head.headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes);
+        let body = match packing {
+            None | Some(b"identity" | b"") => body,
+            Some(b"gzip") => unpacked(&body, self.bytes_max)?,
+            Some(_) => {
+                let text = "bodies come as they are, or by gzip";
+                return Err(refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
+            }
+        };
+        Ok((head.headers, body))
+    }
+
+    /// Lets the pages read answers that may.
+    fn allow(&self, origin: Option<HeaderValue>, mut response: Response) -> Response {
+        if let Some(origin) = origin.filter(|origin| is_named(&self.flow.options, origin)) {
+            let headers = response.headers_mut();
+            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+            let names = HeaderValue::from_static("content-type, authorization");
+            headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
+            headers.insert(header::VARY, HeaderValue::from_static("origin"));
+        }
+        response
+    }
+}
+
+/// Why a body is not taken.
+pub(crate) struct Unfit(pub(crate) StatusCode, pub(crate) String);
+
+impl From<Unfit> for Response {
+    fn from(Unfit(status, reason): Unfit) -> Self {
+        refusal(status, &reason)
+    }
+}
+
+fn too_long(bytes_max: usize) -> Unfit {
+    let text = format!("the body has not come whole, or is over {bytes_max} bytes");
+    Unfit(StatusCode::PAYLOAD_TOO_LARGE, text)
+}
+
+/// What somebody has packed by gzip, up to a length.
+pub(crate) fn unpacked(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, Unfit> {
+    let mut unpacked = Vec::new();
+    let most = bytes_max as u64 + 1;
+    let read = MultiGzDecoder::new(packed).take(most).read_to_end(&mut unpacked);
+    let wrong = |_| Unfit(StatusCode::BAD_REQUEST, "the body is no gzip".to_owned());
+    read.map_err(wrong)?;
+    if unpacked.len() > bytes_max { Err(too_long(bytes_max)) } else { Ok(unpacked) }
+}
+
+fn is_named(options: &Options, origin: &HeaderValue) -> bool {
+    options.list(ORIGINS.name).any(|known| known.as_bytes() == origin.as_bytes())
+}
+
+/// Takes as long for every text of a length.
+fn is_same(one: &[u8], other: &[u8]) -> bool {
+    let pairs = one.iter().zip(other);
+    one.len() == other.len() && pairs.fold(0, |sum, (one, other)| sum | (one ^ other)) == 0
+}
+
+/// An answer in JSON.
+pub(crate) fn answer(status: StatusCode, body: &serde_json::Value) -> Response {
+    let kind = HeaderValue::from_static("application/json");
+    (status, [(header::CONTENT_TYPE, kind)], Body::from(body.to_string())).into_response()
+}
+
+/// Why something is not taken, beside an answer that says so in JSON.
+#[derive(Clone, Debug)]
+pub(crate) struct Reason(pub(crate) String);
+
+/// Why something is not taken.
+pub(crate) fn refusal(status: StatusCode, reason: &str) -> Response {
+    let mut response = answer(status, &serde_json::json!({ "error": reason }));
+    response.extensions_mut().insert(Reason(reason.to_owned()));
+    response
+}
+
+/// The same where it may be taken later.
+pub(crate) fn later(refused: &Refused) -> Response {
+    let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &refused.reason());
+    response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+    response
+}
+
+/// Runs a source that hands every request to `take`.
+pub(crate) fn serve<F, A>(flow: Inflow, take: F) -> Endless
+where
+    F: Fn(Arc<Gate>, Request) -> A + Clone + Send + Sync + 'static,
+    A: Future<Output = Response> + Send,
+{
+    let gate = Gate::new(flow);
+    let routes = routes(&gate, take);
+    Box::pin(async move {
+        listen(gate.flow(), routes).await?;
+        std::future::pending().await
+    })
+}
+
+/// Hands requests to `take`, and sees to what browsers ask of answers.
+fn routes<F, A>(gate: &Arc<Gate>, take: F) -> Router
+where
+    F: Fn(Arc<Gate>, Request) -> A + Clone + Send + Sync + 'static,
+    A: Future<Output = Response> + Send,
+{
+    let gate = Arc::clone(gate);
+    Router::new().fallback(move |request: Request| {
+        let (gate, take) = (Arc::clone(&gate), take.clone());
+        async move {
+            let origin = request.headers().get(header::ORIGIN).cloned();
+            let response = take(Arc::clone(&gate), request).await;
+            gate.allow(origin, response)
+        }
+    })
+}
+
+/// Listens at the addresses of `source.listen`, as long as the source runs.
+async fn listen(flow: &Inflow, routes: Router) -> Result<(), String> {
+    let mut listeners = Vec::new();
+    for text in flow.options.list("listen") {
+        let listener = listener(text, "https", flow.place.https.as_ref())?;
+        if !listener.at.is_local() && listener.ssl.is_none() {
+            tracing::warn!(
+                pipe = flow.pipe.name,
+                "{text} lets in everybody who reaches it: write https:// and ssl.client.auth=required, or \
+                 set source.token"
+            );
+        }
+        listeners.push(listener);
+    }
+    let config = HttpConfig { listeners, explicit: true };
+    let site = Site { name: "a pipe's source", option: "source.listen", routes };
+    let at = keld_http::serve(&flow.place.env, &config, site).await;
+    let at = at.map_err(|error| error.to_string())?;
+    flow.report.listens(at.iter().map(ToString::to_string).collect());
+    Ok(())
+}
+
+/// An address, with the node's TLS where its scheme is the safe one.
+pub(crate) fn listener(
+    text: &str,
+    safe: &str,
+    https: Option<&SslOptions>,
+) -> Result<HttpListener, String> {
+    let at = HostPort::parse(text)
+        .ok_or_else(|| format!("source.listen: {text} is no address: write 127.0.0.1:8088"))?;
+    let is_safe =
+        text.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case(safe));
+    let ssl = match (is_safe, https) {
+        (false, _) => None,
+        (true, Some(ssl)) => Some(ssl.clone()),
+        (true, None) => {
+            return Err(format!("source.listen: {text} needs ssl.keystore.* of a node"));
+        }
+    };
+    Ok(HttpListener { at, ssl })
+}
+
+/// A field of a request as text.
+pub(crate) fn field(headers: &HeaderMap, name: HeaderName) -> &str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}

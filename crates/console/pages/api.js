@@ -1,0 +1,105 @@
+// Calls of this node. All addresses are told from where the page is, so that it works below any prefix.
+
+/** Why a call has no answer. */
+export class Trouble extends Error {
+  constructor(message, hint, status) {
+    super(message);
+    this.hint = hint;
+    this.status = status;
+  }
+}
+
+/** What the node said of itself and of who asks. */
+export let session = null;
+
+// Numbers of 64 bits stay whole: as text where JavaScript's would not hold them.
+const parse = (text) => {
+  if (!/\d{16}/.test(text)) return JSON.parse(text);
+  return JSON.parse(text, (_, value, context) => {
+    const source = context?.source ?? '';
+    const isCut = typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(source);
+    return isCut ? source : value;
+  });
+};
+
+const query = (given) => {
+  const pairs = new URLSearchParams();
+  for (const [name, value] of Object.entries(given)) {
+    const values = Array.isArray(value) ? value : [value];
+    values.filter((one) => one !== undefined && one !== null && one !== '').forEach((one) => pairs.append(name, one));
+  }
+  return pairs.size > 0 ? `?${pairs}` : '';
+};
+
+const send = async (at, { given = {}, isChange = false, signal } = {}) => {
+  const headers = { 'x-keld-token': session?.token ?? '' };
+  const options = { headers, signal, credentials: 'same-origin', cache: 'no-store' };
+  if (isChange) {
+    Object.assign(options, { method: 'POST', body: JSON.stringify(given) });
+    headers['content-type'] = 'application/json';
+  }
+  let response;
+  try {
+    response = await fetch(`api/${at}${isChange ? '' : query(given)}`, options);
+  } catch (error) {
+    if (signal?.aborted) throw error;
+    const hint = 'It is asked again every few seconds. Other nodes have the same console.';
+    throw new Trouble('This node does not answer', hint, 0);
+  }
+  if (response.ok) return response;
+  const told = await response.json().catch(() => ({}));
+  throw new Trouble(told.error ?? `The node answers ${response.status}`, told.hint, response.status);
+};
+
+/** Learns who asks, and the token for all that follows. */
+export const begin = async (signal) => {
+  session = parse(await (await send('session', { signal })).text());
+  return session;
+};
+
+// A node that was started again has new tokens.
+const known = async (work, signal) => {
+  try {
+    return await work();
+  } catch (error) {
+    const token = session?.token;
+    if (error.status !== 403 || (await begin(signal)).token === token) throw error;
+    return work();
+  }
+};
+
+const answer = (at, options) =>
+  known(async () => {
+    const response = await send(at, options);
+    const text = await response.text();
+    return text ? parse(text) : null;
+  }, options.signal);
+
+/** Looks at something: `{ command, answer, total, said }`. */
+export const look = (at, given, signal) => answer(at, { given, signal });
+
+/** Changes something. */
+export const change = (at, given, signal) => answer(at, { given, signal, isChange: true });
+
+/** Reads records as they are found: `on.begin`, `on.records`, `on.trouble`. */
+export const records = async (given, on, signal) => {
+  const response = await known(() => send('records', { given, signal }), signal);
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let left = '';
+  for (;;) {
+    const { value, done } = await reader.read();
+    if (done) return;
+    const from = Math.max(0, left.length - 1);
+    left += value;
+    // A long event comes in many pieces.
+    if (left.indexOf('\n\n', from) < 0) continue;
+    const events = left.split('\n\n');
+    left = events.pop();
+    for (const event of events) {
+      const field = (name) => event.split('\n').find((row) => row.startsWith(`${name}: `))?.slice(name.length + 2);
+      const name = field('event');
+      if (name === 'end') return;
+      on[name]?.(parse(field('data')));
+    }
+  }
+};

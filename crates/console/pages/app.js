@@ -1,0 +1,302 @@
+// The frame around all pages: where one is, who one is, keys, and looking again every few seconds.
+
+import { access } from './access.js';
+import { Trouble, begin, change, session } from './api.js';
+import { audit } from './audit.js';
+import { brokers } from './brokers.js';
+import { fill, h, morph } from './dom.js';
+import { zone } from './format.js';
+import { group, groups } from './groups.js';
+import { letters } from './letters.js';
+import { link, links } from './links.js';
+import { moves } from './moves.js';
+import { overview } from './overview.js';
+import { button, command, field, icon, input, remedy, to, values } from './parts.js';
+import { pipe, pipes } from './pipes.js';
+import { schemas, subject } from './schemas.js';
+import { topic, topics } from './topics.js';
+
+// The first letter of a key leads there, after g.
+const PLACES = [
+  ['o', 'Overview', []],
+  ['t', 'Topics', ['topics']],
+  ['g', 'Groups', ['groups']],
+  ['d', 'Dead letters', ['letters']],
+  ['s', 'Schemas', ['schemas']],
+  ['p', 'Pipes', ['pipes']],
+  ['b', 'Brokers', ['brokers']],
+  ['m', 'Moves', ['moves']],
+  ['a', 'Access', ['access']],
+  ['l', 'Links', ['links']],
+  ['u', 'Audit log', ['audit']],
+];
+
+const PAGES = { '': overview, topics, groups, letters, schemas, pipes, brokers, moves, access, links, audit };
+const ONE = { topics: topic, groups: group, schemas: subject, links: link, pipes: pipe };
+
+const main = document.getElementById('main');
+const side = document.getElementById('side');
+const notice = document.getElementById('notice');
+
+let now = null;
+
+/** Where the address leads: its parts, and what stands behind them. */
+const route = () => {
+  const [path, query = ''] = location.hash.replace(/^#\/?/, '').split('?');
+  const part = (text) => {
+    try {
+      return decodeURIComponent(text);
+    } catch {
+      return text;
+    }
+  };
+  return { parts: path.split('/').filter(Boolean).map(part), given: Object.fromEntries(new URLSearchParams(query)) };
+};
+
+const toast = (text) => {
+  const element = h('p', text);
+  document.getElementById('toasts').append(element);
+  setTimeout(() => element.remove(), 5000);
+};
+
+const warn = (trouble) => {
+  const text = trouble && [h('b', trouble.message), trouble.hint && h('span', ' ', remedy(trouble.hint))];
+  fill(notice, text ? [h('p', icon('warning'), text)] : []);
+};
+
+/** A page that somebody looks at. */
+class Visit {
+  constructor({ parts, given }) {
+    Object.assign(this, { parts, given, name: parts.join('/') });
+    this.left = new AbortController();
+    const make = (parts.length > 1 && ONE[parts[0]]) || PAGES[parts[0] ?? ''];
+    this.page = make ? make(this) : { title: 'Not here', view: () => h('p.empty', 'There is no such page.') };
+    document.title = `${this.page.title} · Keld`;
+  }
+
+  get signal() {
+    return this.left.signal;
+  }
+
+  /** Shows the page as it should be now. */
+  draw() {
+    if (now !== this) return;
+    const view = this.trouble ? this.refused() : this.page.view();
+    const shown = [view].flat(3).filter((part) => part instanceof Node);
+    morph(main, h('main', { id: 'main', tabindex: '-1' }, h('div.page', { 'data-key': `p${this.name}` }, shown, command(this.page.command))));
+  }
+
+  /** What stands there while a page has nothing to show. */
+  refused() {
+    const { message, hint } = this.trouble;
+    return h('div.trouble', h('h1', this.page.title), h('p', message), hint && h('p.quiet', remedy(hint)));
+  }
+
+  /** Looks again, now and then every few seconds while somebody looks. */
+  async load() {
+    clearTimeout(this.timer);
+    const isFirst = !this.page.isLoaded;
+    try {
+      if (!document.hidden || isFirst) await this.page.load?.(this.signal);
+      this.page.isLoaded = true;
+      this.trouble = null;
+      warn(null);
+    } catch (trouble) {
+      if (this.signal.aborted) return;
+      if (trouble.status === 401) {
+        logIn();
+        return;
+      }
+      if (!(trouble instanceof Trouble)) console.error(trouble);
+      if (isFirst && trouble.status !== 0) {
+        this.trouble = trouble;
+        this.draw();
+      } else warn(trouble);
+    }
+    if (this.signal.aborted) return;
+    if (this.page.isLoaded) this.draw();
+    // Another look may have ended meanwhile: one timer is enough.
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => this.load(), this.page.every ?? 5000);
+  }
+
+  /** Changes what stands in the address, so that it can be passed on. */
+  set(changes) {
+    Object.assign(this.given, changes);
+    history.replaceState(null, '', to(...this.parts, this.given));
+    return this.load();
+  }
+
+  /** Changes something in the cluster, says so, and looks again. */
+  async change(at, given, text) {
+    const done = await change(at, given);
+    toast(text ?? done?.answer?.done ?? 'Done');
+    this.load();
+    return done;
+  }
+
+  toast(text) {
+    toast(text);
+  }
+
+  go(...parts) {
+    location.hash = to(...parts);
+  }
+
+  leave() {
+    clearTimeout(this.timer);
+    this.left.abort();
+    this.page.leave?.();
+  }
+}
+
+const open = () => {
+  const next = route();
+  now?.leave();
+  now = new Visit(next);
+  frame();
+  warn(null);
+  if (now.page.load) fill(main, [h('p.quiet', 'Loading…')]);
+  else now.draw();
+  window.scrollTo(0, 0);
+  now.load();
+};
+
+const theme = () => document.documentElement.dataset.theme ?? 'auto';
+
+const setTheme = (name) => {
+  if (name === 'auto') delete document.documentElement.dataset.theme;
+  else document.documentElement.dataset.theme = name;
+  try {
+    localStorage.setItem('keld-theme', name);
+  } catch {
+    // Some browsers keep nothing.
+  }
+  frame();
+};
+
+const frame = () => {
+  const at = route().parts[0] ?? '';
+  const place = ([key, text, parts]) =>
+    h('a', { href: to(...parts), 'aria-current': (parts[0] ?? '') === at ? 'page' : null, title: `g ${key}`, on: { click: () => side.classList.remove('open') } }, text);
+  const next = { auto: 'light', light: 'dark', dark: 'auto' }[theme()];
+  const who = session?.user
+    ? [h('span', session.user), button('Log out', async () => { await change('logout', {}); logIn(); })]
+    : null;
+  fill(side, [
+    h('div.brand', h('img', { src: 'icon.svg', alt: '', width: '28', height: '28' }), h('b', 'Keld'), session && h('span.quiet', `node ${session.node}`)),
+    h('button.menu', { type: 'button', 'aria-label': 'Menu', on: { click: () => side.classList.toggle('open') } }, icon('menu')),
+    h('nav', { 'aria-label': 'Places' }, PLACES.map(place)),
+    h(
+      'footer',
+      who && h('p', who),
+      h('p.quiet', { title: 'The zone in which times are shown' }, `Times: ${zone}`),
+      session && h('p.quiet', { title: session.cluster_id }, `Cluster ${session.cluster_id.slice(0, 8)}…`),
+      h('p', button(`Colours: ${theme()}`, () => setTheme(next)), button('Keys', keys)),
+    ),
+  ]);
+};
+
+/** Asks who one is. */
+const logIn = async () => {
+  now?.leave();
+  now = null;
+  await begin().catch(warn);
+  frame();
+  const submit = async (event) => {
+    event.preventDefault();
+    const error = event.target.querySelector('.error');
+    try {
+      await change('login', values(event.target));
+      await begin();
+      open();
+    } catch (trouble) {
+      error.textContent = trouble.message;
+      error.hidden = false;
+    }
+  };
+  const form = h(
+    'form.login',
+    { 'data-key': 'login', on: { submit } },
+    h('h1', 'Log in'),
+    h('p.quiet', 'With the name and the password of your Kafka clients. You may do here what they may.'),
+    field('User', input('user', { required: true, autocomplete: 'username', autofocus: true })),
+    field('Password', input('password', { type: 'password', autocomplete: 'current-password' })),
+    h('div.error', { role: 'alert', hidden: true }),
+    h('button.primary', { type: 'submit' }, 'Log in'),
+  );
+  fill(main, [form]);
+  form.elements.user?.focus();
+};
+
+const keys = () => {
+  const rows = [['/', 'Find in the list'], ['j, k', 'Next and previous row'], ['Enter', 'Open it'], ['r', 'Look again'], ['?', 'These keys'], ...PLACES.map(([key, text]) => [`g ${key}`, text])];
+  const close = () => element.close();
+  const element = h(
+    'dialog',
+    { 'aria-label': 'Keys', on: { close: () => element.remove() } },
+    h('h2', 'Keys'),
+    h('dl.keys', rows.map(([key, text]) => [h('dt', h('kbd', key)), h('dd', text)])),
+    h('footer', button('Close', close)),
+  );
+  document.body.append(element);
+  element.showModal();
+};
+
+let isLeading = false;
+
+const press = (event) => {
+  const isTyping = event.target.closest?.('input, textarea, select, dialog');
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  if (isTyping) {
+    if (event.key === 'Escape') event.target.blur();
+    return;
+  }
+  const wasLeading = isLeading;
+  isLeading = false;
+  if (wasLeading) {
+    const place = PLACES.find(([key]) => key === event.key);
+    if (place) location.hash = to(...place[2]);
+    return;
+  }
+  const step = { j: 1, k: -1 }[event.key];
+  if (step) {
+    const rows = [...main.querySelectorAll('tbody td.main a, .record > button')];
+    const at = rows.indexOf(document.activeElement);
+    rows[Math.min(rows.length - 1, Math.max(0, at + step))]?.focus();
+  } else if (event.key === 'g') isLeading = true;
+  else if (event.key === '/') main.querySelector('[data-find]')?.focus();
+  else if (event.key === 'r') now?.load();
+  else if (event.key === '?') keys();
+  else return;
+  event.preventDefault();
+};
+
+const start = async () => {
+  try {
+    const kept = localStorage.getItem('keld-theme');
+    if (kept && kept !== 'auto') document.documentElement.dataset.theme = kept;
+  } catch {
+    // As above.
+  }
+  document.addEventListener('keydown', press);
+  document.addEventListener('visibilitychange', () => !document.hidden && now?.load());
+  window.addEventListener('hashchange', () => now && open());
+  for (;;) {
+    try {
+      await begin();
+      break;
+    } catch (trouble) {
+      warn(trouble);
+      if (trouble.status !== 0) {
+        fill(main, [h('div.trouble', h('h1', 'No console'), h('p', trouble.message), trouble.hint && h('p', trouble.hint))]);
+        return;
+      }
+      await new Promise((resolve) => setTimeout(resolve, 1000));
+    }
+  }
+  if (session.has_login && !session.user) logIn();
+  else open();
+};
+
+start();

@@ -1,0 +1,76 @@
+// Who changed what, who was refused, and who logged in.
+
+import { records } from './api.js';
+import { h } from './dom.js';
+import { count, counted, time, zone } from './format.js';
+import { badge, button, filter, remedy, table, title, to } from './parts.js';
+
+const TOPIC = '_keld_audit';
+const LIMIT = 100;
+
+const KINDS = { change: 'note', refusal: 'critical', login: 'quiet', use: 'quiet', dropped: 'warning' };
+
+const what = (event) => {
+  const changes = (event.changes ?? []).map(({ name, before, after }) => `${name}: ${before ?? 'nothing'} → ${after ?? 'nothing'}`);
+  return [event.api, event.resource_type?.toLowerCase(), event.resource, ...changes].filter(Boolean).join(' · ');
+};
+
+export const audit = (visit) => {
+  let [events, next, isThere] = [[], null, true];
+  const read = async (after, signal) => {
+    const found = [];
+    const match = visit.given.match ?? '';
+    const find = match.split(/\s+/).filter(Boolean).map((word) => word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'));
+    let trouble = null;
+    await records(
+      { topic: TOPIC, count: LIMIT, after, find, ignore_case: true, raw: true },
+      {
+        records: (piece) => {
+          next = piece.next;
+          found.push(...piece.records);
+        },
+        trouble: (told) => { trouble = told; },
+      },
+      signal,
+    );
+    isThere = !trouble;
+    const parsed = found.map((record) => {
+      try {
+        return { ...JSON.parse(record.value), at: record };
+      } catch {
+        return { event: 'unreadable', at: record };
+      }
+    });
+    events = after ? [...events, ...parsed] : parsed;
+  };
+  return {
+    title: 'Audit log',
+    every: 10_000,
+    command: `keld consume ${TOPIC} --last ${LIMIT}`,
+    async load(signal) {
+      // Who reads on in older ones is not brought back.
+      if (events.length <= LIMIT) await read(null, signal);
+    },
+    view: () => [
+      title('Audit log'),
+      !isThere
+        ? h('p.empty', remedy('No audit log is kept in the cluster: `keld.audit.topic.enable=true` in the configuration of each node begins one.'))
+        : [
+            h('div.tools', filter(visit.given.match ?? '', (match) => { events = []; visit.set({ match }); }, 'Find people, topics, changes'), h('span.quiet', counted(events.length, 'event'))),
+            table(
+              [
+                { name: `Time (${zone})`, of: (row) => h('span.when', time(row.at.timestamp)) },
+                { name: 'Who', main: true, of: (row) => row.principal?.replace(/^User:/, '') ?? '–' },
+                { name: 'Kind', of: (row) => [badge(KINDS[row.event] ?? 'warning', row.event), (row.allowed === false || row.error) && badge('critical', 'refused')] },
+                { name: 'What', of: (row) => what(row) },
+                { name: 'From', of: (row) => [row.host, row.repeated && ` (${count(row.repeated)} times)`] },
+                { name: '', of: (row) => h('a', { href: to('topics', TOPIC, { from: 'offset', at: row.at.offset, partition: row.at.partition }) }, 'Whole') },
+              ],
+              events,
+              { label: 'Events', key: (row) => `${row.at.partition}:${row.at.offset}`, empty: 'Nothing has happened yet.' },
+            ),
+            next && h('p.center', button('Older ones', () => read(next, visit.signal).then(() => visit.draw()))),
+          ],
+    ],
+  };
+};

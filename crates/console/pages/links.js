@@ -1,0 +1,81 @@
+// Links to other clusters: what would be lost if the other one were lost now, and who takes over.
+
+import { change as post, look } from './api.js';
+import { h } from './dom.js';
+import { count, counted, duration } from './format.js';
+import { badge, button, dialog, table, title, to } from './parts.js';
+
+const state = (row) => badge({ active: 'good', paused: 'quiet' }[row.state] ?? 'critical', row.state);
+
+export const links = () => {
+  let rows = [];
+  return {
+    title: 'Links',
+    async load(signal) {
+      const found = await look('links', { limit: 1000 }, signal);
+      rows = found.answer;
+      this.command = found.command;
+    },
+    view: () => [
+      title('Links'),
+      h('p.lead', 'Topics of other clusters that are here at the same offsets.'),
+      table(
+        [
+          { name: 'Link', main: true, of: (row) => h('a', { href: to('links', row.link) }, row.link) },
+          { name: 'State', of: state },
+          { name: 'Source', of: (row) => row.source },
+          { name: 'Topics', number: true, of: (row) => count(row.topics) },
+          { name: 'Lost now', number: true, of: (row) => counted(row.behind_records, 'record') },
+          { name: 'Behind', number: true, of: (row) => duration(row.behind_s) },
+          { name: '', of: (row) => row.what },
+        ],
+        rows,
+        { label: 'Links', key: (row) => row.link, empty: "There are none: `keld link create west --from kafka-1:9092 --topics 'orders*'` makes one." },
+      ),
+    ],
+  };
+};
+
+export const link = (visit) => {
+  const [, name] = visit.parts;
+  let found = null;
+  /** Says first what would come of it. */
+  const act = async (at, heading, text) => {
+    const dry = await post(`links/${at}`, { link: name, dry_run: true }).catch((error) => ({ answer: { done: error.message } }));
+    const would = dry.answer?.done ?? JSON.stringify(dry.answer);
+    dialog({ heading, action: heading.replace('?', ''), danger: at === 'failover', fields: [h('p', text), h('p.quiet', would)], act: () => visit.change(`links/${at}`, { link: name }) });
+  };
+  return {
+    title: name,
+    every: 3000,
+    async load(signal) {
+      const told = await look('link', { link: name }, signal);
+      found = told.answer;
+      this.command = told.command;
+    },
+    view: () => [
+      h('p.crumbs', h('a', { href: to('links') }, 'Links')),
+      title(
+        name,
+        state(found),
+        found.state === 'paused' ? button('Go on', () => visit.change('links/resume', { link: name })) : button('Pause', () => visit.change('links/pause', { link: name })),
+        button('Hand over…', () => act('promote', 'Hand over?', 'Waits until nothing is missing, then clients write here. Stop the producers of the source first.')),
+        button('Take over now…', () => act('failover', 'Take over now?', 'Clients write here from now on, whatever is missing.'), { class: 'danger' }),
+      ),
+      h('p.lead', `If ${found.source} were lost now, ${counted(found.behind_records, 'record')} would be, ${duration(found.behind_s)} of them.`),
+      found.what && h('p', found.what),
+      table(
+        [
+          { name: 'Topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
+          { name: 'State', of: (row) => row.state },
+          { name: 'Partitions', number: true, of: (row) => count(row.partitions) },
+          { name: 'Missing', number: true, of: (row) => count(row.behind_records) },
+          { name: 'Behind', number: true, of: (row) => duration(row.behind_s) },
+          { name: '', of: (row) => row.what },
+        ],
+        found.topics,
+        { label: 'Topics', key: (row) => row.topic, empty: 'No topic is mirrored yet.' },
+      ),
+    ],
+  };
+};

@@ -1,0 +1,262 @@
+// Records of a topic: the newest, from any place on, those that somebody seeks, and as they come.
+
+import { records as read } from './api.js';
+import { h } from './dom.js';
+import { asNumber, binary, bytes, count, counted, dump, json, line, time, visible, zone } from './format.js';
+import { badge, button, copier, dialog, field, icon, input, select, to, values } from './parts.js';
+
+// Records that stay on the page while others come.
+const KEPT = 500;
+// Text that is shown at once; a browser takes seconds for more.
+const SHOWN_MAX = 1_000_000;
+
+const WAYS = [['newest', 'Newest first'], ['live', 'As they come'], ['beginning', 'From the beginning'], ['offset', 'From an offset'], ['time', 'From a time']];
+
+const id = (record) => `${record.partition}:${record.offset}`;
+
+const preview = (record, name) => {
+  if (record[name] === null) return h('i.quiet', name === 'value' ? 'deleted (null)' : 'none');
+  if (record[name] === '') return h('i.quiet', 'empty');
+  const data = binary(record[name], record[`${name}_base64`]);
+  if (!data) return line(record[name]);
+  const size = counted(record[`${name}_bytes`] ?? data.length, 'byte');
+  return asNumber(data) ? [asNumber(data), h('i.quiet', ` (${size})`)] : h('i.quiet', `${size} of binary data`);
+};
+
+/** Data whole: in lines where they are JSON, as numbers where they are no text. */
+const data = (record, name) => {
+  if (record[name] === null) return h('p.quiet', 'null');
+  const all = binary(record[name], record[`${name}_base64`]);
+  if (all) return [asNumber(all) && !record[`${name}_problem`] && h('p', `As a number: ${asNumber(all)}`), h('pre', { tabindex: '0' }, dump(all))];
+  const text = record[name];
+  if (text.length > SHOWN_MAX) return [h('pre', { tabindex: '0' }, visible(text.slice(0, SHOWN_MAX))), h('p.quiet', `The first ${count(SHOWN_MAX)} letters are shown; copying takes them all.`)];
+  return h('pre', { tabindex: '0' }, json(text) ?? visible(text));
+};
+
+/** What to send so that a record is written once more, byte for byte but for what was changed. */
+const again = (record, typed) => {
+  const exact = (name) => (typed[name] === record?.[name] && record?.[`${name}_base64`] ? { [`${name}_base64`]: record[`${name}_base64`] } : {});
+  const headers = typed.headers.split('\n').filter((text) => text.trim()).map((text) => {
+    const at = text.indexOf(':');
+    if (at < 1) throw new Error(`“${text}” is no header: write name: value`);
+    return { key: text.slice(0, at).trim(), value: text.slice(at + 1).trim() };
+  });
+  return {
+    ...(typed.partition === '' ? {} : { partition: Number(typed.partition) }),
+    key: typed.hasKey ? typed.key : null,
+    ...exact('key'),
+    value: typed.isNull ? null : typed.value,
+    ...(typed.isNull ? {} : exact('value')),
+    headers,
+  };
+};
+
+const produce = (visit, topic, record) => {
+  const area = (name, rows, text) => {
+    const element = h('textarea', { name, rows, spellcheck: 'false' });
+    element.value = text;
+    return element;
+  };
+  const headers = (record?.headers ?? []).map(({ key, value }) => `${key}: ${value ?? ''}`).join('\n');
+  return dialog({
+    heading: record ? `Write it to ${topic} again` : `Write to ${topic}`,
+    action: 'Write it',
+    fields: [
+      h('div.row', field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'by the key' })), h('label.check', h('input', { type: 'checkbox', name: 'hasKey', checked: record ? record.key !== null : false }), 'With a key')),
+      field('Key', area('key', 1, record?.key ?? '')),
+      field('Value', area('value', 8, record?.value ?? '')),
+      h('label.check', h('input', { type: 'checkbox', name: 'isNull', checked: record ? record.value === null : false }), 'No value: marks the key as deleted'),
+      field('Headers', area('headers', 2, headers), 'name: value, one a line'),
+      h('label.check', h('input', { type: 'checkbox', name: 'bySchema', checked: record?.value_schema !== undefined }), `By the latest schema of ${topic}-value, from JSON`),
+    ],
+    act: async (typed) => {
+      const sent = again(record, { ...typed, hasKey: typed.hasKey === 'on' || typed.key !== '', isNull: typed.isNull === 'on' });
+      const { answer } = await visit.change('record', { topic, record: sent, by_schema: typed.bySchema === 'on' }, 'Written');
+      visit.toast(`It is record ${count(answer.offset)} of partition ${answer.partition}`);
+    },
+  });
+};
+
+export const messages = (visit, topic) => {
+  const page = { every: 3_600_000 };
+  let [found, end, effort, trouble, missing] = [[], null, null, null, []];
+  let reading = null;
+  const open = new Set();
+  const whole = new Map();
+  const given = () => {
+    const { from = 'newest', at = '', partition = '', find = '', where = '', raw = '', exact = '' } = visit.given;
+    return { from, at, partition, find, where, raw, exact };
+  };
+
+  const asked = (after) => {
+    const { from, at, partition, find, where, raw, exact } = given();
+    const begin = { offset: at || '0', time: at ? `s@${new Date(at).getTime()}` : 'beginning' }[from] ?? from;
+    return { topic, partition, find, where, raw, after, ignore_case: exact ? null : true, ...(from === 'live' ? { live: true } : { from: begin }) };
+  };
+
+  const stop = () => {
+    reading?.abort();
+    reading = null;
+  };
+
+  const start = async (after) => {
+    stop();
+    const own = new AbortController();
+    reading = own;
+    [trouble, end, effort] = [null, null, null];
+    if (!after) [found, missing] = [[], []];
+    const isLive = given().from === 'live';
+    visit.draw();
+    try {
+      await read(
+        asked(after),
+        {
+          begin: (told) => {
+            page.command = told.command;
+            missing = told.missing;
+            visit.draw();
+          },
+          records: (piece) => {
+            trouble = null;
+            effort = piece;
+            end = piece.next;
+            const more = isLive ? [...piece.records].reverse() : piece.records;
+            found = isLive ? [...more, ...found].slice(0, KEPT) : [...found, ...more];
+            visit.draw();
+          },
+          trouble: (told) => {
+            trouble = told;
+            visit.draw();
+          },
+        },
+        own.signal,
+      );
+    } catch (error) {
+      if (own.signal.aborted) return;
+      trouble = { error: error.message, hint: error.hint };
+    }
+    if (reading === own) reading = null;
+    visit.draw();
+  };
+
+  const search = (event) => {
+    event.preventDefault();
+    Object.assign(visit.given, { from: '', at: '', partition: '', find: '', where: '', raw: '', exact: '' }, values(event.target));
+    if (visit.given.from === 'newest') visit.given.from = '';
+    history.replaceState(null, '', to(...visit.parts, visit.given));
+    start();
+  };
+
+  const showWhole = (record) => {
+    const own = { topic, partition: record.partition, from: record.offset, count: 1, bytes: 64 * 1024 * 1024, raw: given().raw };
+    read(own, { records: (piece) => piece.records.forEach((one) => id(one) === id(record) && whole.set(id(record), one)) }, visit.signal)
+      .then(() => visit.draw())
+      .catch((error) => { trouble = { error: error.message }; visit.draw(); });
+  };
+
+  const part = (record, name) => {
+    const problem = record[`${name}_problem`];
+    const schema = record[`${name}_schema`];
+    const size = record[`${name}_bytes`];
+    return h(
+      'section',
+      h('h4', name === 'key' ? 'Key' : 'Value', schema !== undefined && badge('note', `schema ${schema}`), record[name] !== null && copier(record[name], `Copy the ${name}`)),
+      problem && h('p.problem', icon('warning'), ` Not decoded: ${problem}. It is shown as it is stored.`),
+      data(record, name),
+      size !== undefined && h('p.quiet', `The first part of ${bytes(size)}. `, button('Show all', () => showWhole(record))),
+    );
+  };
+
+  const detail = (kept) => {
+    const record = whole.get(id(kept)) ?? kept;
+    return h(
+      'div.detail',
+      part(record, 'key'),
+      part(record, 'value'),
+      record.headers.length > 0 && h('section', h('h4', 'Headers'), h('dl', record.headers.map((header) => [h('dt', visible(header.key)), h('dd', header.value === null ? h('i.quiet', 'null') : visible(header.value))]))),
+      h(
+        'p.actions',
+        button('Write it again…', () => produce(visit, topic, record)),
+        h('a', { href: to('topics', topic, { from: 'offset', at: record.offset, partition: record.partition }) }, 'Link to this place'),
+      ),
+    );
+  };
+
+  const row = (record) => {
+    const isOpen = open.has(id(record));
+    const toggle = () => {
+      if (isOpen) open.delete(id(record));
+      else open.add(id(record));
+      visit.draw();
+    };
+    const problem = record.value_problem ?? record.key_problem;
+    return h(
+      `li.record${isOpen ? '.open' : ''}`,
+      { 'data-key': `m${id(record)}` },
+      h(
+        'button',
+        { type: 'button', 'aria-expanded': String(isOpen), on: { click: toggle } },
+        h('span.time', time(record.timestamp)),
+        h('span.place', { title: `partition ${record.partition}, offset ${record.offset}` }, `${record.partition} : ${count(record.offset)}`),
+        h('span.key', preview(record, 'key')),
+        h('span.data', problem && h('span.problem', { title: problem }, icon('warning')), preview(record, 'value')),
+      ),
+      isOpen && detail(record),
+    );
+  };
+
+  const progress = () => {
+    const { looked = 0, bytes: size = 0, left = 0, all = 0, skipped = 0 } = effort ?? {};
+    const isLive = given().from === 'live';
+    const done = all > 0 ? Math.round(((all - left) / all) * 100) : 100;
+    const text = `${counted(found.length, 'record')} shown, ${count(looked)} looked at (${bytes(size)})`;
+    return (effort || reading) && h(
+      'div.progress',
+      { role: 'status' },
+      reading && !isLive && h('progress', { max: 100, value: effort ? done : null, 'aria-label': 'Looked through' }),
+      h('span', text, skipped > 0 && `, ${count(skipped)} passed by too fast`),
+      reading && button(isLive ? 'Pause' : 'Cancel', () => { stop(); visit.draw(); }),
+      !reading && isLive && button('Go on', () => start(end)),
+    );
+  };
+
+  page.load = async () => {
+    if (!page.isBegun) {
+      page.isBegun = true;
+      start();
+    }
+  };
+  page.leave = stop;
+  page.actions = () => button('Write a record…', () => produce(visit, topic, null), { 'data-key': 'write' });
+  page.view = () => {
+    const { from, at, partition, find, where, raw, exact } = given();
+    const needsPlace = from === 'offset' || from === 'time';
+    const place = input('at', { type: from === 'time' ? 'datetime-local' : 'text', value: at, step: from === 'time' ? 1 : null, 'aria-label': from === 'time' ? `Time (${zone})` : 'Offset; −10 is ten before the end', placeholder: '0 or -10' });
+    const form = h(
+      'form.tools.search',
+      { on: { submit: search } },
+      select('from', WAYS, from, { 'aria-label': 'Which records', on: { change: (event) => { Object.assign(visit.given, { from: event.target.value, at: '' }); if (['offset', 'time'].includes(event.target.value)) visit.draw(); else event.target.form.requestSubmit(); } } }),
+      needsPlace && place,
+      input('partition', { type: 'number', min: 0, value: partition, placeholder: 'All partitions', 'aria-label': 'Partition', class: 'short' }),
+      h('label.find', icon('find'), h('input', { name: 'find', type: 'search', value: find, placeholder: 'Containing (a pattern)', 'aria-label': 'Containing (a pattern)', 'data-find': '', spellcheck: 'false' })),
+      h('label.find', h('input', { name: 'where', type: 'search', value: where, placeholder: "Where: .customer.id = 42 and key ~ '^eu'", 'aria-label': 'Where a condition holds', spellcheck: 'false' })),
+      h('button.primary', { type: 'submit' }, 'Show'),
+      h(
+        'div.second',
+        h('label.check', h('input', { type: 'checkbox', name: 'exact', value: 'true', checked: exact === 'true' }), 'Match case'),
+        h('label.check', { title: 'Do not decode by schemas' }, h('input', { type: 'checkbox', name: 'raw', value: 'true', checked: raw === 'true' }), 'As stored'),
+        progress(),
+      ),
+    );
+    return [
+      form,
+      missing.length > 0 && h('p.problem', icon('warning'), ` No leader, so no records, of ${missing.join(', ')}.`),
+      trouble && h('p.problem', { role: 'alert' }, icon('warning'), ` ${trouble.error}`, trouble.hint && h('span.quiet', ` ${trouble.hint}`)),
+      found.length > 0 && h('div.record.head', { 'aria-hidden': 'true' }, h('span', `Time (${zone})`), h('span', 'Partition : offset'), h('span', 'Key'), h('span', 'Value')),
+      h('ol.records', { 'aria-label': 'Records' }, found.map(row)),
+      !reading && found.length === 0 && !trouble && h('p.empty', find || where ? 'Nothing there is like that.' : 'No records are there.'),
+      !reading && end && from !== 'live' && found.length > 0 && h('p.center', button(from === 'newest' ? 'Older ones' : 'Later ones', () => start(end))),
+    ];
+  };
+  return page;
+};

@@ -1,0 +1,72 @@
+// Whether all is well, in words, and what to do where it is not.
+
+import { look } from './api.js';
+import { h } from './dom.js';
+import { bytes, count, counted, rate } from './format.js';
+import { findings, icon, table, tile, to } from './parts.js';
+import { day } from './why.js';
+
+export const overview = (visit) => {
+  let health;
+  let busy = null;
+  let days = null;
+  const traffic = async (signal) => {
+    const found = await look('usage', { over: 1, sort: '-records_per_s', limit: 6 }, signal);
+    busy = found.answer;
+    visit.draw();
+  };
+  const past = async (signal) => {
+    const found = await look('why', { watch: 0 }, signal);
+    days = found.answer.day;
+    visit.draw();
+  };
+  const verdict = () => {
+    const open = health.findings.filter((finding) => finding.level !== 'note');
+    const isCritical = open.some((finding) => finding.level === 'critical');
+    if (health.healthy) return h('div.verdict.good', icon('good'), h('div', h('h1', 'All is well'), h('p', 'Every partition is led, and every replica that should be in sync is.')));
+    const kind = isCritical ? 'critical' : 'warning';
+    const text = isCritical ? 'Somebody cannot read or write now.' : 'All work, but less can fail than should.';
+    return h(`div.verdict.${kind}`, icon(kind), h('div', h('h1', `${counted(open.length, 'thing')} to mend`), h('p', text)));
+  };
+  return {
+    title: 'Overview',
+    async load(signal) {
+      const found = await look('health', {}, signal);
+      health = found.answer;
+      this.command = found.command;
+      // Comes a moment later, and nobody waits for it.
+      traffic(signal).catch(() => {});
+      past(signal).catch(() => {});
+    },
+    view: () => {
+      const { quorum, fenced } = health;
+      const voters = quorum ? `led by ${quorum.leader}` : 'does not answer';
+      return [
+        verdict(),
+        findings(health.findings),
+        h(
+          'div.tiles',
+          tile(health.brokers === 1 ? 'broker' : 'brokers', count(health.brokers), to('brokers'), fenced > 0 ? `${count(fenced)} fenced` : 'all there'),
+          tile('topics', count(health.topics), to('topics')),
+          tile('partitions', count(health.partitions), to('topics')),
+          tile(quorum?.voters.length === 1 ? 'quorum voter' : 'quorum voters', quorum ? count(quorum.voters.length) : '0', to('brokers'), voters),
+        ),
+        day(days, ['written', 'received', 'sent', 'out_of_sync']),
+        busy && [
+          h('h2', 'Busiest topics'),
+          table(
+            [
+              { name: 'Topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
+              { name: 'Written', number: true, of: (row) => rate(row.records_per_s) },
+              { name: 'Growth', number: true, of: (row) => (row.bytes_per_s === null ? '–' : `${bytes(row.bytes_per_s)}/s`) },
+              { name: 'Records', number: true, of: (row) => count(row.records) },
+              { name: 'Size', number: true, of: (row) => bytes(row.bytes) },
+            ],
+            busy,
+            { label: 'Busiest topics', key: (row) => row.topic, empty: 'There are no topics yet: `keld produce greetings` makes one.' },
+          ),
+        ],
+      ];
+    },
+  };
+};

@@ -1,0 +1,196 @@
+// What pages are made of.
+
+import { h } from './dom.js';
+import { bytes, count } from './format.js';
+
+const ICONS = {
+  good: 'M4 10.500l4 4 8-9',
+  warning: 'M10 3.500l7 13H3zM10 8v4M10 14.300v.2',
+  critical: 'M5.500 5.500l9 9M14.500 5.500l-9 9',
+  note: 'M10 2.800a7.200 7.200 0 1 0 0 14.400a7.200 7.200 0 1 0 0-14.400M10 9.200v4.300M10 6.400v.2',
+  copy: 'M7 7h9v9H7zM4 13V4h9',
+  find: 'M9 4a5 5 0 1 0 0 10A5 5 0 0 0 9 4zM13 13l4 4',
+  more: 'M6 8l4 4 4-4',
+  menu: 'M3 6h14M3 10h14M3 14h14',
+};
+
+export const icon = (name) =>
+  h('svg.icon', { viewBox: '0 0 20 20', 'aria-hidden': 'true' }, h('path', { d: ICONS[name] }));
+
+/** The address of a place in the console; each part may hold any letters. */
+export const to = (...parts) => {
+  const given = typeof parts.at(-1) === 'object' ? parts.pop() : {};
+  const pairs = new URLSearchParams(Object.entries(given).filter(([, value]) => value !== undefined && value !== ''));
+  const path = parts.map((part) => encodeURIComponent(part)).join('/');
+  return `#/${path}${pairs.size > 0 ? `?${pairs}` : ''}`;
+};
+
+export const badge = (kind, text, title) => h(`span.badge.${kind}`, { title }, text);
+
+export const button = (text, click, props = {}) => h('button', { type: 'button', ...props, on: { click } }, text);
+
+const copied = async (text, from) => {
+  try {
+    await navigator.clipboard.writeText(text);
+  } catch {
+    // Browsers allow it only where they take the way here for safe.
+    const area = h('textarea', { class: 'hidden', 'aria-hidden': 'true' });
+    area.value = text;
+    document.body.append(area);
+    area.select();
+    document.execCommand('copy');
+    area.remove();
+  }
+  from.dataset.said = 'Copied';
+  setTimeout(() => delete from.dataset.said, 1200);
+};
+
+export const copier = (text, label = 'Copy') =>
+  h('button.copy', { type: 'button', 'aria-label': label, title: label, on: { click: (event) => copied(text, event.currentTarget) } }, icon('copy'));
+
+/** The command that says the same as a page. */
+export const command = (text) =>
+  text && h('div.command', h('span.prompt', { 'aria-hidden': 'true' }, '$'), h('code', { tabindex: '0' }, text), copier(text, 'Copy the command'));
+
+/** Sentences with `commands` in them, each ready to copy. */
+export const remedy = (text) =>
+  text.split('`').map((part, at) => (at % 2 === 0 ? part : h('span.nowrap', h('code', part), copier(part, `Copy ${part}`))));
+
+/** A table; on narrow screens each row becomes a card that names its fields. */
+export const table = (columns, rows, { label, empty = 'Nothing is here.', key, sort, onSort } = {}) => {
+  if (rows.length === 0) return h('p.empty', remedy(empty));
+  const head = columns.map(({ name, number, by }) => {
+    const isSorted = by && (sort === by || sort === `-${by}`);
+    const next = sort === `-${by}` ? by : number && sort !== by ? `-${by}` : sort === by ? `-${by}` : by;
+    const order = isSorted ? (sort === by ? 'ascending' : 'descending') : null;
+    const text = by && onSort ? h('button.sort', { type: 'button', on: { click: () => onSort(next) } }, name) : name;
+    return h(`th${number ? '.number' : ''}`, { scope: 'col', 'aria-sort': order }, text);
+  });
+  const body = rows.map((row, at) =>
+    h(
+      'tr',
+      { 'data-key': key ? `r${key(row)}` : null },
+      columns.map(({ name, of, number, main }) =>
+        h(`td${number ? '.number' : ''}${main ? '.main' : ''}`, { 'data-label': typeof name === 'string' ? name : null }, of(row, at)),
+      ),
+    ),
+  );
+  return h('div.scroll', h('table', { 'aria-label': label }, h('thead', h('tr', head)), h('tbody', body)));
+};
+
+/** Where in a long list this is. */
+export const pager = ({ total, skip, limit }, go) => {
+  if (total === null || total === undefined || total <= limit) return null;
+  const last = Math.min(skip + limit, total);
+  return h(
+    'nav.pager',
+    { 'aria-label': 'Pages' },
+    button('Previous', () => go(Math.max(0, skip - limit)), { disabled: skip === 0 }),
+    h('span', `${count(skip + 1)}–${count(last)} of ${count(total)}`),
+    button('Next', () => go(skip + limit), { disabled: last >= total }),
+  );
+};
+
+/** A field that filters what is shown, a moment after the last letter. */
+export const filter = (value, change, label) => {
+  let timer;
+  const input = (event) => {
+    const text = event.target.value;
+    clearTimeout(timer);
+    timer = setTimeout(() => change(text), 150);
+  };
+  return h('label.find', icon('find'), h('input', { type: 'search', value, placeholder: label, 'aria-label': label, 'data-find': '', spellcheck: 'false', on: { input } }));
+};
+
+export const field = (label, input, hint) => {
+  // What stands in a field, and what is said of it, is no part of its name.
+  input.setAttribute('aria-label', label);
+  return h('label.field', h('span.label', label), input, hint && h('span.hint', hint));
+};
+
+export const input = (name, props = {}) => h('input', { name, autocomplete: 'off', spellcheck: 'false', ...props });
+
+export const select = (name, options, value, props = {}) =>
+  h('select', { name, ...props }, options.map(([key, text]) => h('option', { value: key, selected: String(key) === String(value ?? '') }, text)));
+
+export const tile = (label, value, href, more) =>
+  h(href ? 'a.tile' : 'div.tile', { href }, h('span.value', value), h('span.label', label), more && h('span.more', more));
+
+/** How full something is. */
+export const meter = (used, total) => {
+  const part = total > 0 ? Math.min(1, Math.max(0, used / total)) : 0;
+  const kind = part > 0.9 ? 'critical' : part > 0.8 ? 'warning' : 'good';
+  const text = `${bytes(used)} of ${bytes(total)} used`;
+  return h('div.meter', { role: 'img', 'aria-label': text, title: text }, h(`span.${kind}`, { css: { width: `${(part * 100).toFixed(1)}%` } }));
+};
+
+/** The last values as a line. */
+export const spark = (values) => {
+  if (values.length < 2) return null;
+  const most = Math.max(...values, 1);
+  const points = values.map((value, at) => `${((at / (values.length - 1)) * 58 + 1).toFixed(1)},${(15 - (value / most) * 13).toFixed(1)}`);
+  return h('svg.spark', { viewBox: '0 0 60 16', 'aria-hidden': 'true' }, h('polyline', { points: points.join(' ') }));
+};
+
+/** What of a partition is where: who leads, who is in sync, who is not. */
+export const replica = (partition, broker) => {
+  if (partition.leader === broker) return h('span.replica.leader', { title: `broker ${broker} leads` }, 'L');
+  if (partition.isr.includes(broker)) return h('span.replica.sync', { title: `broker ${broker} is in sync` }, '✓');
+  if (partition.replicas.includes(broker)) return h('span.replica.out', { title: `broker ${broker} is out of sync` }, '✕');
+  return h('span.replica', { title: `nothing on broker ${broker}` }, '·');
+};
+
+export const findings = (all, level = (finding) => finding.level) =>
+  all.map((finding) =>
+    h(
+      `article.finding.${level(finding)}`,
+      h('h3', icon(level(finding)), h('span', `${level(finding)}: `), finding.what),
+      finding.partitions?.length > 0 && finding.partitions.length < 5 && h('p.quiet', finding.partitions.join(', ')),
+      finding.partitions?.length > 4 &&
+        h('details', h('summary', `${count(finding.partitions_total ?? finding.partitions.length)} named`), h('ul.names', finding.partitions.slice(0, 500).map((name) => h('li', name)))),
+      h('p.do', h('b', 'Do: '), remedy(finding.do ?? finding.next ?? '')),
+    ),
+  );
+
+export const tabs = (current, all) =>
+  h('nav.tabs', { 'aria-label': 'Parts' }, all.map(([key, text, href]) => h('a', { href, 'aria-current': key === current ? 'page' : null }, text)));
+
+export const title = (text, ...more) => h('header.title', h('h1', text), more);
+
+/** The values of a form. */
+export const values = (form) => Object.fromEntries(new FormData(form));
+
+/** Asks for something: `fields` stand in a dialog; `act` gets their values, and its failure is shown there. */
+export const dialog = ({ heading, fields = [], action = 'Do it', danger = false, act }) => {
+  const error = h('div.error', { role: 'alert', hidden: true });
+  const submit = h(`button.primary${danger ? '.danger' : ''}`, { type: 'submit' }, action);
+  const close = () => element.close();
+  const form = h(
+    'form',
+    {
+      on: {
+        submit: async (event) => {
+          event.preventDefault();
+          submit.disabled = true;
+          error.hidden = true;
+          try {
+            if ((await act(values(form), form)) !== false) close();
+          } catch (trouble) {
+            error.hidden = false;
+            error.replaceChildren(trouble.message, trouble.hint ? h('p', trouble.hint) : '');
+          } finally {
+            submit.disabled = false;
+          }
+        },
+      },
+    },
+    h('h2', heading),
+    fields,
+    error,
+    h('footer', button('Cancel', close), submit),
+  );
+  const element = h('dialog', { 'aria-label': heading, on: { close: () => element.remove() } }, form);
+  document.body.append(element);
+  element.showModal();
+  return element;
+};

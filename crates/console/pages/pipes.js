@@ -1,0 +1,121 @@
+// Pipes: what brings events in, and records out.
+
+import { look } from './api.js';
+import { h } from './dom.js';
+import { count, time } from './format.js';
+import { badge, button, dialog, field, input, table, title, to } from './parts.js';
+
+const state = (word) => badge({ running: 'good', paused: 'quiet', failed: 'critical' }[word] ?? 'warning', word);
+
+const EXAMPLE = 'source=http\nsource.listen=127.0.0.1:8088\nto=web-{class}';
+
+/** Asks for the settings of a new pipe, or for other ones. */
+const declare = (visit, pipe, settings) =>
+  dialog({
+    heading: pipe ? `Change ${pipe}` : 'New pipe',
+    action: pipe ? 'Change it' : 'Begin it',
+    fields: [
+      !pipe && field('Name', input('pipe', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,200}', title: 'letters, digits, dot, - and _' })),
+      field('Settings', h('textarea', { name: 'config', rows: 8, spellcheck: 'false', required: true, placeholder: EXAMPLE }, settings ?? ''), 'one a line; `keld pipe explain http` says what a source can be told'),
+    ],
+    act: async ({ pipe: name, config }) => {
+      const lines = config.split('\n').map((line) => line.trim()).filter((line) => line && !line.startsWith('#'));
+      await visit.change('pipes/create', { pipe: pipe ?? name, config: lines, replace: Boolean(pipe) });
+      if (!pipe) visit.go('pipes', name);
+    },
+  });
+
+export const pipes = (visit) => {
+  let rows = [];
+  return {
+    title: 'Pipes',
+    async load(signal) {
+      const found = await look('pipes', { limit: 1000 }, signal);
+      rows = found.answer ?? [];
+      this.command = found.command;
+    },
+    view: () => [
+      title('Pipes', button('New pipe', () => declare(visit), { class: 'primary' })),
+      h('p.lead', 'They bring events from programs, files and machines into topics, and records out of them.'),
+      table(
+        [
+          { name: 'Pipe', main: true, of: (row) => h('a', { href: to('pipes', row.pipe) }, row.pipe) },
+          { name: 'State', of: (row) => state(row.state) },
+          { name: 'From', of: (row) => row.from },
+          { name: 'To', of: (row) => row.to },
+          { name: 'Written', number: true, of: (row) => count(row.written) },
+          { name: 'Shed', number: true, of: (row) => count(row.shed) },
+          { name: 'Errors', number: true, of: (row) => count(row.errors) },
+          { name: '', of: (row) => row.what_is_wrong },
+        ],
+        rows,
+        { label: 'Pipes', key: (row) => row.pipe, empty: 'There are none: `keld pipe create web -c source=http` makes one.' },
+      ),
+    ],
+  };
+};
+
+export const pipe = (visit) => {
+  const [, name] = visit.parts;
+  let found = null;
+  const remove = () =>
+    dialog({
+      heading: `Delete ${name}?`,
+      action: 'Delete it',
+      danger: true,
+      fields: [h('p', 'It ends and is forgotten; its topics stay.')],
+      act: async () => {
+        await visit.change('pipes/delete', { pipe: name });
+        visit.go('pipes');
+      },
+    });
+  return {
+    title: name,
+    every: 3000,
+    async load(signal) {
+      const told = await look('pipe', { pipe: name }, signal);
+      found = told.answer;
+      this.command = told.command;
+    },
+    view: () => [
+      h('p.crumbs', h('a', { href: to('pipes') }, 'Pipes')),
+      title(
+        name,
+        state(found.state),
+        found.state === 'paused'
+          ? button('Go on', () => visit.change('pipes/resume', { pipe: name }))
+          : button('Pause', () => visit.change('pipes/pause', { pipe: name })),
+        button('Change…', () => declare(visit, name, Object.entries(found.settings).map((pair) => pair.join('=')).join('\n'))),
+        button('Delete', remove, { class: 'danger' }),
+      ),
+      found.what_is_wrong && h('article.finding.warning', h('h3', found.what_is_wrong)),
+      h('h2', 'Nodes'),
+      table(
+        [
+          { name: 'Node', main: true, of: (row) => row.node },
+          { name: 'State', of: (row) => state(row.state) },
+          { name: 'Since', of: (row) => h('span.when', time(row.since)) },
+          { name: 'Restarts', number: true, of: (row) => count(row.restarts) },
+          { name: 'Listens at', of: (row) => row.at.join(', ') },
+        ],
+        found.nodes,
+        { label: 'Nodes', key: (row) => row.node, empty: 'No node runs it: those with `keld.pipes.enable=true` do.' },
+      ),
+      h('h2', 'Events'),
+      table(
+        [
+          { name: 'Class', main: true, of: (row) => row.class },
+          { name: 'Node', of: (row) => row.node },
+          { name: 'Written', number: true, of: (row) => count(row.written) },
+          { name: 'Shed', number: true, of: (row) => count(row.shed) },
+          { name: 'Errors', number: true, of: (row) => count(row.errors) },
+        ],
+        found.counts,
+        { label: 'Events', key: (row) => `${row.class}${row.node}`, empty: 'None came yet.' },
+      ),
+      h('h2', 'Settings'),
+      h('div.detail', h('pre', Object.entries(found.settings).map((pair) => pair.join('=')).join('\n'))),
+      h('p.quiet', 'What cannot go on is in ', h('a', { href: to('topics', found.errors_topic) }, found.errors_topic), '.'),
+    ],
+  };
+};

@@ -1,0 +1,172 @@
+// Schemas: subjects, their versions side by side, and new ones.
+
+import { change as post, look } from './api.js';
+import { h } from './dom.js';
+import { count, counted, visible } from './format.js';
+import { badge, button, copier, dialog, field, filter, input, pager, select, table, title, to } from './parts.js';
+
+const LIMIT = 50;
+
+const LEVELS = ['BACKWARD', 'BACKWARD_TRANSITIVE', 'FORWARD', 'FORWARD_TRANSITIVE', 'FULL', 'FULL_TRANSITIVE', 'NONE'];
+const FORMATS = [['avro', 'Avro'], ['json', 'JSON Schema'], ['protobuf', 'Protobuf']];
+
+// A schema of ten thousand lines still compares in a moment; more would not.
+const LINES_MAX = 4000;
+
+/** A schema in lines; numbers in it stay as they are. */
+const lines = (schema) => {
+  const text = schema.schema;
+  try {
+    return JSON.stringify(JSON.parse(text), null, 2).split('\n');
+  } catch {
+    return text.trimEnd().split('\n');
+  }
+};
+
+/** Pairs of lines: the same, or only on one side. */
+const compared = (one, two) => {
+  if (one.length * two.length > LINES_MAX * LINES_MAX) return [...one.map((line) => [line, null]), ...two.map((line) => [null, line])];
+  // The longest common part, by the lengths of those of the rests.
+  const width = two.length + 1;
+  const lengths = new Uint16Array((one.length + 1) * width);
+  for (let i = one.length - 1; i >= 0; i -= 1) {
+    for (let j = two.length - 1; j >= 0; j -= 1) {
+      lengths[i * width + j] = one[i] === two[j] ? lengths[(i + 1) * width + j + 1] + 1 : Math.max(lengths[(i + 1) * width + j], lengths[i * width + j + 1]);
+    }
+  }
+  const pairs = [];
+  let [i, j] = [0, 0];
+  while (i < one.length || j < two.length) {
+    if (i < one.length && j < two.length && one[i] === two[j]) pairs.push([one[i++], two[j++]]);
+    else if (j === two.length || (i < one.length && lengths[(i + 1) * width + j] >= lengths[i * width + j + 1])) pairs.push([one[i++], null]);
+    else pairs.push([null, two[j++]]);
+  }
+  return pairs;
+};
+
+const register = (visit, subject, latest) => {
+  const area = h('textarea', { name: 'schema', rows: 14, spellcheck: 'false', required: true });
+  area.value = latest ? lines(latest).join('\n') : '{\n  "type": "record",\n  "name": "Order",\n  "fields": [\n    { "name": "id", "type": "long" }\n  ]\n}';
+  const format = (latest?.schemaType ?? 'AVRO').toLowerCase();
+  return dialog({
+    heading: subject ? `New version of ${subject}` : 'New schema',
+    action: 'Check and register',
+    fields: [
+      !subject && field('Subject', input('subject', { required: true, autofocus: true, placeholder: 'orders-value' }), 'TOPIC-value or TOPIC-key for most clients'),
+      field('Format', select('format', FORMATS, format)),
+      field('Schema', area),
+    ],
+    act: async (typed) => {
+      const given = { subject: subject ?? typed.subject, format: typed.format, schema: typed.schema };
+      const { answer } = await post('schemas/check', given).catch((error) => {
+        // Without an earlier one there is nothing to follow.
+        if (!subject) return { answer: { is_compatible: true } };
+        throw error;
+      });
+      if (answer?.is_compatible === false) throw new Error(`It may not follow the earlier ones: ${(answer.messages ?? []).join('; ')}`);
+      await visit.change('schemas/register', given, 'Registered');
+      if (!subject) visit.go('schemas', typed.subject);
+    },
+  });
+};
+
+export const schemas = (visit) => {
+  let [rows, total] = [[], 0];
+  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'subject', skip: Number(visit.given.skip ?? 0) });
+  return {
+    title: 'Schemas',
+    every: 15_000,
+    async load(signal) {
+      const found = await look('subjects', { ...given(), limit: LIMIT }, signal);
+      [rows, total] = [found.answer, found.total];
+      this.command = found.command;
+    },
+    view: () => {
+      const { match, sort, skip } = given();
+      const change = (changes) => visit.set({ skip: '', ...changes });
+      return [
+        title('Schemas', button('New schema', () => register(visit, null, null), { class: 'primary' })),
+        h('div.tools', filter(match, (text) => change({ match: text }), 'Find subjects, and words in their schemas'), h('span.quiet', counted(total, 'subject'))),
+        table(
+          [
+            { name: 'Subject', by: 'subject', main: true, of: (row) => h('a', { href: to('schemas', row.subject) }, row.subject) },
+            { name: 'Latest version', by: 'version', number: true, of: (row) => count(row.version) },
+            { name: 'Id', by: 'id', number: true, of: (row) => count(row.id) },
+            { name: 'Format', by: 'schemaType', of: (row) => row.schemaType ?? 'AVRO' },
+          ],
+          rows,
+          { label: 'Subjects', key: (row) => row.subject, sort, onSort: (by) => change({ sort: by }), empty: 'There are no schemas: `keld schema register orders-value order.avsc` makes one.' },
+        ),
+        pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
+      ];
+    },
+  };
+};
+
+export const subject = (visit) => {
+  const [, name] = visit.parts;
+  let [versions, level, reasons] = [[], null, null];
+  const find = (number) => versions.find((version) => String(version.version) === String(number));
+  const chosen = () => {
+    const latest = versions.at(-1);
+    const later = find(visit.given.later) ?? latest;
+    return [find(visit.given.earlier) ?? versions[versions.indexOf(later) - 1] ?? null, later];
+  };
+  return {
+    title: name,
+    every: 30_000,
+    async load(signal) {
+      const [all, set] = await Promise.all([
+        look('versions', { subject: name, limit: 1000 }, signal),
+        look('level', { subject: name }, signal).catch(() => look('level', {}, signal)),
+      ]);
+      versions = all.answer;
+      level = set.answer?.compatibilityLevel;
+      this.command = all.command;
+      const [earlier, later] = chosen();
+      reasons = null;
+      if (earlier) {
+        const told = await look('differences', { subject: name, from: earlier.version, to: later.version }, signal);
+        reasons = told.answer;
+        this.command = told.command;
+      }
+    },
+    view: () => {
+      const [earlier, later] = chosen();
+      const numbers = versions.map((version) => [version.version, `Version ${version.version}`]);
+      const pick = (key, value, options) => select(key, options, value, { 'aria-label': key === 'earlier' ? 'Earlier version' : 'Later version', on: { change: (event) => visit.set({ [key]: event.target.value }) } });
+      const side = (text) => h(text === null ? 'td.gap' : 'td', text === null ? '' : visible(text));
+      const pairs = earlier ? compared(lines(earlier), lines(later)) : lines(later).map((line) => [line, line]);
+      return [
+        h('p.crumbs', h('a', { href: to('schemas') }, 'Schemas')),
+        title(
+          name,
+          badge('note', later.schemaType ?? 'AVRO'),
+          h('span.quiet', `id ${later.id}`),
+          button('New version', () => register(visit, name, later), { class: 'primary' }),
+          button('Delete', () =>
+            dialog({
+              heading: `Delete ${name}?`,
+              action: 'Delete it',
+              danger: true,
+              fields: [h('p', 'No new version may refer to it. Records that name its schemas can still be read.')],
+              act: async () => { await visit.change('schemas/delete', { subject: name }, `Deleted ${name}`); visit.go('schemas'); },
+            }), { class: 'danger' }),
+        ),
+        h(
+          'div.tools',
+          earlier && pick('earlier', earlier.version, numbers),
+          versions.length > 1 && [h('span', 'and'), pick('later', later.version, numbers)],
+          h('label.inline', 'What may follow: ', select('level', LEVELS.map((one) => [one, one.toLowerCase().replace('_', ', ')]), level, { on: { change: (event) => visit.change('schemas/level', { subject: name, level: event.target.value }, 'Changed').catch((error) => visit.toast(error.message)) } })),
+          copier(later.schema, 'Copy the schema'),
+        ),
+        reasons && (reasons.length === 0 ? h('p', badge('good', 'compatible'), ' Each reads what the other writes.') : h('div.finding.warning', h('h3', 'They do not read all of each other'), h('ul', reasons.map((reason) => h('li', reason))))),
+        h(
+          `div.scroll.diff${earlier ? '' : '.single'}`,
+          { tabindex: '0' },
+          h('table', { 'aria-label': 'Schema' }, h('tbody', pairs.map(([one, two]) => h(`tr${one === null ? '.added' : two === null ? '.removed' : ''}`, earlier ? [side(one), side(two)] : side(one))))),
+        ),
+      ];
+    },
+  };
+};

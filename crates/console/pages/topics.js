@@ -1,0 +1,280 @@
+// Topics: a list of any length, and one of them with its records, partitions, readers and settings.
+
+import { look } from './api.js';
+import { h } from './dom.js';
+import { bytes, count, counted, rate } from './format.js';
+import { messages } from './messages.js';
+import { badge, button, dialog, field, filter, input, pager, remedy, replica, spark, table, tabs, title, to } from './parts.js';
+import { whyOf } from './why.js';
+
+const LIMIT = 50;
+// Rates that are drawn behind the last one.
+const KEPT = 20;
+// More partitions than these are shown page by page.
+const PARTITIONS = 200;
+
+/** How fast something grows, from one look to the next. */
+class Paces {
+  before = new Map();
+  kept = new Map();
+
+  take(key, value, at = performance.now()) {
+    const before = this.before.get(key);
+    this.before.set(key, { value, at });
+    if (!before || at - before.at < 500) return;
+    const pace = Math.max(0, (value - before.value) / ((at - before.at) / 1000));
+    this.kept.set(key, [...(this.kept.get(key) ?? []), pace].slice(-KEPT));
+  }
+
+  of(key) {
+    return this.kept.get(key) ?? [];
+  }
+}
+
+const sum = (rows, of) => rows.reduce((all, row) => all + Number(of(row) ?? 0), 0);
+
+/** What the partitions of a topic come to. */
+const summed = (rows) => ({
+  partitions: rows.length,
+  replicas: Math.max(0, ...rows.map((row) => row.replicas.length)),
+  records: sum(rows, (row) => (row.end === null ? 0 : row.end - row.start)),
+  written: sum(rows, (row) => row.end),
+  leaderless: rows.filter((row) => row.leader === null).length,
+  behind: rows.filter((row) => row.leader !== null && row.isr.length < row.replicas.length).length,
+});
+
+const state = ({ leaderless, behind }) => {
+  if (leaderless > 0) return badge('critical', `${count(leaderless)} without leader`);
+  if (behind > 0) return badge('warning', `${count(behind)} out of sync`);
+  return badge('good', 'in sync');
+};
+
+const create = (visit) =>
+  dialog({
+    heading: 'New topic',
+    action: 'Create it',
+    fields: [
+      field('Name', input('topic', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,249}', title: 'letters, digits, dot, - and _' })),
+      h('div.row', field('Partitions', input('partitions', { type: 'number', min: 1, placeholder: 'as brokers say' })), field('Replicas', input('replicas', { type: 'number', min: 1, placeholder: 'as brokers say' }))),
+      field('Settings', h('textarea', { name: 'config', rows: 3, spellcheck: 'false', placeholder: 'retention.ms=86400000' }), 'one a line'),
+    ],
+    act: async ({ topic: name, partitions, replicas, config }) => {
+      const lines = config.split('\n').map((line) => line.trim()).filter(Boolean);
+      await visit.change('topics/create', { topic: name, partitions: partitions || null, replicas: replicas || null, config: lines }, `Created ${name}`);
+      visit.go('topics', name);
+    },
+  });
+
+export const topics = (visit) => {
+  let [rows, total, more, sizes] = [[], 0, new Map(), new Map()];
+  const paces = new Paces();
+  const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'topic', skip: Number(visit.given.skip ?? 0), all: visit.given.all === 'true' });
+  const isBySize = () => !['topic', '-topic', 'partitions', '-partitions'].includes(given().sort);
+  const detail = async (signal) => {
+    const names = rows.map((row) => row.topic);
+    if (names.length === 0) return;
+    const [partitions, usage] = await Promise.all([
+      look('partitions', { topic: names, limit: 1e6 }, signal),
+      look('usage', { topic: names, over: 0, limit: LIMIT }, signal),
+    ]);
+    sizes = new Map(usage.answer.map((row) => [row.topic, row.bytes]));
+    more = new Map(names.map((name) => [name, []]));
+    partitions.answer.forEach((row) => more.get(row.topic)?.push(row));
+    more = new Map([...more].map(([name, all]) => [name, summed(all)]));
+    more.forEach((found, name) => paces.take(name, found.written));
+    visit.draw();
+  };
+  return {
+    title: 'Topics',
+    async load(signal) {
+      const { match, sort, skip, all } = given();
+      const found = await look(isBySize() ? 'usage' : 'topics', { match, sort, skip, limit: LIMIT, all, over: isBySize() ? 0 : null }, signal);
+      [rows, total] = [found.answer, found.total];
+      this.command = found.command;
+      // Names are there at once; what they hold follows.
+      detail(signal).catch(() => {});
+    },
+    view: () => {
+      const { match, sort, skip, all } = given();
+      const change = (changes) => visit.set({ skip: '', ...changes });
+      const of = (row) => more.get(row.topic);
+      const columns = [
+        { name: 'Topic', by: 'topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
+        { name: 'Partitions', by: 'partitions', number: true, of: (row) => count(row.partitions) },
+        { name: 'Replicas', of: (row) => of(row) && [state(of(row)), h('span.quiet', ` ×${of(row).replicas}`)] },
+        { name: 'Records', by: 'records', number: true, of: (row) => count(of(row)?.records ?? row.records) },
+        { name: 'Size', by: 'bytes', number: true, of: (row) => bytes(sizes.get(row.topic) ?? row.bytes) },
+        { name: 'Written', number: true, of: (row) => { const kept = paces.of(row.topic); return [spark(kept), rate(kept.at(-1))]; } },
+      ];
+      return [
+        title('Topics', button('New topic', () => create(visit), { class: 'primary' })),
+        h(
+          'div.tools',
+          filter(match, (text) => change({ match: text }), 'Find topics'),
+          h('label.check', h('input', { type: 'checkbox', checked: all, on: { change: (event) => change({ all: event.target.checked ? 'true' : '' }) } }), 'Internal ones too'),
+          h('span.quiet', counted(total, 'topic')),
+        ),
+        table(columns, rows, { label: 'Topics', key: (row) => row.topic, sort, onSort: (by) => change({ sort: by }), empty: match ? `No topic has “${match}” in its name.` : 'There are no topics yet: `keld produce greetings` makes one.' }),
+        pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
+      ];
+    },
+  };
+};
+
+const partitionsOf = (visit, name) => {
+  let [rows, total] = [[], 0];
+  const paces = new Paces();
+  return {
+    async load(signal) {
+      const skip = Number(visit.given.skip ?? 0);
+      const found = await look('partitions', { topic: name, skip, limit: PARTITIONS }, signal);
+      [rows, total] = [found.answer, found.total];
+      rows.forEach((row) => row.end !== null && paces.take(row.partition, Number(row.end)));
+      this.command = found.command;
+    },
+    view: () => {
+      const brokers = [...new Set(rows.flatMap((row) => row.replicas))].sort((one, two) => one - two);
+      const map = brokers.map((id) => ({ name: `Broker ${id}`, of: (row) => replica(row, id) }));
+      return [
+        h('p.legend', h('span.replica.leader', 'L'), ' leads ', h('span.replica.sync', '✓'), ' in sync ', h('span.replica.out', '✕'), ' out of sync'),
+        table(
+          [
+            { name: 'Partition', main: true, of: (row) => h('a', { href: to('topics', name, { partition: row.partition }) }, count(row.partition)) },
+            ...map,
+            { name: 'First offset', number: true, of: (row) => count(row.start) },
+            { name: 'Next offset', number: true, of: (row) => count(row.end) },
+            { name: 'Written', number: true, of: (row) => rate(paces.of(row.partition).at(-1)) },
+          ],
+          rows,
+          { label: 'Partitions', key: (row) => row.partition },
+        ),
+        pager({ total, skip: Number(visit.given.skip ?? 0), limit: PARTITIONS }, (skip) => visit.set({ skip: skip || '' })),
+        button('Add partitions', () =>
+          dialog({
+            heading: `More partitions for ${name}`,
+            action: 'Add them',
+            fields: [field('Partitions', input('partitions', { type: 'number', min: total + 1, value: total + 1, required: true }), 'Records with keys go to other partitions from then on.')],
+            act: ({ partitions }) => visit.change('topics/grow', { topic: name, partitions }),
+          }),
+        ),
+      ];
+    },
+  };
+};
+
+const readersOf = (visit, name) => {
+  let rows = [];
+  return {
+    every: 10_000,
+    async load(signal) {
+      const found = await look('readers', { topic: name }, signal);
+      rows = found.answer;
+      this.command = found.command;
+    },
+    view: () =>
+      table(
+        [
+          { name: 'Group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
+          { name: 'Kind', of: (row) => row.type },
+          { name: 'State', of: (row) => row.state },
+          { name: 'Members', number: true, of: (row) => count(row.members) },
+          { name: 'Lag', number: true, of: (row) => count(row.lag) },
+        ],
+        rows,
+        { label: 'Groups that read it', key: (row) => row.group, empty: `No group reads it: \`keld consume ${name} -g billing\` begins one.` },
+      ),
+  };
+};
+
+/** Settings of anything, each with what it means and a way to change it. */
+export const settingsOf = (visit, resource) => {
+  let [rows, isAll] = [[], false];
+  const edit = async (row) => {
+    const told = await look('settings/meaning', { name: row.name }).catch(() => null);
+    const meaning = told?.answer?.[0];
+    dialog({
+      heading: row.name,
+      action: 'Set it',
+      fields: [
+        meaning && h('p', remedy(meaning.what)),
+        meaning && h('p.quiet', `Default ${meaning.default ?? 'none'}${meaning.valid ? `, valid ${meaning.valid}` : ''}`),
+        field('Value', input('value', { value: row.value ?? '', autofocus: true })),
+        row.source.startsWith('DYNAMIC') && h('label.check', h('input', { type: 'checkbox', name: 'unset' }), 'Back to the default'),
+      ],
+      act: ({ value, unset }) =>
+        unset
+          ? visit.change('settings/unset', { resource, names: row.name })
+          : visit.change('settings/set', { resource, settings: `${row.name}=${value}` }),
+    });
+  };
+  return {
+    every: 30_000,
+    async load(signal) {
+      const found = await look('settings', { resource, all: isAll || visit.given.match ? true : null, match: visit.given.match, limit: 1000 }, signal);
+      rows = found.answer;
+      this.command = found.command;
+    },
+    view: () => [
+      h(
+        'div.tools',
+        filter(visit.given.match ?? '', (match) => visit.set({ match }), 'Find settings'),
+        h('label.check', h('input', { type: 'checkbox', checked: isAll, on: { change: (event) => { isAll = event.target.checked; visit.load(); } } }), 'Defaults too'),
+      ),
+      table(
+        [
+          { name: 'Setting', main: true, of: (row) => row.name },
+          { name: 'Value', of: (row) => (row.sensitive ? h('i', 'hidden') : h('code.value', row.value ?? 'null')) },
+          { name: 'From', of: (row) => h('span.quiet', row.source.toLowerCase().replaceAll('_', ' ')) },
+          { name: '', of: (row) => !row.read_only && button('Change', () => edit(row), { 'aria-label': `Change ${row.name}` }) },
+        ],
+        rows,
+        { label: 'Settings', key: (row) => row.name, empty: 'Nothing differs from the defaults.' },
+      ),
+    ],
+  };
+};
+
+const PARTS = { '': messages, partitions: partitionsOf, readers: readersOf, why: whyOf, settings: (visit, name) => settingsOf(visit, `topic:${name}`) };
+
+export const topic = (visit) => {
+  const [, name, part = ''] = visit.parts;
+  const inner = (PARTS[part] ?? messages)(visit, name);
+  let usage = null;
+  const remove = () =>
+    dialog({
+      heading: `Delete ${name}?`,
+      action: 'Delete it',
+      danger: true,
+      fields: [h('p', 'All its records are gone then, for everybody.'), field('Type its name', input('name', { required: true, autofocus: true }))],
+      act: async ({ name: typed }) => {
+        if (typed !== name) throw new Error(`That is not ${name}.`);
+        await visit.change('topics/delete', { topic: name }, `Deleted ${name}`);
+        visit.go('topics');
+      },
+    });
+  return {
+    title: name,
+    every: inner.every,
+    async load(signal) {
+      const [found] = await Promise.all([look('usage', { topic: name, over: 0 }, signal), inner.load?.(signal)]);
+      [usage] = found.answer;
+      this.command = inner.command;
+    },
+    leave: () => inner.leave?.(),
+    view() {
+      this.command = inner.command;
+      const at = (key) => to('topics', name, ...(key ? [key] : []));
+      return [
+        h('p.crumbs', h('a', { href: to('topics') }, 'Topics')),
+        title(
+          name,
+          usage && h('span.quiet', `${counted(usage.partitions, 'partition')} · ${counted(usage.records, 'record')} · ${bytes(usage.bytes)}`),
+          inner.actions?.(),
+          button('Delete', remove, { class: 'danger', 'data-key': 'delete' }),
+        ),
+        tabs(part, [['', 'Records', at('')], ['partitions', 'Partitions', at('partitions')], ['readers', 'Groups', at('readers')], ['why', 'What holds it up', at('why')], ['settings', 'Settings', at('settings')]]),
+        inner.view(),
+      ];
+    },
+  };
+};

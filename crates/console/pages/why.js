@@ -1,0 +1,98 @@
+// What holds something up, and its last 24 hours.
+
+import { look } from './api.js';
+import { h } from './dom.js';
+import { count, time } from './format.js';
+import { findings, icon, table, to } from './parts.js';
+
+const WIDTH = 720;
+const HEIGHT = 90;
+
+const UNITS = { sync_us: 'µs for a sync', received: 'bytes received a minute', sent: 'bytes sent a minute' };
+
+/** A day as a curve, with its highest point and how it is now. */
+const curve = ({ figure, unit, from_ms: from, step_ms: step, values: seen }) => {
+  // The first minute alone is a line, too.
+  const values = seen.length > 1 ? seen : [...seen, ...seen];
+  const most = Math.max(...values, 1);
+  const at = values.indexOf(most);
+  const left = (place) => (values.length > 1 ? (place / (values.length - 1)) * WIDTH : WIDTH);
+  const top = (value) => HEIGHT - 2 - (value / most) * (HEIGHT - 6);
+  // More points than pixels say no more: of each pixel the highest is drawn.
+  const each = Math.max(1, Math.ceil(values.length / WIDTH));
+  const points = [];
+  for (let place = 0; place < values.length; place += each) {
+    points.push(`${left(place).toFixed(1)},${top(Math.max(...values.slice(place, place + each))).toFixed(1)}`);
+  }
+  const name = UNITS[figure] ?? unit;
+  const said = `${name}: now ${count(values.at(-1))}, most ${count(Math.max(...values))}${at >= 0 ? ` at ${time(from + at * step).slice(0, 16)}` : ''}`;
+  return h(
+    'figure.day',
+    { 'data-key': `day${figure}` },
+    h('figcaption', said),
+    h(
+      'svg',
+      { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': said },
+      h('polyline', { points: `0,${HEIGHT} ${points.join(' ')} ${WIDTH},${HEIGHT}` }),
+    ),
+    h('p.quiet', h('span', time(from).slice(0, 16)), h('span', 'now')),
+  );
+};
+
+/** The last 24 hours, as far as nodes have seen them. */
+export const day = (days, only) => {
+  const drawn = (days ?? []).filter((one) => (only ? only.includes(one.figure) : true) && one.values.some((value) => value > 0));
+  return drawn.length > 0 && [h('h2', 'Last 24 hours'), h('div.days', drawn.map(curve))];
+};
+
+/** What is waited for, each with what to do. */
+export const causes = (all) => findings(all.map((cause) => ({ ...cause, what: cause.since_ms ? `${cause.what}; since ${time(cause.since_ms).slice(0, 19)}` : cause.what })), () => 'warning');
+
+const PARTS = { queue: 'earlier requests', handled: 'processor', disk: 'disk', replicas: 'replicas', others: 'other nodes', data: 'records to come', quota: 'quota', sent: 'the client' };
+
+/** What a request waited for, the longest first. */
+const spent = (parts) =>
+  Object.entries(parts)
+    .filter(([, ms]) => ms >= 0.1)
+    .sort(([, one], [, other]) => other - one)
+    .map(([name, ms]) => `${PARTS[name] ?? name} ${count(Math.round(ms))} ms`)
+    .join(', ');
+
+/** The slowest requests of the last hour. */
+export const slow = (requests) =>
+  requests?.length > 0 && [
+    h('h2', 'Slowest requests of the last hour'),
+    table(
+      [
+        { name: 'Request', main: true, of: (row) => row.api },
+        { name: 'Took', number: true, of: (row) => `${count(Math.round(row.took_ms))} ms` },
+        { name: 'Time went to', of: (row) => spent(row.spent_ms) },
+        { name: 'Client', of: (row) => row.client || row.user },
+        { name: 'Topics', of: (row) => row.topics.map((topic, place) => [place > 0 && ', ', h('a', { href: to('topics', topic) }, topic)]) },
+        { name: 'When', of: (row) => time(row.at_ms).slice(0, 19) },
+        { name: 'Broker', number: true, of: (row) => count(row.broker) },
+      ],
+      requests,
+      { label: 'Slowest requests', key: (row) => `${row.broker} ${row.at_ms} ${row.api} ${row.took_ms}` },
+    ),
+  ];
+
+/** A part of a topic's page. */
+export const whyOf = (visit, name) => {
+  let found = null;
+  return {
+    every: 10_000,
+    async load(signal) {
+      const told = await look('why', { name, is: 'topic', watch: 1 }, signal);
+      found = told.answer;
+      this.command = told.command.replace(' --watch=1', '');
+    },
+    view: () => [
+      found.causes.length > 0
+        ? causes(found.causes)
+        : h('div.verdict.good', icon('good'), h('div', h('h2', 'Nothing holds it up'), h('p', found.summary))),
+      slow(found.slow),
+      day(found.day),
+    ],
+  };
+};

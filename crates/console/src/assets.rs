@@ -1,0 +1,71 @@
+//! The pages: files that are part of the program, as they are written.
+
+/// A file of the pages.
+pub(crate) struct Asset {
+    pub(crate) name: &'static str,
+    pub(crate) kind: &'static str,
+    pub(crate) bytes: &'static [u8],
+}
+
+const HTML: &str = "text/html; charset=utf-8";
+const STYLE: &str = "text/css; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+const IMAGE: &str = "image/svg+xml";
+
+macro_rules! assets {
+    ($($name:literal $kind:ident),* $(,)?) => {
+        [$(Asset { name: $name, kind: $kind, bytes: include_bytes!(concat!("../pages/", $name)) }),*]
+    };
+}
+
+/// All of them; the first is what a browser opens.
+pub(crate) static ASSETS: [Asset; 21] = assets![
+    "index.html" HTML,
+    "style.css" STYLE,
+    "icon.svg" IMAGE,
+    "app.js" SCRIPT,
+    "api.js" SCRIPT,
+    "dom.js" SCRIPT,
+    "format.js" SCRIPT,
+    "parts.js" SCRIPT,
+    "overview.js" SCRIPT,
+    "topics.js" SCRIPT,
+    "messages.js" SCRIPT,
+    "groups.js" SCRIPT,
+    "why.js" SCRIPT,
+    "letters.js" SCRIPT,
+    "pipes.js" SCRIPT,
+    "moves.js" SCRIPT,
+    "brokers.js" SCRIPT,
+    "schemas.js" SCRIPT,
+    "access.js" SCRIPT,
+    "links.js" SCRIPT,
+    "audit.js" SCRIPT,
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What a browser loads before it shows something, as it stands; it is a third of that when packed.
+    const BYTES_MAX: usize = 300 * 1024;
+
+    #[test]
+    fn pages_are_small_and_ask_nobody_else() {
+        let all: usize = ASSETS.iter().map(|asset| asset.bytes.len()).sum();
+        assert!(all < BYTES_MAX, "{all} bytes");
+        for asset in &ASSETS {
+            let text = std::str::from_utf8(asset.bytes).expect("text");
+            // The name of a namespace is no address.
+            let text = text.replace("http://www.w3.org/2000/svg", "");
+            assert!(!text.contains("http://") && !text.contains("https://"), "{}", asset.name);
+            for way in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
+                assert!(
+                    !text.contains(way),
+                    "{}: {way} makes pages of what people wrote",
+                    asset.name
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! The way to the brokers: the listener that people's clients use, with the login that they have there.
+//!
+//! | a listener | people |
+//! |---|---|
+//! | has a login by password | log in, and may do what the user may |
+//! | is open to everybody who reaches it | are nobody, as there |
+//! | wants certificates or tokens | cannot be let in by a browser |
+//!
+//! The first kind wins over the second, and a listener for clients over the one of the nodes. An open
+//! listener of this machine is no way for somebody from beyond it.
+
+use std::net::SocketAddr;
+
+use keld_config::{
+    ClientAuth, ConnectionProtection, HostPort, Listener, NodeConfig, Secret, SecurityProtocol,
+    SslOptions, StoreOptions,
+};
+use keld_env::{Address, Env};
+use keld_transport::protected;
+use keld_transport::tls::Refused;
+
+/// Mechanisms that take a password, the safest first.
+const BY_PASSWORD: [(&str, &str); 3] = [
+    ("SCRAM-SHA-512", "scram.ScramLoginModule"),
+    ("SCRAM-SHA-256", "scram.ScramLoginModule"),
+    ("PLAIN", "plain.PlainLoginModule"),
+];
+
+/// What a command finds without `-b`.
+const USUAL: [&str; 2] = ["localhost:9092", "127.0.0.1:9092"];
+
+/// See the module's documentation.
+#[derive(Clone, Debug)]
+pub(crate) struct Door {
+    /// Where this process reaches it.
+    pub(crate) address: Address,
+    /// Where others do, if that has to be said.
+    pub(crate) told: Option<String>,
+    protocol: SecurityProtocol,
+    ssl: SslOptions,
+    /// Those of [`BY_PASSWORD`] that the listener has.
+    mechanisms: Vec<(&'static str, &'static str)>,
+}
+
+impl Door {
+    /// Picks the listener of a node, whose listeners are `bound` there; or says why there is none.
+    pub(crate) fn find(
+        config: &NodeConfig,
+        bound: &[(String, SocketAddr)],
+    ) -> Result<Self, String> {
+        let mut doors: Vec<(bool, bool, &Listener)> = config
+            .broker_listeners()
+            .filter(|listener| is_usable(config, listener))
+            .map(|listener| {
+                let is_inner = listener.name == config.inter_broker_listener_name;
+                (!listener.protocol.has_login(), is_inner, listener)
+            })
+            .collect();
+        doors.sort_by_key(|(is_open, is_inner, _)| (*is_open, *is_inner));
+        let Some((is_open, _, listener)) = doors.first().copied() else {
+            return Err("no listener of this node lets people in by a password: give one SASL \
+                        with SCRAM-SHA-512 (docs/security.md)"
+                .to_owned());
+        };
+        let is_reached = config.http.listeners.iter().any(|http| !http.at.is_local());
+        if is_open && listener.is_local() && is_reached {
+            return Err(format!(
+                "keld.http.listeners is reached from other machines, and {listener}, which knows \
+                 nobody, is for this one only: give a listener SASL with SCRAM-SHA-512 \
+                 (docs/security.md), or let keld.http.listeners be 127.0.0.1:9464"
+            ));
+        }
+        let at = bound.iter().find(|(name, _)| name == listener.name.as_str());
+        let Some((_, at)) = at else { return Err(format!("{listener} does not listen")) };
+        let host =
+            if at.ip().is_unspecified() { "localhost".to_owned() } else { at.ip().to_string() };
+        let address = Address { host, port: at.port() };
+        let told = config.advertised_listeners.iter().find(|told| told.name == listener.name);
+        let told = told.map_or_else(
+            || address.to_string(),
+            |told| {
+                let host = told.host.clone().unwrap_or_else(|| address.host.clone());
+                let port = if told.port == 0 { address.port } else { told.port };
+                HostPort { host, port }.to_string()
+            },
+        );
+        Ok(Self {
+            address,
+            told: (!USUAL.contains(&&*told)).then_some(told),
+            protocol: listener.protocol,
+            ssl: ssl(config, listener),
+            mechanisms: mechanisms(config, listener),
+        })
+    }
+
+    /// Whether people log in.
+    pub(crate) fn has_login(&self) -> bool {
+        self.protocol.has_login()
+    }
+
+    /// The machine as somebody sees it whom nobody knows.
+    pub(crate) fn open(&self, env: &Env) -> Result<Env, String> {
+        let protection = ConnectionProtection {
+            protocol: self.protocol,
+            ssl: self.ssl.clone(),
+            ..ConnectionProtection::default()
+        };
+        protected(env, &protection).map_err(|error| error.to_string())
+    }
+
+    /// The machine as a user sees it: every connection logs in as him. Fails unless he gets in now.
+    pub(crate) async fn log_in(
+        &self,
+        env: &Env,
+        user: &str,
+        password: &str,
+    ) -> Result<Env, String> {
+        let mut refusal = String::new();
+        for (mechanism, module) in &self.mechanisms {
+            let login = format!(
+                "org.apache.kafka.common.security.{module} required username={} password={};",
+                quoted(user),
+                quoted(password)
+            );
+            let protection = ConnectionProtection {
+                protocol: self.protocol,
+                ssl: self.ssl.clone(),
+                mechanism: (*mechanism).to_owned(),
+                login: Some(Secret::from(&*login)),
+                token_url: None,
+            };
+            let known = protected(env, &protection).map_err(|error| error.to_string())?;
+            match known.network.connect(self.address.clone()).await {
+                Ok(_connection) => return Ok(known),
+                Err(error) => match Refused::of(&error) {
+                    Some(Refused::Login { .. }) => {
+                        refusal = "The brokers do not know this name with this password".to_owned();
+                    }
+                    _ => return Err(error.to_string()),
+                },
+            }
+        }
+        Err(refusal)
+    }
+}
+
+/// A text as login configurations have it.
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+fn mechanisms(config: &NodeConfig, listener: &Listener) -> Vec<(&'static str, &'static str)> {
+    let own = config.protection.listeners.get(&listener.name);
+    let Some(sasl) = own.and_then(|own| own.sasl.as_ref()) else { return Vec::new() };
+    let has = |(name, _): &(&str, &str)| sasl.mechanisms.iter().any(|own| own == name);
+    BY_PASSWORD.into_iter().filter(has).collect()
+}
+
+fn wants_certificate(config: &NodeConfig, listener: &Listener) -> bool {
+    let own = config.protection.listeners.get(&listener.name);
+    let ssl = own.and_then(|own| own.ssl.as_ref());
+    ssl.is_some_and(|ssl| ssl.client_auth == ClientAuth::Required)
+}
+
+fn is_usable(config: &NodeConfig, listener: &Listener) -> bool {
+    match listener.protocol {
+        SecurityProtocol::Plaintext => true,
+        SecurityProtocol::Ssl => !wants_certificate(config, listener),
+        SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => {
+            !mechanisms(config, listener).is_empty()
+        }
+    }
+}
+
+/// TLS to this node's own listener. Its certificate is shown only where a login says who it is: without
+/// one it would make everybody this node.
+fn ssl(config: &NodeConfig, listener: &Listener) -> SslOptions {
+    let mut ssl = config.protection.to_brokers.ssl.clone();
+    let own = config.protection.listeners.get(&listener.name).and_then(|own| own.ssl.as_ref());
+    // The certificate is for other names than the address.
+    ssl.checks_host_names = false;
+    if let (true, Some(own)) = (ssl.truststore.is_empty(), own) {
+        let StoreOptions { location, password, certificates, .. } = own.keystore.clone();
+        ssl.truststore =
+            StoreOptions { location, password, certificates, ..StoreOptions::default() };
+    }
+    if !(listener.protocol.has_login() && wants_certificate(config, listener)) {
+        ssl.keystore = StoreOptions::default();
+    }
+    ssl
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_config::Properties;
+
+    use super::*;
+
+    fn found(listeners: &str, more: &str) -> Result<(u16, bool), String> {
+        let text = format!(
+            "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:1\n\
+             controller.listener.names=CONTROLLER\nlog.dirs=/data\n\
+             listeners={listeners},CONTROLLER://localhost:9099\n\
+             listener.security.protocol.map=CONTROLLER:PLAINTEXT,INNER:PLAINTEXT,PLAINTEXT:PLAINTEXT,\
+             SSL:SSL,SASL_SSL:SASL_SSL\n{more}"
+        );
+        let given = Properties::parse(&text).expect("syntax");
+        let config = NodeConfig::from_properties(&given).expect("valid");
+        let at = |listener: &Listener| {
+            let address = SocketAddr::from(([127, 0, 0, 1], listener.port));
+            (listener.name.as_str().to_owned(), address)
+        };
+        let bound: Vec<_> = config.listeners.iter().map(at).collect();
+        Door::find(&config, &bound).map(|door| (door.address.port, door.has_login()))
+    }
+
+    #[test]
+    fn people_come_in_where_clients_do_and_not_as_the_node() {
+        let scram = "sasl.enabled.mechanisms=SCRAM-SHA-512\ninter.broker.listener.name=INNER";
+        let token = "sasl.enabled.mechanisms=OAUTHBEARER\ninter.broker.listener.name=INNER\n\
+                     sasl.oauthbearer.jwks.endpoint.url=file:///k\n\
+                     sasl.oauthbearer.expected.issuer=i\nsasl.oauthbearer.expected.audience=a";
+        for (listeners, more, expected) in [
+            ("PLAINTEXT://127.0.0.1:9092", "", (9092, false)),
+            ("INNER://127.0.0.1:9094,SASL_SSL://:9092", scram, (9092, true)),
+            (
+                "INNER://127.0.0.1:9094,PLAINTEXT://127.0.0.1:9092",
+                "inter.broker.listener.name=INNER",
+                (9092, false),
+            ),
+            // Tokens are nothing to type: as for any client of this machine.
+            ("INNER://127.0.0.1:9094,SASL_SSL://:9092", token, (9094, false)),
+        ] {
+            assert_eq!(found(listeners, more), Ok(expected), "{listeners} {more}");
+        }
+        let mutual = "ssl.client.auth=required\ninter.broker.listener.name=SSL";
+        let refusal = found("SSL://:9092", mutual).expect_err("only certificates");
+        assert!(refusal.contains("give one SASL"), "{refusal}");
+    }
+
+    #[test]
+    fn an_open_listener_of_this_machine_is_no_way_in_from_beyond_it() {
+        let reached = "keld.http.listeners=0.0.0.0:9464";
+        let refusal = found("PLAINTEXT://127.0.0.1:9092", reached).expect_err("refused");
+        assert!(refusal.contains("is for this one only"), "{refusal}");
+        assert_eq!(found("PLAINTEXT://10.0.0.1:9092", reached), Ok((9092, false)));
+    }
+
+    #[test]
+    fn passwords_of_all_letters_come_through() {
+        use keld_security::jaas::Login;
+        let password = "a\"b\\c;='\n";
+        let text = format!("x.PlainLoginModule required username=a password={};", quoted(password));
+        let login = Login::parse(&text).expect("a login");
+        assert_eq!(login.credentials(), Some(("a", password)));
+    }
+}

@@ -1,0 +1,514 @@
+//! The console over HTTP: files, and calls below `api/`.
+//!
+//! It is found wherever `/console/` stands in a path, so that a proxy may put it below any prefix; pages
+//! name all they need by where they are themselves.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use keld_cli::{Answered, Lent, Stop, answer, write_record};
+use keld_client::{Admin, Client, ClientConfig};
+use keld_config::NodeConfig;
+use keld_http::{pairs, whole_body};
+use keld_security::base64;
+use serde_json::{Map, Value, json};
+
+use crate::access::{Names, TOKEN, cookie, refusal};
+use crate::assets::ASSETS;
+use crate::calls::{Call, Command, MOVES_START, MOVES_STOP, find, quoted};
+use crate::door::Door;
+use crate::people::{Person, is_same, secret};
+use crate::rows::Part;
+use crate::trouble::Trouble;
+use crate::works::Works;
+use crate::{records, rest, users};
+
+/// The largest body: records of some megabytes are written again.
+const BODY_BYTES_MAX: usize = 48 << 20;
+
+/// How long a broker may take that is looked at: one that has just died holds up no page.
+const LOOK_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The same for a change, which may need another leader first.
+const CHANGE_PATIENCE: Duration = Duration::from_secs(15);
+
+/// Nothing but the files here may run, be shown or be asked; nobody may put the pages into his own; and
+/// no text ever becomes a part of a page but as text.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+                      connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+                      require-trusted-types-for 'script'; trusted-types 'none'";
+
+/// What the console says of where it is, and who reads schemas and pipes for it.
+#[derive(Clone, Debug)]
+pub struct About {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// The release.
+    pub version: &'static str,
+    /// Gives the schemas and pipes of a cluster.
+    pub lent: Lent,
+}
+
+/// The console of a node. It costs nothing before somebody opens it.
+#[derive(Debug)]
+pub struct Console {
+    about: About,
+    node: i32,
+    door: Result<Door, String>,
+    names: Names,
+    works: OnceLock<Result<Works, String>>,
+}
+
+impl Console {
+    /// For a node with this configuration, whose listeners are bound there.
+    pub fn new(config: &NodeConfig, bound: &[(String, SocketAddr)], about: About) -> Arc<Self> {
+        let door = Door::find(config, bound);
+        if let Err(reason) = &door {
+            tracing::info!("no console: {reason}");
+        }
+        let hosts = config.advertised_listeners.iter().filter_map(|listener| listener.host.clone());
+        let names = Names(hosts.chain(config.console.hosts.iter().cloned()).collect());
+        let node = config.node_id.get();
+        Arc::new(Self { about, node, door, names, works: OnceLock::new() })
+    }
+
+    fn door(&self) -> Result<&Door, Trouble> {
+        self.door.as_ref().map_err(Trouble::unavailable)
+    }
+
+    fn works(&self) -> Result<&Works, Trouble> {
+        let door = self.door()?;
+        let works = self.works.get_or_init(|| Works::start(door)).as_ref();
+        works.map_err(Trouble::unavailable)
+    }
+
+    /// What a browser keeps is named after the node: browsers do not tell ports apart.
+    fn cookie_name(&self) -> String {
+        let id = self.about.cluster_id.chars().filter(char::is_ascii_alphanumeric).take(8);
+        format!("keld_{}_{}", id.collect::<String>(), self.node)
+    }
+
+    /// Who asks; nobody who has to log in first.
+    fn person(&self, headers: &HeaderMap) -> Result<Option<Person>, Trouble> {
+        let works = self.works()?;
+        if let Some(nobody) = &works.nobody {
+            return Ok(Some(nobody.clone()));
+        }
+        let now = works.env.clock.monotonic();
+        Ok(cookie(headers, &self.cookie_name()).and_then(|cookie| works.people.find(cookie, now)))
+    }
+
+    /// Who a program is: by name and password, as its Kafka clients are.
+    async fn program(
+        &self,
+        works: &Works,
+        door: &Door,
+        authorization: &str,
+    ) -> Result<Person, rest::Refusal> {
+        if let Some(nobody) = &works.nobody {
+            return Ok(nobody.clone());
+        }
+        let now = works.env.clock.monotonic();
+        if let Some(known) = works.people.find(authorization, now) {
+            return Ok(known);
+        }
+        let unknown = |reason: &str| rest::Refusal::new(StatusCode::UNAUTHORIZED, 40101, reason);
+        let login =
+            authorization.strip_prefix("Basic ").and_then(|text| base64::decode(text.trim()));
+        let login = login.and_then(|bytes| String::from_utf8(bytes).ok());
+        let login = login.as_deref().and_then(|login| login.split_once(':'));
+        let Some((user, password)) = login else {
+            return Err(unknown(
+                "say who you are by basic authentication, as your Kafka clients do",
+            ));
+        };
+        let (own, env) = (door.clone(), works.env.clone());
+        let (user, password) = (user.to_owned(), password.to_owned());
+        let name = user.clone();
+        let work = async move { own.log_in(&env, &name, &password).await };
+        let env = works.run(work).await.map_err(|trouble| unknown(&trouble.error))?;
+        let env = env.map_err(|reason| unknown(&reason))?;
+        let token = secret().map_err(|reason| unknown(&reason))?;
+        let person = Person { user: Some(user), env, token };
+        works.people.know(authorization, person.clone(), now);
+        Ok(person)
+    }
+
+    /// Whoever asks has to log in again.
+    fn forget(&self, works: &Works, headers: &HeaderMap) {
+        if let Some(cookie) = cookie(headers, &self.cookie_name()) {
+            works.people.leave(cookie);
+        }
+    }
+}
+
+/// What the console answers: everything with `/console` in its path, and the way there from `/`.
+pub fn routes(console: Arc<Console>) -> Router {
+    Router::new().fallback(serve).with_state(console)
+}
+
+async fn serve(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let path = head.uri.path().to_owned();
+    let place = path.split_once("/console").map(|(_, rest)| rest);
+    let mut response = match place.map(|rest| rest.strip_prefix('/').ok_or(rest)) {
+        // The next address is told from here, whatever stands before it.
+        None if path == "/" => redirect(),
+        None if rest::is_path(&path) => match program(&console, head, body).await {
+            Ok(response) => return response,
+            Err(refusal) => return refusal.response(),
+        },
+        Some(Err("")) => redirect(),
+        None | Some(Err(_)) => StatusCode::NOT_FOUND.into_response(),
+        Some(Ok(place)) => match place.strip_prefix("api/") {
+            Some(call) => match api(&console, call, head, body).await {
+                Ok(response) => response,
+                Err(trouble) => (trouble.status, axum::Json(trouble.json())).into_response(),
+            },
+            None => file(place),
+        },
+    };
+    protect(response.headers_mut());
+    response
+}
+
+fn redirect() -> Response {
+    (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, "console/")]).into_response()
+}
+
+fn protect(headers: &mut HeaderMap) {
+    for (name, value) in [
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::REFERRER_POLICY, "no-referrer"),
+        (header::X_FRAME_OPTIONS, "DENY"),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
+        (header::HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+}
+
+fn file(name: &str) -> Response {
+    let name = if name.is_empty() { "index.html" } else { name };
+    match ASSETS.iter().find(|asset| asset.name == name) {
+        Some(asset) => ([(header::CONTENT_TYPE, asset.kind)], asset.bytes).into_response(),
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
+}
+
+/// What was sent: behind the path, or as JSON.
+async fn given(head: &Parts, body: Body) -> Result<Map<String, Value>, Trouble> {
+    if head.method == Method::GET {
+        let mut given = Map::new();
+        for (name, value) in pairs(head.uri.query().unwrap_or_default()) {
+            match given.get_mut(&name) {
+                None => {
+                    given.insert(name, value.into());
+                }
+                Some(Value::Array(all)) => all.push(value.into()),
+                Some(one) => *one = json!([one.take(), value]),
+            }
+        }
+        return Ok(given);
+    }
+    let bytes = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
+        let error = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
+        Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, error)
+    })?;
+    match serde_json::from_slice(&bytes) {
+        Ok(Value::Object(given)) => Ok(given),
+        Ok(_) => Err(Trouble::misuse("the body is a JSON object")),
+        Err(_) if bytes.is_empty() => Ok(Map::new()),
+        Err(error) => Err(Trouble::misuse(format!("the body is not JSON: {error}"))),
+    }
+}
+
+async fn api(
+    console: &Arc<Console>,
+    at: &str,
+    head: Parts,
+    body: Body,
+) -> Result<Response, Trouble> {
+    let door = console.door()?;
+    let is_change = match head.method {
+        Method::GET => false,
+        Method::POST => true,
+        _ => return Err(Trouble::new(StatusCode::METHOD_NOT_ALLOWED, "ask by GET or POST")),
+    };
+    if let Some(reason) = refusal(&head.headers, &console.names, door.has_login()) {
+        return Err(Trouble::new(StatusCode::FORBIDDEN, reason));
+    }
+    let works = console.works()?;
+    let person = console.person(&head.headers)?;
+    match (at, is_change) {
+        ("session", false) => return Ok(session(console, door, person.as_ref())),
+        ("login", true) => {
+            let origin = head.headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
+            let is_safe = origin.is_some_and(|origin| origin.starts_with("https://"));
+            return log_in(console, given(&head, body).await?, is_safe).await;
+        }
+        _ => {}
+    }
+    let person = person.ok_or_else(|| Trouble::new(StatusCode::UNAUTHORIZED, "log in first"))?;
+    let token = head.headers.get(TOKEN).and_then(|token| token.to_str().ok());
+    if !token.is_some_and(|token| is_same(token, &person.token)) {
+        let error = format!("say {TOKEN}: api/session tells it");
+        return Err(Trouble::new(StatusCode::FORBIDDEN, error));
+    }
+    let given = given(&head, body).await?;
+    let caller = Caller { console, works, door, person };
+    let answered = match (at, is_change) {
+        ("logout", true) => {
+            console.forget(works, &head.headers);
+            return Ok(StatusCode::NO_CONTENT.into_response());
+        }
+        ("records", false) => {
+            let last = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
+            let asked = records::Asked::of(&given, last, door.told.as_deref())?;
+            return Ok(asked.answer(works, caller.client()));
+        }
+        ("record", true) => caller.write(given).await,
+        ("moves/run", false) => Ok(json!({ "answer": works.jobs.told() })),
+        _ => match users::Asked::find(at, is_change) {
+            Some(asked) => caller.ask(asked, given).await,
+            None => match find(at, is_change) {
+                Some(call) if at == MOVES_START => caller.begin(call, &given),
+                Some(call) => {
+                    if at == MOVES_STOP {
+                        works.jobs.stop(&works.env).await;
+                    }
+                    caller.call(call, given).await
+                }
+                None => {
+                    let error = format!("there is nothing for {} at {at}", head.method);
+                    Err(Trouble::new(StatusCode::NOT_FOUND, error))
+                }
+            },
+        },
+    };
+    match answered {
+        Ok(answer) => Ok(axum::Json(answer).into_response()),
+        Err(trouble) if caller.is_known().await => Err(trouble),
+        Err(_) => {
+            // The password was changed, or the user deleted.
+            console.forget(works, &head.headers);
+            Err(Trouble::new(
+                StatusCode::UNAUTHORIZED,
+                "the brokers do not take this login any more",
+            ))
+        }
+    }
+}
+
+/// Answers a program that speaks as to Confluent's REST proxy.
+async fn program(
+    console: &Arc<Console>,
+    head: Parts,
+    body: Body,
+) -> Result<Response, rest::Refusal> {
+    let text = |name: header::HeaderName| {
+        let value = head.headers.get(name).and_then(|value| value.to_str().ok());
+        value.unwrap_or_default().to_owned()
+    };
+    if head.uri.path() == "/openapi.json" {
+        return Ok(axum::Json(rest::openapi(console.about.version)).into_response());
+    }
+    let trouble = |trouble: Trouble| {
+        rest::Refusal::new(trouble.status, trouble.status.as_u16().into(), trouble.error)
+    };
+    let (call, parts) = rest::find(head.method.as_str(), head.uri.path())?;
+    let (works, door) = (console.works().map_err(trouble)?, console.door().map_err(trouble)?);
+    if let Some(reason) = refusal(&head.headers, &console.names, door.has_login()) {
+        return Err(rest::Refusal::new(StatusCode::FORBIDDEN, 40301, reason));
+    }
+    let content_type = text(header::CONTENT_TYPE);
+    // A page of another site could send texts and forms without being asked for leave.
+    if head.method != Method::GET && !content_type.is_empty() && !content_type.contains("json") {
+        let message = format!("{content_type} is no JSON");
+        return Err(rest::Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, 415, message));
+    }
+    let person = console.program(works, door, &text(header::AUTHORIZATION)).await?;
+    let body = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
+        let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
+        rest::Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, 413, message)
+    })?;
+    let last_event = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let client = client(door, &person, "keld-rest");
+    let lent = console.about.lent.registry;
+    let asked = rest::Asked {
+        schemas: works.schemas.of(&person.token, &client, lent),
+        client,
+        user: person.user,
+        cluster: console.about.cluster_id.clone(),
+        base: format!("http://{}", text(header::HOST)),
+        parts,
+        query: pairs(head.uri.query().unwrap_or_default()).collect(),
+        body,
+        content_type,
+        accept: text(header::ACCEPT),
+        last_event: last_event.map(str::to_owned),
+        consumers: Arc::clone(&works.consumers),
+    };
+    works.run(rest::answer(call, asked)).await.map_err(trouble)?
+}
+
+/// What a page needs to know first.
+fn session(console: &Console, door: &Door, person: Option<&Person>) -> Response {
+    let told = door.told.clone().unwrap_or_else(|| "localhost:9092".to_owned());
+    axum::Json(json!({
+        "cluster_id": console.about.cluster_id,
+        "node": console.node,
+        "version": console.about.version,
+        "bootstrap": told,
+        "has_login": door.has_login(),
+        "user": person.and_then(|person| person.user.clone()),
+        "token": person.map(|person| person.token.clone()),
+    }))
+    .into_response()
+}
+
+async fn log_in(
+    console: &Arc<Console>,
+    given: Map<String, Value>,
+    is_safe: bool,
+) -> Result<Response, Trouble> {
+    let (works, door) = (console.works()?, console.door()?.clone());
+    let text = |name: &str| given.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let (user, password, env) = (text("user"), text("password"), works.env.clone());
+    let name = user.clone();
+    let known = works.run(async move { door.log_in(&env, &name, &password).await }).await?;
+    let env = known.map_err(|reason| Trouble::new(StatusCode::UNAUTHORIZED, reason))?;
+    let token = secret().map_err(Trouble::unavailable)?;
+    let person = Person { user: Some(user), env, token };
+    let entered = works.people.enter(person, works.env.clock.monotonic());
+    let cookie = entered.map_err(Trouble::unavailable)?;
+    // Without a path it is sent to calls only, wherever a proxy has put them.
+    let secure = if is_safe { "; Secure" } else { "" };
+    let name = console.cookie_name();
+    let cookie = format!("{name}={cookie}; HttpOnly; SameSite=Strict{secure}");
+    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())
+}
+
+/// Somebody who asks, and what he is answered by.
+struct Caller<'a> {
+    console: &'a Console,
+    works: &'a Works,
+    door: &'a Door,
+    person: Person,
+}
+
+/// Connections of somebody.
+fn client(door: &Door, person: &Person, name: &str) -> Client {
+    let mut config = ClientConfig::new(vec![door.address.clone()]);
+    name.clone_into(&mut config.client_id);
+    config.api_timeout = CHANGE_PATIENCE;
+    Client::lazy(person.env.clone(), config)
+}
+
+impl Caller<'_> {
+    fn client(&self) -> Client {
+        client(self.door, &self.person, "keld-console")
+    }
+
+    /// Whether the brokers still let him in.
+    async fn is_known(&self) -> bool {
+        if self.person.user.is_none() {
+            return true;
+        }
+        let (network, at) = (Arc::clone(&self.person.env.network), self.door.address.clone());
+        let entered = self.works.run(async move { network.connect(at).await.map(drop) }).await;
+        // A broker that is away refuses nobody.
+        !matches!(entered, Ok(Err(error)) if error.kind() == std::io::ErrorKind::PermissionDenied)
+    }
+
+    /// The command of a call, and its line for this process.
+    fn line(
+        &self,
+        call: &Call,
+        given: &Map<String, Value>,
+    ) -> Result<(Command, Vec<String>), Trouble> {
+        let command = call.command(given, self.door.told.as_deref()).map_err(Trouble::misuse)?;
+        let mut common = vec!["--output=json".to_owned()];
+        if call.is_of_cluster {
+            let patience = if call.is_change { CHANGE_PATIENCE } else { LOOK_PATIENCE };
+            common.extend([
+                format!("--bootstrap-server={}", self.door.address),
+                format!("-Xdefault.api.timeout.ms={}", patience.as_millis()),
+                "-Xclient.id=keld-console".to_owned(),
+                // None of this machine's.
+                "--profile=".to_owned(),
+            ]);
+        }
+        let line = command.line(&common);
+        Ok((command, line))
+    }
+
+    /// Runs a verb that goes on when nobody waits for it.
+    fn begin(&self, call: &Call, given: &Map<String, Value>) -> Result<Value, Trouble> {
+        let (command, line) = self.line(call, given)?;
+        let (stopper, stop) = Stop::by_wish();
+        let Works { env: own, jobs, .. } = self.works;
+        let begun = jobs.begin(own.clock.wall_ms(), self.person.user.clone(), stopper);
+        let begun = begun.ok_or_else(|| {
+            Trouble::new(StatusCode::CONFLICT, "one runs already: stop it first, or let it end")
+        })?;
+        let (env, lent) = (self.person.env.clone(), self.console.about.lent);
+        let work = async move { begun.end(answer(&env, &line, Vec::new(), lent, stop).await) };
+        own.spawn.spawn_on(0, "moves", Box::pin(work));
+        Ok(json!({ "command": command.shown, "answer": { "done": "it has begun" } }))
+    }
+
+    /// Runs a verb.
+    async fn call(&self, call: &Call, mut given: Map<String, Value>) -> Result<Value, Trouble> {
+        let part = Part::of(&mut given).map_err(Trouble::misuse)?;
+        let input = call.input.and_then(|name| given.get(name)).and_then(Value::as_str);
+        let input = input.unwrap_or_default().as_bytes().to_vec();
+        let (command, line) = self.line(call, &given)?;
+        let (env, lent) = (self.person.env.clone(), self.console.about.lent);
+        let work = async move {
+            let (_stopper, stop) = Stop::by_wish();
+            let Answered { value, said, refused } = answer(&env, &line, input, lent, stop).await;
+            // Lists may be long: this belongs to the same thread.
+            let (value, total) = part.take(value);
+            (value, total, said, refused)
+        };
+        let (value, total, said, refused) = self.works.run(work).await?;
+        match refused {
+            Some(refused) => Err(refused.into()),
+            None => Ok(json!({
+                "command": command.shown, "answer": value, "total": total, "said": said,
+            })),
+        }
+    }
+
+    async fn ask(&self, asked: users::Asked, given: Map<String, Value>) -> Result<Value, Trouble> {
+        let told = self.door.told.as_deref().unwrap_or("localhost:9092");
+        let command = asked.command(&given, told);
+        let admin = Admin::new(self.client());
+        let answer = self.works.run(async move { asked.answer(&admin, &given).await }).await??;
+        Ok(json!({ "command": command, "answer": answer }))
+    }
+
+    /// Writes a record.
+    async fn write(&self, given: Map<String, Value>) -> Result<Value, Trouble> {
+        let topic = given.get("topic").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let line = given.get("record").unwrap_or(&Value::Null).to_string();
+        let told = self.door.told.as_deref().map(|told| format!(" -b {}", quoted(told)));
+        let told = told.unwrap_or_default();
+        let command = format!("keld produce {} -J{told} <<< {}", quoted(&topic), quoted(&line));
+        let is_by_schema = given.get("by_schema") == Some(&json!(true));
+        let client = self.client();
+        let work =
+            async move { write_record(&client, &topic, line.as_bytes(), is_by_schema).await };
+        Ok(json!({ "command": command, "answer": self.works.run(work).await?? }))
+    }
+}

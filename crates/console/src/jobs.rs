@@ -1,0 +1,96 @@
+//! The rebalance that somebody began here. It goes on when his page is closed, and ends by itself, or when
+//! somebody stops it; what is on its way then stays where it was.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use keld_cli::{Answered, Stopper};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+/// One run, the last one begun.
+#[derive(Debug)]
+struct Run {
+    since_ms: i64,
+    /// Who began it, where people log in.
+    by: Option<String>,
+    stopper: Stopper,
+    is_stopped: bool,
+    /// What came of it, once it has ended.
+    outcome: Option<Value>,
+    ended: watch::Receiver<bool>,
+}
+
+/// See the module's documentation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Jobs(Arc<Mutex<Option<Run>>>);
+
+/// Whoever carries it out tells of its end.
+#[derive(Debug)]
+pub(crate) struct Begun {
+    jobs: Jobs,
+    ended: watch::Sender<bool>,
+}
+
+impl Jobs {
+    fn run(&self) -> MutexGuard<'_, Option<Run>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Begins one; nothing while another one runs.
+    pub(crate) fn begin(
+        &self,
+        since_ms: i64,
+        by: Option<String>,
+        stopper: Stopper,
+    ) -> Option<Begun> {
+        let mut run = self.run();
+        if run.as_ref().is_some_and(|run| run.outcome.is_none()) {
+            return None;
+        }
+        let (sender, ended) = watch::channel(false);
+        *run = Some(Run { since_ms, by, stopper, is_stopped: false, outcome: None, ended });
+        Some(Begun { jobs: self.clone(), ended: sender })
+    }
+
+    /// Asks the one that runs to end; completes when it has.
+    pub(crate) async fn stop(&self, env: &keld_env::Env) {
+        let ended = self.run().as_mut().filter(|run| run.outcome.is_none()).map(|run| {
+            run.is_stopped = true;
+            run.stopper.stop(env);
+            run.ended.clone()
+        });
+        if let Some(mut ended) = ended {
+            // Whoever is gone has ended, too.
+            ended.wait_for(|ended| *ended).await.ok();
+        }
+    }
+
+    /// How the last one does; null before the first.
+    pub(crate) fn told(&self) -> Value {
+        let run = self.run();
+        let Some(run) = &*run else { return Value::Null };
+        let mut told = json!({
+            "running": run.outcome.is_none(), "since_ms": run.since_ms, "by": run.by,
+            "stopped": run.is_stopped,
+        });
+        if let (Some(told), Some(Value::Object(outcome))) = (told.as_object_mut(), &run.outcome) {
+            told.extend(outcome.clone());
+        }
+        told
+    }
+}
+
+impl Begun {
+    pub(crate) fn end(self, answered: Answered) {
+        let Answered { value, refused, .. } = answered;
+        let refused = refused.map(|refused| refused.message);
+        let number = |name: &str| value[name].as_u64().unwrap_or_default();
+        let outcome = json!({
+            "changed": number("changed"), "bytes": number("bytes"), "refused": refused,
+        });
+        if let Some(run) = &mut *self.jobs.run() {
+            run.outcome = Some(outcome);
+        }
+        self.ended.send_replace(true);
+    }
+}

@@ -1,0 +1,265 @@
+//! Records as server-sent events: a page of them while it is looked for, or all that come.
+//!
+//! | event | its data |
+//! |---|---|
+//! | `begin` | the command that shows the same, and partitions that cannot be read now |
+//! | `records` | records, and how far it is; its id says where to go on |
+//! | `trouble` | why nothing comes now; a live view tries on |
+//! | `end` | the page is whole |
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::stream;
+use keld_cli::{Piece, Records, Refused, Tail, Wanted};
+use keld_client::Client;
+use serde_json::{Map, Value, json};
+use tokio::sync::mpsc;
+
+use crate::calls::{quoted, takes_all};
+use crate::trouble::Trouble;
+use crate::works::Works;
+
+/// Records of a page where nobody says, and at most.
+const COUNT: usize = 50;
+const COUNT_MAX: usize = 1_000;
+
+/// Bytes of a key or value in a list, and of one that somebody wants to see whole.
+const BYTES: usize = 8 * 1024;
+const BYTES_MAX: usize = 64 << 20;
+
+/// Events that wait for a reader who takes his time.
+const WAITING_MAX: usize = 4;
+
+/// The pause before a live view is tried again.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// What is asked for.
+#[derive(Clone, Debug)]
+pub(crate) struct Asked {
+    wanted: Wanted,
+    is_live: bool,
+    shown: String,
+}
+
+impl Asked {
+    pub(crate) fn of(
+        given: &Map<String, Value>,
+        last_event: Option<&str>,
+        told: Option<&str>,
+    ) -> Result<Self, Trouble> {
+        const NAMES: [&str; 11] = [
+            "topic",
+            "partition",
+            "from",
+            "after",
+            "find",
+            "where",
+            "ignore_case",
+            "count",
+            "raw",
+            "bytes",
+            "live",
+        ];
+        takes_all("records", &NAMES, given).map_err(Trouble::misuse)?;
+        let texts = |name: &str| -> Vec<String> {
+            let all = match given.get(name) {
+                Some(Value::Array(all)) => all.clone(),
+                other => other.cloned().into_iter().collect(),
+            };
+            let text = |value: Value| match value {
+                Value::String(text) => text,
+                other => other.to_string(),
+            };
+            all.into_iter().map(text).filter(|text| !text.is_empty()).collect()
+        };
+        let text = |name: &str| texts(name).pop();
+        let is = |name: &str| text(name).is_some_and(|text| text == "true");
+        let number = |name: &str| {
+            let read = |text: String| text.parse::<usize>();
+            let number = text(name).map(read).transpose();
+            number.map_err(|_| Trouble::misuse(format!("`{name}` is a number")))
+        };
+        let partition = number("partition")?.map(i32::try_from).transpose();
+        let wanted = Wanted {
+            topic: text("topic").ok_or_else(|| Trouble::misuse("`topic` is missing"))?,
+            partition: partition.map_err(|_| Trouble::misuse("there is no such partition"))?,
+            from: text("from").unwrap_or_else(|| "newest".to_owned()),
+            after: text("after").or_else(|| last_event.map(str::to_owned)),
+            patterns: texts("find"),
+            conditions: texts("where"),
+            ignore_case: is("ignore_case"),
+            count: number("count")?.unwrap_or(COUNT).clamp(1, COUNT_MAX),
+            is_raw: is("raw"),
+            bytes_max: number("bytes")?.unwrap_or(BYTES).min(BYTES_MAX),
+        };
+        let is_live = is("live");
+        let shown = shown(&wanted, is_live, told);
+        Ok(Self { wanted, is_live, shown })
+    }
+
+    /// Begins to answer.
+    pub(crate) fn answer(self, works: &Works, client: Client) -> Response {
+        let (events, mut received) = mpsc::channel::<Bytes>(WAITING_MAX);
+        let turns = if self.is_live { &works.tails } else { &works.searches };
+        let turns = std::sync::Arc::clone(turns);
+        let task = async move {
+            let gone = events.clone();
+            let work = async {
+                // The semaphores are never closed.
+                let _turn = turns.acquire_owned().await.ok();
+                self.work(&client, &events).await;
+            };
+            // Whoever closes a page ends its search.
+            tokio::select! {
+                () = work => {}
+                () = gone.closed() => {}
+            }
+        };
+        works.env.spawn.spawn_on(0, "records", Box::pin(task));
+        let body = stream::poll_fn(move |context| received.poll_recv(context));
+        let body = Body::from_stream(futures_util::StreamExt::map(body, Ok::<_, Infallible>));
+        // Proxies would wait for more.
+        let headers =
+            [(header::CONTENT_TYPE.as_str(), "text/event-stream"), ("x-accel-buffering", "no")];
+        (headers, body).into_response()
+    }
+
+    async fn work(self, client: &Client, events: &mpsc::Sender<Bytes>) {
+        let ended = if self.is_live {
+            self.follow(client, events).await
+        } else {
+            self.page(client, events).await
+        };
+        let last = match ended {
+            Ok(()) => event("end", None, &json!({})),
+            Err(refused) => event("trouble", None, &Trouble::from(refused).json()),
+        };
+        // A reader who is gone needs neither.
+        events.send(last).await.ok();
+    }
+
+    async fn page(self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Refused> {
+        let mut records = Records::open(client, &self.wanted).await?;
+        let missing: Vec<String> = records.missing().collect();
+        let begin = json!({ "command": self.shown, "missing": missing });
+        let mut is_read = events.send(event("begin", None, &begin)).await.is_ok();
+        while is_read && let Some(piece) = records.next().await? {
+            is_read = events.send(told(&piece)).await.is_ok();
+        }
+        Ok(())
+    }
+
+    /// Goes on where it was when a leader changes, or a node comes back.
+    async fn follow(
+        mut self,
+        client: &Client,
+        events: &mpsc::Sender<Bytes>,
+    ) -> Result<(), Refused> {
+        let begin = json!({ "command": self.shown, "missing": [] });
+        let mut is_read = events.send(event("begin", None, &begin)).await.is_ok();
+        let clock = &client.env().clock;
+        while is_read {
+            let error = match self.tail(client, events).await {
+                Ok(()) => return Ok(()),
+                Err(error) if error.is_misuse => return Err(error),
+                Err(error) => error,
+            };
+            is_read =
+                events.send(event("trouble", None, &Trouble::from(error).json())).await.is_ok();
+            clock.sleep_until(clock.monotonic() + PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn tail(&mut self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Refused> {
+        let mut tail = Tail::open(client, &self.wanted).await?;
+        loop {
+            let piece = tail.next().await?;
+            self.wanted.after.clone_from(&piece.next);
+            if events.send(told(&piece)).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn told(piece: &Piece) -> Bytes {
+    let data = json!({
+        "records": piece.records, "looked": piece.looked, "bytes": piece.bytes, "left": piece.left,
+        "all": piece.all, "skipped": piece.skipped, "next": piece.next,
+    });
+    event("records", piece.next.as_deref(), &data)
+}
+
+/// JSON in one line has no line break, which would end the event.
+fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
+    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+    format!("event: {name}\n{id}data: {data}\n\n").into()
+}
+
+/// The command that prints the same records.
+fn shown(wanted: &Wanted, is_live: bool, told: Option<&str>) -> String {
+    let mut words = vec!["keld consume".to_owned(), quoted(&wanted.topic)];
+    words.extend(wanted.partition.map(|partition| format!("-p {partition}")));
+    let is_search = !wanted.patterns.is_empty() || !wanted.conditions.is_empty();
+    match (is_live, &*wanted.from) {
+        (true, _) => words.extend(is_search.then(|| "-F -o end".to_owned())),
+        (false, "newest") => words.push(format!("--last {}", wanted.count)),
+        (false, "beginning" | "oldest") => words.push(format!("-o beginning -c {}", wanted.count)),
+        (false, from) => words.push(format!("-o {} -c {}", quoted(from), wanted.count)),
+    }
+    words.extend(wanted.patterns.iter().map(|it| format!("--grep={}", quoted(it))));
+    words.extend(wanted.conditions.iter().map(|it| format!("--where={}", quoted(it))));
+    words.extend((is_search && wanted.ignore_case).then(|| "-i".to_owned()));
+    words.extend((!wanted.is_raw).then(|| "--value-format auto".to_owned()));
+    words.extend(told.map(|told| format!("-b {}", quoted(told))));
+    words.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(given: Value) -> Result<Asked, String> {
+        let Value::Object(given) = given else { panic!("an object") };
+        Asked::of(&given, None, None).map_err(|trouble| trouble.error)
+    }
+
+    #[test]
+    fn the_command_shows_the_same_records() {
+        for (given, shown) in [
+            (json!({ "topic": "t" }), "keld consume t --last 50 --value-format auto"),
+            (
+                json!({ "topic": "t", "from": "-10", "partition": "3", "raw": "true" }),
+                "keld consume t -p 3 -o -10 -c 50",
+            ),
+            (
+                json!({ "topic": "t", "find": ["a b", "c"], "where": ".x > 5", "count": 7, "raw": true }),
+                "keld consume t --last 7 --grep='a b' --grep=c --where='.x > 5'",
+            ),
+            (
+                json!({ "topic": "t", "live": true, "find": "x", "raw": true }),
+                "keld consume t -F -o end --grep=x",
+            ),
+        ] {
+            assert_eq!(asked(given).expect("valid").shown, shown);
+        }
+        assert_eq!(asked(json!({})).expect_err("refused"), "`topic` is missing");
+        let unknown = asked(json!({ "topic": "t", "grep": "x" })).expect_err("refused");
+        assert!(unknown.starts_with("records takes no `grep`"), "{unknown}");
+    }
+
+    #[test]
+    fn an_event_is_one_line_of_data_whatever_records_hold() {
+        let data = json!({ "value": "a\n\ndata: b\r\nevent: c" });
+        let text = event("records", Some("0:5"), &data);
+        let text = std::str::from_utf8(&text).expect("text");
+        assert_eq!(text.lines().count(), 4, "{text}");
+        assert!(text.starts_with("event: records\nid: 0:5\ndata: {") && text.ends_with("}\n\n"));
+    }
+}

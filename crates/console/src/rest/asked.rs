@@ -1,0 +1,290 @@
+//! A request of a program, and why it has no answer.
+
+use std::sync::Arc;
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use keld_client::{Admin, ApiError, Client, ClientError};
+use keld_security::base64;
+use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use serde_json::{Value, json};
+
+use super::schemas::Catalogue;
+use super::{Call, Consumers};
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub(crate) struct Asked {
+    pub(crate) client: Client,
+    /// Who asks: consumers are of whoever made them.
+    pub(crate) user: Option<String>,
+    pub(crate) cluster: String,
+    /// The address as the program knows it, without a path.
+    pub(crate) base: String,
+    /// The named parts of the path.
+    pub(crate) parts: Vec<String>,
+    pub(crate) query: Vec<(String, String)>,
+    pub(crate) body: Vec<u8>,
+    pub(crate) content_type: String,
+    pub(crate) accept: String,
+    pub(crate) last_event: Option<String>,
+    pub(crate) consumers: Arc<Consumers>,
+    pub(crate) schemas: Arc<Catalogue>,
+}
+
+/// How data stand in JSON.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Format {
+    /// Base64.
+    #[default]
+    Binary,
+    /// As JSON.
+    Json,
+    /// As JSON, by the schema that they name.
+    Schema(keld_schemas::Format),
+}
+
+/// An error as Confluent's proxy writes it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Refusal {
+    pub(crate) status: StatusCode,
+    code: u32,
+    message: String,
+}
+
+/// What may stand behind the path.
+pub(super) fn query_of(call: Call) -> &'static [(&'static str, &'static str)] {
+    match call {
+        Call::Records => &[
+            ("offset", "the first record"),
+            ("timeout", "milliseconds to wait for records"),
+            ("max_bytes", "bytes of records, about"),
+        ],
+        Call::Consume => &[
+            ("timeout", "milliseconds to wait for records"),
+            ("max_bytes", "bytes of records, about"),
+        ],
+        Call::Acls | Call::DeleteAcls => &[
+            ("resource_type", "TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID"),
+            ("resource_name", "the name of the resource"),
+            ("pattern_type", "LITERAL, PREFIXED, MATCH or ANY"),
+            ("principal", "such as User:anna"),
+            ("host", "an address, or *"),
+            ("operation", "such as READ"),
+            ("permission", "ALLOW or DENY"),
+        ],
+        Call::Stream => &[("from", "earliest or latest, where there is no Last-Event-ID")],
+        _ => &[],
+    }
+}
+
+impl Format {
+    /// By a media type such as `application/vnd.kafka.json.v2+json`.
+    pub(crate) fn of(media_type: &str) -> Result<Self, Refusal> {
+        let kind = media_type.split(';').next().unwrap_or_default().trim();
+        match kind {
+            "application/vnd.kafka.json.v2+json" | "application/json" => Ok(Self::Json),
+            "application/vnd.kafka.avro.v2+json" => Ok(Self::Schema(keld_schemas::Format::Avro)),
+            "application/vnd.kafka.jsonschema.v2+json" => {
+                Ok(Self::Schema(keld_schemas::Format::Json))
+            }
+            "application/vnd.kafka.protobuf.v2+json" => {
+                Ok(Self::Schema(keld_schemas::Format::Protobuf))
+            }
+            ""
+            | "*/*"
+            | "application/vnd.kafka.binary.v2+json"
+            | "application/vnd.kafka.v2+json"
+            | "application/vnd.kafka+json" => Ok(Self::Binary),
+            other => Err(Refusal::new(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                415,
+                format!(
+                    "{other} is not spoken here: application/vnd.kafka.FORMAT.v2+json is, with json, binary, avro, jsonschema or protobuf"
+                ),
+            )),
+        }
+    }
+
+    /// By its name among the settings of a consumer.
+    pub(crate) fn of_consumer(name: Option<&str>) -> Option<Self> {
+        Some(match name {
+            None | Some("binary") => Self::Binary,
+            Some("json") => Self::Json,
+            Some("avro") => Self::Schema(keld_schemas::Format::Avro),
+            Some("jsonschema") => Self::Schema(keld_schemas::Format::Json),
+            Some("protobuf") => Self::Schema(keld_schemas::Format::Protobuf),
+            Some(_) => return None,
+        })
+    }
+
+    /// Data of a request that has no schemas.
+    pub(crate) fn read(self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
+        match (self, value) {
+            (_, None | Some(Value::Null)) => Ok(None),
+            (Self::Json | Self::Schema(_), Some(value)) => Ok(Some(Bytes::from(value.to_string()))),
+            (Self::Binary, Some(Value::String(text))) => {
+                let bytes = base64::decode(text);
+                let bytes = bytes.ok_or_else(|| Refusal::unprocessable(42208, "a key or value is no base64; JSON has the type application/vnd.kafka.json.v2+json"))?;
+                Ok(Some(bytes.into()))
+            }
+            (Self::Binary, Some(_)) => Err(Refusal::unprocessable(
+                42208,
+                "binary keys and values are texts in base64; JSON has the type application/vnd.kafka.json.v2+json",
+            )),
+        }
+    }
+
+    /// The same for a key, which is mostly a plain text where values have schemas.
+    pub(crate) async fn write_key(
+        self,
+        data: Option<&Bytes>,
+        schemas: &Catalogue,
+    ) -> Result<Value, Refusal> {
+        let text = data.and_then(|data| std::str::from_utf8(data).ok());
+        match (self, text) {
+            (Self::Schema(_), Some(text))
+                if keld_client::Schemas::id_of(text.as_bytes()).is_none() =>
+            {
+                Ok(json!(text))
+            }
+            _ => self.write(data, schemas).await,
+        }
+    }
+
+    /// Data for an answer.
+    pub(crate) async fn write(
+        self,
+        data: Option<&Bytes>,
+        schemas: &Catalogue,
+    ) -> Result<Value, Refusal> {
+        let Some(data) = data else { return Ok(Value::Null) };
+        match self {
+            Self::Binary => Ok(json!(base64::encode(data))),
+            Self::Json => serde_json::from_slice(data).map_err(|_| {
+                Refusal::unprocessable(
+                    42203,
+                    "a key or value is no JSON: ask for application/vnd.kafka.binary.v2+json",
+                )
+            }),
+            Self::Schema(_) => schemas.read(data).await,
+        }
+    }
+}
+
+impl Refusal {
+    pub(crate) fn new(status: StatusCode, code: u32, message: impl Into<String>) -> Self {
+        Self { status, code, message: message.into() }
+    }
+
+    pub(crate) fn unprocessable(code: u32, message: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, message)
+    }
+
+    pub(crate) fn missing(code: u32, message: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, code, message)
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        json!({ "error_code": self.code, "message": self.message })
+    }
+
+    pub(crate) fn response(self) -> Response {
+        let mut response = (self.status, axum::Json(self.json())).into_response();
+        if self.status == StatusCode::UNAUTHORIZED {
+            let basic = HeaderValue::from_static("Basic realm=\"keld\"");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, basic);
+        }
+        response
+    }
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        let message = error.to_string();
+        match error.code {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Self::missing(40401, "Topic not found."),
+            ErrorCode::GROUP_ID_NOT_FOUND => Self::missing(40405, "Consumer group not found."),
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+                Self::new(StatusCode::FORBIDDEN, 40301, message)
+            }
+            ErrorCode::TOPIC_ALREADY_EXISTS
+            | ErrorCode::INVALID_PARTITIONS
+            | ErrorCode::INVALID_REPLICATION_FACTOR
+            | ErrorCode::INVALID_TOPIC_EXCEPTION
+            | ErrorCode::INVALID_CONFIG
+            | ErrorCode::INVALID_REQUEST
+            | ErrorCode::POLICY_VIOLATION => Self::new(StatusCode::BAD_REQUEST, 40002, message),
+            code if code.is_retriable() => {
+                Self::new(StatusCode::INTERNAL_SERVER_ERROR, 50003, message)
+            }
+            _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, 50002, message),
+        }
+    }
+}
+
+impl From<ClientError> for Refusal {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Api { error, .. } => error.into(),
+            ClientError::Topic { .. } => Self::missing(40401, error.to_string()),
+            ClientError::Misuse(what) => Self::new(StatusCode::CONFLICT, 40903, what),
+            error => Self::new(StatusCode::INTERNAL_SERVER_ERROR, 50002, error.to_string()),
+        }
+    }
+}
+
+impl Asked {
+    pub(crate) fn admin(&self) -> Admin {
+        Admin::new(self.client.clone())
+    }
+
+    /// A named part of the path.
+    pub(crate) fn part(&self, place: usize) -> &str {
+        self.parts.get(place).map(String::as_str).unwrap_or_default()
+    }
+
+    pub(crate) fn topic(&self, place: usize) -> Result<TopicName, Refusal> {
+        let name = self.part(place).parse::<TopicName>();
+        name.map_err(|_| Refusal::missing(40401, "Topic not found."))
+    }
+
+    pub(crate) fn partition(&self, place: usize) -> Result<TopicPartition, Refusal> {
+        let index = self.part(place + 1).parse::<i32>().ok().filter(|index| *index >= 0);
+        let index = index.ok_or_else(|| Refusal::missing(40402, "Partition not found."))?;
+        Ok(TopicPartition::new(self.topic(place)?, PartitionIndex::new(index)))
+    }
+
+    /// A text behind the path.
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        let given = self.query.iter().find(|(known, _)| known == name);
+        given.map(|(_, text)| text.as_str()).filter(|text| !text.is_empty())
+    }
+
+    /// A number behind the path.
+    pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Refusal> {
+        let given = self.query.iter().find(|(known, _)| known == name);
+        let read = |(name, text): &(String, String)| {
+            text.parse().map_err(|_| {
+                Refusal::new(StatusCode::BAD_REQUEST, 400, format!("`{name}` is a number"))
+            })
+        };
+        given.map(read).transpose()
+    }
+
+    pub(crate) fn json(&self) -> Result<Value, Refusal> {
+        if self.body.is_empty() {
+            return Ok(json!({}));
+        }
+        let read = serde_json::from_slice::<Value>(&self.body);
+        let read = read.map_err(|error| format!("the body is no JSON: {error}"));
+        let object = read.and_then(|value| match value {
+            Value::Object(_) => Ok(value),
+            _ => Err("the body is a JSON object".to_owned()),
+        });
+        object.map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, 400, reason))
+    }
+}

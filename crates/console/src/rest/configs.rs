@@ -1,0 +1,148 @@
+//! Version 3: settings of a topic, of a broker, and those that all brokers were given.
+
+use axum::http::StatusCode;
+use keld_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType};
+use serde_json::{Value, json};
+
+use super::v3::{list, object, place};
+use super::{Asked, Call, Refusal};
+
+/// Whose settings they are.
+struct Whose<'a> {
+    resource: ConfigResource,
+    kind: &'static str,
+    own: String,
+    /// The member that tells, and what it says.
+    member: (&'static str, Value),
+    /// Whether a value is the default, by where Kafka says it comes from.
+    is_default: fn(i8) -> bool,
+    option: &'a str,
+}
+
+impl<'a> Whose<'a> {
+    fn of(call: Call, asked: &'a Asked) -> Result<Self, Refusal> {
+        let at = place(asked)?;
+        let is_default = |source| source == 5;
+        Ok(match call {
+            Call::TopicConfigs
+            | Call::TopicConfig
+            | Call::SetTopicConfig
+            | Call::ResetTopicConfig
+            | Call::AlterTopicConfigs => {
+                let name = asked.topic(1)?;
+                Self {
+                    resource: ConfigResource::new(ConfigResourceType::Topic, name.as_str()),
+                    kind: "KafkaTopicConfig",
+                    own: format!("{at}/topics/{name}/configs"),
+                    member: ("topic_name", json!(name.as_str())),
+                    is_default: |source| source != 1,
+                    option: asked.part(2),
+                }
+            }
+            Call::AllConfigs
+            | Call::AllConfig
+            | Call::SetAllConfig
+            | Call::ResetAllConfig
+            | Call::AlterAllConfigs => Self {
+                resource: ConfigResource::new(ConfigResourceType::Broker, ""),
+                kind: "KafkaClusterConfig",
+                own: format!("{at}/broker-configs"),
+                member: ("config_type", json!("BROKER")),
+                is_default,
+                option: asked.part(1),
+            },
+            _ => {
+                let broker = asked.part(1);
+                let missing = |_| Refusal::missing(404, "there is no such broker");
+                Self {
+                    resource: ConfigResource::new(ConfigResourceType::Broker, broker),
+                    kind: "KafkaBrokerConfig",
+                    own: format!("{at}/brokers/{broker}/configs"),
+                    member: ("broker_id", json!(broker.parse::<i32>().map_err(missing)?)),
+                    is_default,
+                    option: asked.part(2),
+                }
+            }
+        })
+    }
+
+    fn row(&self, entry: &ConfigEntry, asked: &Asked) -> Value {
+        let mut fields = json!({
+            "cluster_id": asked.cluster, "name": entry.name, "value": entry.value,
+            "is_default": (self.is_default)(entry.source), "is_read_only": entry.is_read_only,
+            "is_sensitive": entry.is_sensitive,
+        });
+        fields[self.member.0] = self.member.1.clone();
+        object(self.kind, &format!("{}/{}", self.own, entry.name), fields)
+    }
+}
+
+/// What is to be changed; nothing where settings are only looked at.
+fn wanted(
+    call: Call,
+    asked: &Asked,
+    option: &str,
+) -> Result<Option<Vec<(String, ConfigOperation)>>, Refusal> {
+    let one = |operation| Ok(Some(vec![(option.to_owned(), operation)]));
+    match call {
+        Call::SetTopicConfig | Call::SetBrokerConfig | Call::SetAllConfig => {
+            one(ConfigOperation::Set(match &asked.json()?["value"] {
+                Value::String(text) => text.clone(),
+                Value::Null => {
+                    return Err(Refusal::new(StatusCode::BAD_REQUEST, 400, "`value` is missing"));
+                }
+                other => other.to_string(),
+            }))
+        }
+        Call::ResetTopicConfig | Call::ResetBrokerConfig | Call::ResetAllConfig => {
+            one(ConfigOperation::Delete)
+        }
+        Call::AlterTopicConfigs | Call::AlterBrokerConfigs | Call::AlterAllConfigs => {
+            changes(&asked.json()?["data"]).map(Some)
+        }
+        _ => Ok(None),
+    }
+}
+
+pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
+    let (whose, admin) = (Whose::of(call, asked)?, asked.admin());
+    if let Some(changes) = wanted(call, asked, whose.option)? {
+        let altered = admin.alter_configs(&[(whose.resource, changes)].into(), false).await?;
+        altered.into_values().try_for_each(|result| result)?;
+        return Ok(Value::Null);
+    }
+    let described = admin.describe_configs(std::slice::from_ref(&whose.resource), false, false);
+    let mut entries = Vec::new();
+    for found in described.await?.into_values() {
+        entries.extend(found?);
+    }
+    let row = |entry: &ConfigEntry| whose.row(entry, asked);
+    if matches!(call, Call::TopicConfigs | Call::BrokerConfigs | Call::AllConfigs) {
+        let kind = format!("{}List", whose.kind);
+        return Ok(list(&kind, &whose.own, entries.iter().map(row).collect()));
+    }
+    let found = entries.iter().find(|entry| entry.name == whose.option);
+    found.map(row).ok_or_else(|| Refusal::missing(404, "there is no such setting"))
+}
+
+/// Changes that a body names: a value, or none to go back to the default.
+fn changes(data: &Value) -> Result<Vec<(String, ConfigOperation)>, Refusal> {
+    let wrong = |what: &str| Refusal::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
+    let change = |one: &Value| {
+        let name = one["name"].as_str().ok_or_else(|| wrong("each change has a `name`"))?;
+        let operation = match (one["operation"].as_str(), &one["value"]) {
+            (Some("DELETE"), _) | (None, Value::Null) => ConfigOperation::Delete,
+            (None | Some("SET"), Value::String(text)) => ConfigOperation::Set(text.clone()),
+            (None | Some("SET"), value) if !value.is_null() => {
+                ConfigOperation::Set(value.to_string())
+            }
+            _ => return Err(wrong("`operation` is SET, with a `value`, or DELETE")),
+        };
+        Ok((name.to_owned(), operation))
+    };
+    data.as_array()
+        .ok_or_else(|| wrong("`data` is a list of changes"))?
+        .iter()
+        .map(change)
+        .collect()
+}

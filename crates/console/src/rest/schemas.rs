@@ -1,0 +1,194 @@
+//! Keys and values that have schemas: written by those that a program names, read by those that they name.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use keld_cli::{OpenRegistry, RegistryCall, SchemaRegistry};
+use keld_client::{Client, SchemaFault, Schemas};
+use keld_schemas::json::Json;
+use keld_schemas::{Format, Schema, message_indexes};
+use serde_json::{Value, json};
+use tokio::sync::Mutex as Turn;
+
+use super::Refusal;
+
+/// Logins whose schemas are remembered, and texts of each that were registered.
+const USERS_MAX: usize = 100;
+const TEXTS_MAX: usize = 1_000;
+
+/// What programs have of schemas, by login: who has another password has other connections.
+#[derive(Debug, Default)]
+pub(crate) struct Catalogues(Mutex<BTreeMap<String, Arc<Catalogue>>>);
+
+/// The schemas of the cluster, as one user sees them.
+pub(crate) struct Catalogue {
+    client: Client,
+    open: OpenRegistry,
+    known: Turn<Schemas>,
+    registry: OnceLock<Arc<dyn SchemaRegistry>>,
+    /// Ids by subject and text.
+    registered: Mutex<BTreeMap<(String, String), i64>>,
+}
+
+impl fmt::Debug for Catalogue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Catalogue").finish_non_exhaustive()
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Catalogues {
+    pub(crate) fn of(&self, login: &str, client: &Client, open: OpenRegistry) -> Arc<Catalogue> {
+        let mut all = locked(&self.0);
+        if all.len() >= USERS_MAX && !all.contains_key(login) {
+            all.clear();
+        }
+        let begin = || {
+            Arc::new(Catalogue {
+                client: client.clone(),
+                open,
+                known: Turn::new(Schemas::new(client)),
+                registry: OnceLock::new(),
+                registered: Mutex::default(),
+            })
+        };
+        Arc::clone(all.entry(login.to_owned()).or_insert_with(begin))
+    }
+}
+
+/// Which schema a program means.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Meant<'a> {
+    pub(super) id: Option<i64>,
+    pub(super) text: Option<&'a str>,
+    pub(super) version: Option<i64>,
+}
+
+/// Writes data by a schema.
+#[derive(Clone, Debug)]
+pub(super) struct Writer {
+    pub(super) id: i64,
+    schema: Arc<Schema>,
+}
+
+/// The name of a format in version 3 of the interface.
+pub(super) fn name_of(format: Format) -> &'static str {
+    match format {
+        Format::Avro => "AVRO",
+        Format::Json => "JSONSCHEMA",
+        Format::Protobuf => "PROTOBUF",
+    }
+}
+
+fn refused(fault: SchemaFault) -> Refusal {
+    match fault {
+        SchemaFault::Client(error) => error.into(),
+        SchemaFault::Value(reason) => Refusal::unprocessable(42205, reason),
+    }
+}
+
+impl Catalogue {
+    fn registry(&self) -> &Arc<dyn SchemaRegistry> {
+        self.registry.get_or_init(|| (self.open)(self.client.env(), self.client.clone()))
+    }
+
+    /// Finds the schema that is meant, and registers its text where it is new.
+    pub(super) async fn writer(
+        &self,
+        subject: &str,
+        format: Format,
+        meant: Meant<'_>,
+    ) -> Result<Writer, Refusal> {
+        let id = match meant {
+            Meant { id: Some(id), .. } => id,
+            Meant { text: Some(text), .. } => self.register(subject, format, text).await?,
+            Meant { version: Some(version), .. } => {
+                let path = ["subjects", subject, "versions", &version.to_string()];
+                self.ask("GET", &path, Value::Null).await?
+            }
+            Meant { .. } => {
+                let latest = self.known.lock().await.latest(subject).await.map_err(refused)?;
+                let missing = || format!("{subject} has no schema: send one, or its id");
+                latest.ok_or_else(|| Refusal::unprocessable(42205, missing()))?
+            }
+        };
+        let schema = self.known.lock().await.schema(id).await.map_err(refused)?;
+        if schema.format() != format {
+            let reason = format!("schema {id} is {}, and not {format}", schema.format());
+            return Err(Refusal::unprocessable(42205, reason));
+        }
+        Ok(Writer { id, schema })
+    }
+
+    async fn register(&self, subject: &str, format: Format, text: &str) -> Result<i64, Refusal> {
+        let key = (subject.to_owned(), text.to_owned());
+        if let Some(id) = locked(&self.registered).get(&key) {
+            return Ok(*id);
+        }
+        let body = json!({ "schema": text, "schemaType": format.name() });
+        let id = self.ask("POST", &["subjects", subject, "versions"], body).await?;
+        let mut registered = locked(&self.registered);
+        if registered.len() >= TEXTS_MAX {
+            registered.clear();
+        }
+        registered.insert(key, id);
+        Ok(id)
+    }
+
+    /// Asks the registry for something that has an id.
+    async fn ask(&self, method: &'static str, path: &[&str], body: Value) -> Result<i64, Refusal> {
+        let path = path.iter().map(|part| (*part).to_owned()).collect();
+        let call = RegistryCall { method, path, query: Vec::new(), body };
+        let answer = self.registry().call(call).await.map_err(|refusal| match refusal.code {
+            409 => Refusal::new(StatusCode::CONFLICT, 409, refusal.message),
+            _ => Refusal::unprocessable(42205, refusal.message),
+        })?;
+        answer["id"].as_i64().ok_or_else(|| Refusal::unprocessable(42205, "the schema has no id"))
+    }
+
+    /// Data as JSON, by the schema that they name.
+    pub(super) async fn read(&self, data: &[u8]) -> Result<Value, Refusal> {
+        let nameless = || {
+            Refusal::unprocessable(
+                42203,
+                "a key or value names no schema: ask for application/vnd.kafka.binary.v2+json",
+            )
+        };
+        let id = Schemas::id_of(data).ok_or_else(nameless)?;
+        let payload = data.get(5..).unwrap_or_default();
+        let schema = self.known.lock().await.schema(id.into()).await.map_err(refused)?;
+        let wrong = |error| Refusal::unprocessable(42203, format!("schema {id}: {error}"));
+        let text = match &*schema {
+            Schema::Avro(schema) => schema.read_named(payload).map_err(wrong)?.to_text(),
+            Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
+            Schema::Protobuf(schema) => {
+                let (indexes, payload) = message_indexes(payload).ok_or_else(nameless)?;
+                schema.read(&indexes, payload).map_err(wrong)?.to_text()
+            }
+        };
+        serde_json::from_str(&text).map_err(|_| nameless())
+    }
+}
+
+impl Writer {
+    /// Data behind the id of their schema; null stays null.
+    pub(super) fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
+        let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
+        let wrong = |reason: String| {
+            Refusal::unprocessable(
+                42203,
+                format!("{value} is not as schema {} has it: {reason}", self.id),
+            )
+        };
+        let read = Json::parse(&value.to_string()).map_err(|error| wrong(error.to_string()))?;
+        let data = self.schema.write_data(&read).map_err(|error| wrong(error.to_string()))?;
+        let id = i32::try_from(self.id).unwrap_or_default().to_be_bytes();
+        Ok(Some([&[0], &id[..], &data].concat().into()))
+    }
+}

@@ -1,0 +1,142 @@
+//! Records as they come, as server-sent events: an event each, whose id says where all partitions stand
+//! behind it. Whoever comes back with `Last-Event-ID`, as browsers do by themselves, misses none and gets
+//! none twice.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use keld_client::{Consumer, ConsumerConfig, ConsumerRecord, OffsetSpec};
+use keld_security::base64;
+use keld_types::{Offset, TopicPartition};
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::v2::described;
+use super::{Asked, Refusal};
+
+/// Events that wait for a reader who takes his time: then no more are read.
+const WAITING_MAX: usize = 64;
+
+/// How long nothing may be sent: proxies end connections that look dead.
+const SILENCE: Duration = Duration::from_secs(10);
+
+/// The next offset of each partition.
+type Stands = BTreeMap<i32, i64>;
+
+pub(super) async fn answer(asked: Asked) -> Result<Response, Refusal> {
+    let topic = described(&asked.admin(), &asked.topic(0)?).await?;
+    let indexes = topic.partitions.iter().map(|partition| partition.index);
+    let partitions: Vec<TopicPartition> =
+        indexes.map(|index| TopicPartition::new(topic.name.clone(), index)).collect();
+    let after = asked.last_event.as_deref().filter(|id| !id.is_empty());
+    let mut stands = after.map(read).transpose()?.unwrap_or_default();
+    let from = asked.query.iter().find(|(name, _)| name == "from").map(|(_, from)| &**from);
+    let spec = match from {
+        Some("earliest" | "beginning") => OffsetSpec::Earliest,
+        None | Some("latest" | "end") => OffsetSpec::Latest,
+        Some(other) => {
+            let message = format!("`from` is earliest or latest, and not {other}");
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, 400, message));
+        }
+    };
+    let config =
+        ConsumerConfig { auto_commit: false, create_topics: false, ..ConsumerConfig::default() };
+    let mut consumer = Consumer::new(&asked.client, config)?;
+    consumer.assign(partitions.iter().cloned())?;
+    for partition in &partitions {
+        match stands.get(&partition.partition.get()) {
+            Some(offset) => consumer.seek(partition, Offset::new(*offset))?,
+            None => consumer.seek_to(partition, spec)?,
+        }
+    }
+    for partition in &partitions {
+        // From here on: what comes while the answer is on its way is part of it.
+        let position = consumer.position(partition).await?;
+        stands.insert(partition.partition.get(), position.get());
+    }
+    let (events, mut received) = mpsc::channel::<Bytes>(WAITING_MAX);
+    let task = async move {
+        let gone = events.clone();
+        tokio::select! {
+            () = follow(&mut consumer, stands, &events) => {}
+            () = gone.closed() => {}
+        }
+    };
+    asked.client.env().spawn.spawn("stream of records", Box::pin(task));
+    let body = stream::poll_fn(move |context| received.poll_recv(context));
+    let headers = [
+        (header::CONTENT_TYPE.as_str(), "text/event-stream"),
+        (header::CACHE_CONTROL.as_str(), "no-store"),
+        ("x-accel-buffering", "no"),
+    ];
+    Ok((headers, Body::from_stream(body.map(Ok::<_, Infallible>))).into_response())
+}
+
+async fn follow(consumer: &mut Consumer, mut stands: Stands, events: &mpsc::Sender<Bytes>) {
+    // Whoever has none yet can come back to here.
+    let begin = format!("id: {}\nevent: begin\ndata: {{}}\n\n", written(&stands));
+    let mut is_read = events.send(begin.into()).await.is_ok();
+    while is_read {
+        match consumer.poll(SILENCE).await {
+            Ok(records) if records.is_empty() => {
+                is_read = events.send(":\n\n".into()).await.is_ok()
+            }
+            Ok(records) => {
+                for record in records {
+                    let next = record.offset.next().get();
+                    stands.insert(record.partition.partition.get(), next);
+                    let event = format!("id: {}\ndata: {}\n\n", written(&stands), shown(&record));
+                    is_read = is_read && events.send(event.into()).await.is_ok();
+                }
+            }
+            Err(error) => {
+                let told = json!({ "message": error.to_string() });
+                // The end: the reader comes back by himself, with the last id.
+                events.send(format!("event: error\ndata: {told}\n\n").into()).await.ok();
+                return;
+            }
+        }
+    }
+}
+
+fn written(stands: &Stands) -> String {
+    let stands = stands.iter().map(|(partition, offset)| format!("{partition}:{offset}"));
+    stands.collect::<Vec<_>>().join(",")
+}
+
+fn read(text: &str) -> Result<Stands, Refusal> {
+    let stand = |part: &str| {
+        let (partition, offset) = part.split_once(':')?;
+        Some((partition.parse().ok()?, offset.parse::<i64>().ok().filter(|offset| *offset >= 0)?))
+    };
+    let stands: Option<Stands> = text.split(',').map(stand).collect();
+    stands.ok_or_else(|| {
+        let message = format!("{text} is no id of an event from here");
+        Refusal::new(StatusCode::BAD_REQUEST, 400, message)
+    })
+}
+
+/// Text as text, anything else in base64.
+fn shown(record: &ConsumerRecord) -> Value {
+    let mut shown = json!({
+        "partition": record.partition.partition.get(), "offset": record.offset.get(),
+        "timestamp": record.timestamp,
+    });
+    for (name, data) in [("key", &record.key), ("value", &record.value)] {
+        match data.as_deref().map(std::str::from_utf8) {
+            None => shown[name] = Value::Null,
+            Some(Ok(text)) => shown[name] = json!(text),
+            Some(Err(_)) => {
+                let bytes = data.as_deref().unwrap_or_default();
+                shown[format!("{name}_base64")] = json!(base64::encode(bytes));
+            }
+        }
+    }
+    shown
+}

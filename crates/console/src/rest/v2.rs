@@ -1,0 +1,267 @@
+//! Version 2: topics, and records without a consumer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use keld_client::{
+    Admin, ConfigResource, ConfigResourceType, Consumer, ConsumerConfig, ConsumerRecord,
+    OffsetSpec, Producer, ProducerConfig, ProducerRecord, TopicDescription,
+};
+use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
+use serde_json::{Map, Value, json};
+
+use super::asked::Format;
+use super::schemas::{Catalogue, Meant, Writer};
+use super::{Asked, Call, Refusal};
+
+/// How long records are waited for where nobody says, and at most.
+pub(super) const WAIT_MS: i64 = 1_000;
+const WAIT_MS_MAX: i64 = 30_000;
+
+/// Bytes of an answer where nobody says, and at most.
+pub(super) const BYTES: i64 = 1 << 20;
+const BYTES_MAX: i64 = 64 << 20;
+
+/// How long a producer that has nothing more to write may take to end.
+const END: Duration = Duration::from_secs(10);
+
+pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
+    let admin = asked.admin();
+    match call {
+        Call::Brokers => {
+            let cluster = admin.describe_cluster(false).await?;
+            let ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.broker_id).collect();
+            Ok(json!({ "brokers": ids }))
+        }
+        Call::Topics => {
+            let topics = admin.list_topics(true).await?;
+            Ok(topics.iter().map(|topic| json!(topic.name.as_str())).collect())
+        }
+        Call::Topic => {
+            let topic = described(&admin, &asked.topic(0)?).await?;
+            let resource = ConfigResource::new(ConfigResourceType::Topic, topic.name.as_str());
+            let configs = admin.describe_configs(&[resource], false, false).await?;
+            let configs = configs.into_values().flatten().flatten();
+            let configs: Map<String, Value> =
+                configs.map(|entry| (entry.name, json!(entry.value))).collect();
+            let partitions = partitions(&topic);
+            Ok(json!({ "name": topic.name.as_str(), "configs": configs, "partitions": partitions }))
+        }
+        Call::Partitions => Ok(partitions(&described(&admin, &asked.topic(0)?).await?)),
+        Call::Partition => {
+            let name = asked.partition(0)?;
+            let all = partitions(&described(&admin, &name.topic).await?);
+            let index = json!(name.partition.get());
+            let found = all.as_array().into_iter().flatten().find(|it| it["partition"] == index);
+            found.cloned().ok_or_else(|| Refusal::missing(40402, "Partition not found."))
+        }
+        Call::Offsets => {
+            let (first, end) = bounds(&admin, &asked.partition(0)?).await?;
+            Ok(json!({ "beginning_offset": first, "end_offset": end }))
+        }
+        Call::Records => records(asked).await,
+        _ => produce(asked, call == Call::ProduceToPartition).await,
+    }
+}
+
+pub(super) async fn described(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<TopicDescription, Refusal> {
+    let found = admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic);
+    Ok(found.ok_or_else(|| Refusal::missing(40401, "Topic not found."))??)
+}
+
+fn partitions(topic: &TopicDescription) -> Value {
+    let partition = |found: &keld_client::PartitionDescription| {
+        let replicas = found.replicas.iter().map(|id| {
+            json!({
+                "broker": id.get(), "leader": found.leader == Some(*id),
+                "in_sync": found.isr.contains(id),
+            })
+        });
+        json!({
+            "partition": found.index.get(),
+            "leader": found.leader.map_or(-1, |leader| leader.get()),
+            "replicas": replicas.collect::<Vec<_>>(),
+        })
+    };
+    topic.partitions.iter().map(partition).collect()
+}
+
+pub(super) async fn bounds(
+    admin: &Admin,
+    partition: &TopicPartition,
+) -> Result<(i64, i64), Refusal> {
+    let mut both = [0, 0];
+    for (offset, spec) in both.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
+        let wanted = BTreeMap::from([(partition.clone(), spec)]);
+        let listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+        let found = listed.into_values().next();
+        let found = found.ok_or_else(|| Refusal::missing(40402, "Partition not found."))?;
+        *offset = found?.offset.get();
+    }
+    let [first, end] = both;
+    Ok((first, end))
+}
+
+/// How long to wait for records, and how many bytes of them are wanted.
+pub(super) fn patience(
+    asked: &Asked,
+    (wait_ms, bytes): (i64, i64),
+) -> Result<(Duration, usize), Refusal> {
+    let wait_ms = asked.number("timeout")?.unwrap_or(wait_ms).clamp(0, WAIT_MS_MAX);
+    let bytes = asked.number("max_bytes")?.unwrap_or(bytes).clamp(1, BYTES_MAX);
+    let wait = Duration::from_millis(u64::try_from(wait_ms).unwrap_or_default());
+    Ok((wait, usize::try_from(bytes).unwrap_or(usize::MAX)))
+}
+
+pub(super) async fn shown(
+    record: &ConsumerRecord,
+    format: Format,
+    schemas: &Catalogue,
+) -> Result<Value, Refusal> {
+    Ok(json!({
+        "topic": record.partition.topic.as_str(),
+        "key": format.write_key(record.key.as_ref(), schemas).await?,
+        "value": format.write(record.value.as_ref(), schemas).await?,
+        "partition": record.partition.partition.get(),
+        "offset": record.offset.get(),
+    }))
+}
+
+/// Records of one partition, for whoever remembers himself how far he is.
+async fn records(asked: &Asked) -> Result<Value, Refusal> {
+    let (partition, format) = (asked.partition(0)?, Format::of(&asked.accept)?);
+    let (wait, bytes_max) = patience(asked, (WAIT_MS, BYTES))?;
+    let (first, end) = bounds(&asked.admin(), &partition).await?;
+    let from = asked.number("offset")?.unwrap_or(first);
+    if !(first..=end).contains(&from) {
+        let message = format!("there are the offsets {first} to {end}, and no {from}");
+        return Err(Refusal::missing(40402, message));
+    }
+    let config = ConsumerConfig {
+        auto_commit: false,
+        create_topics: false,
+        partition_fetch_bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
+        ..ConsumerConfig::default()
+    };
+    let mut consumer = Consumer::new(&asked.client, config)?;
+    consumer.assign([partition.clone()])?;
+    consumer.seek(&partition, Offset::new(from))?;
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    for record in consumer.poll(wait).await? {
+        bytes += record.key.iter().chain(&record.value).map(|data| data.len()).sum::<usize>();
+        if bytes > bytes_max && !rows.is_empty() {
+            break;
+        }
+        rows.push(shown(&record, format, &asked.schemas).await?);
+    }
+    Ok(rows.into())
+}
+
+/// How the keys or the values of a request are written.
+enum Data {
+    Plain(Format),
+    By(Writer),
+}
+
+impl Data {
+    /// By the schema that the request names for its keys or values, where its format has schemas.
+    async fn of(
+        asked: &Asked,
+        format: Format,
+        part: &str,
+        (topic, body): (&TopicName, &Value),
+    ) -> Result<Self, Refusal> {
+        let Format::Schema(kind) = format else { return Ok(Self::Plain(format)) };
+        let meant = Meant {
+            id: body[format!("{part}_schema_id")].as_i64(),
+            text: body[format!("{part}_schema")].as_str(),
+            version: None,
+        };
+        if meant.id.is_none() && meant.text.is_none() {
+            let mut records = body["records"].as_array().into_iter().flatten();
+            if records.any(|record| !record[part].is_null()) {
+                let code = if part == "key" { 42201 } else { 42202 };
+                let message =
+                    format!("Request includes {part}s but does not include {part} schema");
+                return Err(Refusal::unprocessable(code, message));
+            }
+            return Ok(Self::Plain(Format::Json));
+        }
+        let subject = format!("{topic}-{part}");
+        Ok(Self::By(asked.schemas.writer(&subject, kind, meant).await?))
+    }
+
+    fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
+        match self {
+            Self::Plain(format) => format.read(value),
+            Self::By(writer) => writer.write(value),
+        }
+    }
+
+    fn schema_id(&self) -> Option<i64> {
+        match self {
+            Self::Plain(_) => None,
+            Self::By(writer) => Some(writer.id),
+        }
+    }
+}
+
+/// Writes records; each has an outcome.
+async fn produce(asked: &Asked, is_to_partition: bool) -> Result<Value, Refusal> {
+    let format = Format::of(&asked.content_type)?;
+    let (topic, body) = (asked.topic(0)?, asked.json()?);
+    let fixed = match is_to_partition {
+        true => Some(asked.partition(0)?.partition),
+        false => None,
+    };
+    let Some(records) = body["records"].as_array() else {
+        return Err(Refusal::unprocessable(422, "`records` is a list of records"));
+    };
+    // A topic is made by those who make topics.
+    described(&asked.admin(), &topic).await?;
+    let keys = Data::of(asked, format, "key", (&topic, &body)).await?;
+    let values = Data::of(asked, format, "value", (&topic, &body)).await?;
+    let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
+    let producer = Producer::new(&asked.client, config)?;
+    let mut deliveries = Vec::with_capacity(records.len());
+    for record in records {
+        let own = record["partition"].as_i64().map(i32::try_from).transpose();
+        let own = own.map_err(|_| Refusal::missing(40402, "Partition not found."))?;
+        let record = ProducerRecord {
+            partition: fixed.or(own.map(PartitionIndex::new)),
+            key: keys.write(record.get("key"))?,
+            value: values.write(record.get("value"))?,
+            ..ProducerRecord::new(topic.clone(), "")
+        };
+        deliveries.push(producer.send(record).await);
+    }
+    let mut offsets = Vec::with_capacity(deliveries.len());
+    for delivery in deliveries {
+        let delivered = match delivery {
+            Ok(delivery) => delivery.await,
+            Err(error) => Err(error),
+        };
+        offsets.push(match delivered {
+            Ok(written) => json!({
+                "partition": written.partition.partition.get(), "offset": written.offset.get(),
+                "error_code": null, "error": null,
+            }),
+            // 1: not to be tried again; 2: to be tried again.
+            Err(error) => {
+                let may_retry = error.code().is_none_or(|code| code.is_retriable());
+                json!({
+                    "partition": null, "offset": null, "error_code": 1 + u8::from(may_retry),
+                    "error": error.to_string(),
+                })
+            }
+        });
+    }
+    producer.close(END).await?;
+    Ok(json!({
+        "offsets": offsets, "key_schema_id": keys.schema_id(), "value_schema_id": values.schema_id(),
+    }))
+}

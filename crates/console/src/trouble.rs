@@ -1,0 +1,56 @@
+//! Why a request has no answer, as pages and programs are told.
+
+use axum::http::StatusCode;
+use keld_cli::Refused;
+use keld_client::{ApiError, ClientError};
+use serde_json::{Value, json};
+
+/// See the module's documentation.
+#[derive(Clone, Debug)]
+pub(crate) struct Trouble {
+    pub(crate) status: StatusCode,
+    pub(crate) error: String,
+    pub(crate) hint: Option<String>,
+}
+
+impl Trouble {
+    pub(crate) fn new(status: StatusCode, error: impl Into<String>) -> Self {
+        Self { status, error: error.into(), hint: None }
+    }
+
+    /// The request makes no sense.
+    pub(crate) fn misuse(error: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, error)
+    }
+
+    /// The console cannot work now.
+    pub(crate) fn unavailable(error: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, error)
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        json!({ "error": self.error, "hint": self.hint })
+    }
+}
+
+impl From<Refused> for Trouble {
+    fn from(Refused { message, hint, is_misuse }: Refused) -> Self {
+        let status =
+            if is_misuse { StatusCode::BAD_REQUEST } else { StatusCode::UNPROCESSABLE_ENTITY };
+        Self { status, error: message, hint }
+    }
+}
+
+impl From<ClientError> for Trouble {
+    fn from(error: ClientError) -> Self {
+        let hint = error.advice().map(str::to_owned);
+        Self { status: StatusCode::UNPROCESSABLE_ENTITY, error: error.to_string(), hint }
+    }
+}
+
+impl From<ApiError> for Trouble {
+    fn from(error: ApiError) -> Self {
+        let hint = error.advice().map(str::to_owned);
+        Self { status: StatusCode::UNPROCESSABLE_ENTITY, error: error.to_string(), hint }
+    }
+}

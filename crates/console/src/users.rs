@@ -1,0 +1,166 @@
+//! Passwords and quotas, for which `keld` has Kafka's script `kafka-configs` and files.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+
+use keld_client::{Admin, QuotaEntity, QuotaMatch, ScramChange};
+use keld_security::sasl::scram::ScramHash;
+use serde_json::{Map, Value, json};
+
+use crate::calls::quoted;
+use crate::trouble::Trouble;
+
+/// How often a password is hashed, as Kafka's tool does.
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("more than none");
+
+/// Whom quotas are for.
+const KINDS: [&[&str]; 4] = [&["user"], &["client-id"], &["user", "client-id"], &["ip"]];
+
+/// What is asked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Asked {
+    Users,
+    Quotas,
+    SetPassword,
+    DeleteUser,
+    SetQuota,
+}
+
+impl Asked {
+    pub(crate) fn find(at: &str, is_change: bool) -> Option<Self> {
+        Some(match (at, is_change) {
+            ("users", false) => Self::Users,
+            ("quotas", false) => Self::Quotas,
+            ("users/password", true) => Self::SetPassword,
+            ("users/delete", true) => Self::DeleteUser,
+            ("quotas/set", true) => Self::SetQuota,
+            _ => return None,
+        })
+    }
+
+    /// What people type for it.
+    pub(crate) fn command(self, given: &Map<String, Value>, bootstrap: &str) -> String {
+        let script = format!("keld kafka-configs --bootstrap-server {}", quoted(bootstrap));
+        let name = |name: &str| quoted(given.get(name).and_then(Value::as_str).unwrap_or_default());
+        match self {
+            Self::Users => format!("{script} --describe --entity-type users"),
+            Self::Quotas => {
+                format!("{script} --describe --entity-type users --entity-type clients")
+            }
+            Self::SetPassword => format!(
+                "{script} --alter --entity-type users --entity-name {} --add-config 'SCRAM-SHA-512=[password=…]'",
+                name("user")
+            ),
+            Self::DeleteUser => format!(
+                "{script} --alter --entity-type users --entity-name {} --delete-config SCRAM-SHA-512",
+                name("user")
+            ),
+            Self::SetQuota => {
+                let entity = |(kind, member): (&str, &str)| {
+                    let is_given = given.get(member).is_some_and(|value| !value.is_null());
+                    is_given
+                        .then(|| format!(" --entity-type {kind} --entity-name {}", name(member)))
+                };
+                let entities = [("users", "user"), ("clients", "client_id"), ("ips", "ip")];
+                let entities: String = entities.into_iter().filter_map(entity).collect();
+                let change = match given.get("value").filter(|value| !value.is_null()) {
+                    Some(value) => format!("--add-config {}={value}", name("name")),
+                    None => format!("--delete-config {}", name("name")),
+                };
+                format!("{script} --alter{entities} {change}")
+            }
+        }
+    }
+
+    pub(crate) async fn answer(
+        self,
+        admin: &Admin,
+        given: &Map<String, Value>,
+    ) -> Result<Value, Trouble> {
+        let text = |name: &str| {
+            let text = given.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+            text.map(str::to_owned).ok_or_else(|| Trouble::misuse(format!("`{name}` is missing")))
+        };
+        match self {
+            Self::Users => {
+                let users = admin.describe_scram_credentials(&[]).await?;
+                Ok(users.into_iter().map(|(user, passwords)| row(&user, &passwords)).collect())
+            }
+            Self::Quotas => quotas(admin).await,
+            Self::SetPassword => {
+                let change = ScramChange::Set {
+                    hash: ScramHash::Sha512,
+                    iterations: ITERATIONS,
+                    password: text("password")?,
+                };
+                admin.alter_scram_credentials(&text("user")?, &[change]).await??;
+                Ok(json!({ "done": "the password is set" }))
+            }
+            Self::DeleteUser => {
+                let user = text("user")?;
+                let known = admin.describe_scram_credentials(std::slice::from_ref(&user)).await?;
+                let hashes = known.values().flatten().filter_map(|(id, _)| ScramHash::of_id(*id));
+                let changes: Vec<_> = hashes.map(ScramChange::Delete).collect();
+                if changes.is_empty() {
+                    return Err(Trouble::misuse(format!("{user} has no password")));
+                }
+                admin.alter_scram_credentials(&user, &changes).await??;
+                Ok(json!({ "done": format!("{user} cannot log in by a password any more") }))
+            }
+            Self::SetQuota => {
+                let entity = entity(given)?;
+                let value = given.get("value").filter(|value| !value.is_null());
+                let number = |value: &Value| {
+                    let text =
+                        value.as_str().map(str::to_owned).unwrap_or_else(|| value.to_string());
+                    text.parse().map_err(|_| Trouble::misuse("`value` is a number"))
+                };
+                let change = BTreeMap::from([(text("name")?, value.map(number).transpose()?)]);
+                admin.alter_client_quotas(&entity, &change).await??;
+                Ok(json!({ "done": "the quota is changed" }))
+            }
+        }
+    }
+}
+
+fn row(user: &str, passwords: &[(i8, i32)]) -> Value {
+    let hashes = passwords.iter().filter_map(|(id, _)| ScramHash::of_id(*id));
+    let mechanisms: Vec<&str> = hashes.map(ScramHash::mechanism).collect();
+    json!({ "user": user, "mechanisms": mechanisms })
+}
+
+async fn quotas(admin: &Admin) -> Result<Value, Trouble> {
+    let mut rows = Vec::new();
+    for kinds in KINDS {
+        let wanted: Vec<_> = kinds.iter().map(|kind| (*kind, QuotaMatch::Any)).collect();
+        for (entity, values) in admin.describe_client_quotas(&wanted).await? {
+            let name = |kind: &str| match entity.get(kind) {
+                None => Value::Null,
+                // Everybody without one of his own.
+                Some(None) => json!("*"),
+                Some(Some(name)) => json!(name),
+            };
+            for (what, value) in values {
+                rows.push(json!({
+                    "user": name("user"), "client_id": name("client-id"), "ip": name("ip"),
+                    "name": what, "value": value,
+                }));
+            }
+        }
+    }
+    Ok(rows.into())
+}
+
+/// Whom a quota is for; `*` is everybody without one of his own.
+fn entity(given: &Map<String, Value>) -> Result<QuotaEntity, Trouble> {
+    let kinds = [("user", "user"), ("client-id", "client_id"), ("ip", "ip")];
+    let named = kinds.into_iter().filter_map(|(kind, member)| {
+        let name = given.get(member)?.as_str().filter(|name| !name.is_empty())?;
+        Some((kind.to_owned(), (name != "*").then(|| name.to_owned())))
+    });
+    let entity: QuotaEntity = named.collect();
+    if entity.is_empty() {
+        return Err(Trouble::misuse("say whom it is for: `user`, `client_id` or `ip`"));
+    }
+    Ok(entity)
+}

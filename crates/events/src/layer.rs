@@ -1,0 +1,108 @@
+//! Events of `tracing` in the form that pipes have, with what the spans around them say.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::{Map, Value, json};
+use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
+use tracing_subscriber::registry::LookupSpan;
+
+use crate::queue::Queue;
+
+/// Hands events over; see the crate's documentation.
+#[derive(Clone, Debug)]
+pub struct EventLayer {
+    queue: Arc<Queue>,
+    service: Arc<str>,
+}
+
+/// What a span says of itself.
+#[derive(Default)]
+struct Members(Map<String, Value>);
+
+impl Visit for Members {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.0.insert(field.name().to_owned(), format!("{value:?}").into());
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_f64(&mut self, field: &Field, value: f64) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+}
+
+impl EventLayer {
+    pub(crate) fn new(queue: Arc<Queue>, service: Arc<str>) -> Self {
+        Self { queue, service }
+    }
+}
+
+#[allow(clippy::disallowed_methods, reason = "programs of others have no `env`")]
+fn now_ns() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+}
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for EventLayer {
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
+        let mut members = Members::default();
+        attributes.record(&mut members);
+        if let Some(span) = context.span(id) {
+            span.extensions_mut().replace(members);
+        }
+    }
+
+    fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, S>) {
+        if let Some(span) = context.span(id)
+            && let Some(members) = span.extensions_mut().get_mut::<Members>()
+        {
+            values.record(members);
+        }
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
+        let mut attrs = Map::new();
+        for span in context.event_scope(event).into_iter().flat_map(|scope| scope.from_root()) {
+            if let Some(Members(members)) = span.extensions().get::<Members>() {
+                attrs.extend(members.clone());
+            }
+        }
+        let mut own = Members::default();
+        event.record(&mut own);
+        let msg = own.0.remove("message").unwrap_or_default();
+        attrs.extend(own.0);
+        let mut told = json!({
+            "ts": now_ns(),
+            "level": event.metadata().level().as_str(),
+            "logger": event.metadata().target(),
+            "msg": msg,
+            "service": &*self.service,
+        });
+        for name in ["trace_id", "span_id"] {
+            if let Some(id) = attrs.remove(name) {
+                told[name] = id;
+            }
+        }
+        told["attrs"] = attrs.into();
+        self.queue.put(told.to_string(), *event.metadata().level() <= Level::WARN);
+    }
+}

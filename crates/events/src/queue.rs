@@ -1,0 +1,109 @@
+//! Events that wait to be sent, within a bound.
+
+use std::collections::VecDeque;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// What waiting events may take.
+const BYTES_MAX: usize = 16 << 20;
+
+/// The most that is sent together.
+const BATCH_BYTES: usize = 1 << 20;
+
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    events: VecDeque<String>,
+    bytes: usize,
+    /// Taken, and not answered yet.
+    is_sending: bool,
+    lost: u64,
+    /// Of those, how many were told of.
+    told: u64,
+}
+
+impl Queue {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes an event, if there is room for its like.
+    pub(crate) fn put(&self, event: String, is_critical: bool) {
+        let mut state = self.lock();
+        let most = if is_critical { BYTES_MAX } else { BYTES_MAX / 2 };
+        if state.bytes + event.len() > most {
+            state.lost += 1;
+            return;
+        }
+        state.bytes += event.len();
+        state.events.push_back(event);
+        drop(state);
+        self.changed.notify_all();
+    }
+
+    /// Waits for events; their lines, how many they are, and how many were lost that nobody was told of.
+    pub(crate) fn take(&self) -> (String, u64, u64) {
+        let state = self.lock();
+        let waited = self.changed.wait_while(state, |state| state.events.is_empty());
+        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        let (mut lines, mut count) = (String::new(), 0);
+        while lines.len() < BATCH_BYTES
+            && let Some(event) = state.events.pop_front()
+        {
+            state.bytes -= event.len();
+            lines.push_str(&event);
+            lines.push('\n');
+            count += 1;
+        }
+        state.is_sending = true;
+        (lines, count, state.lost - state.told)
+    }
+
+    /// What was taken is answered; so many lost ones were told of, and so many were refused.
+    pub(crate) fn done(&self, told: u64, refused: u64) {
+        let mut state = self.lock();
+        state.is_sending = false;
+        state.told += told;
+        state.lost += refused;
+        drop(state);
+        self.changed.notify_all();
+    }
+
+    pub(crate) fn lost(&self) -> u64 {
+        self.lock().lost
+    }
+
+    /// Waits until nothing is left, so long at most.
+    pub(crate) fn drained(&self, patience: Duration) -> bool {
+        let is_left = |state: &mut State| state.is_sending || !state.events.is_empty();
+        let waited = self.changed.wait_timeout_while(self.lock(), patience, is_left);
+        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chatter_leaves_room_for_errors_and_what_is_lost_is_told() {
+        let queue = Queue::default();
+        let event = "x".repeat(BYTES_MAX / 10);
+        (0..10).for_each(|_| queue.put(event.clone(), false));
+        (0..10).for_each(|_| queue.put(event.clone(), true));
+        assert_eq!(queue.lost(), 10);
+        assert!(!queue.drained(Duration::ZERO));
+        for place in 0..10 {
+            let (lines, count, lost) = queue.take();
+            assert_eq!((lines.len(), count), (event.len() + 1, 1));
+            assert_eq!(lost, if place == 0 { 10 } else { 0 });
+            queue.done(lost, 0);
+        }
+        assert!(queue.drained(Duration::ZERO));
+    }
+}

@@ -1,0 +1,99 @@
+//! The thread that sends events, again until they are answered.
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::queue::Queue;
+
+/// How long connecting, and then each answer, may take. A pipe answers within half of it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Pauses after a failure grow from the first to the last.
+const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+
+/// Where a pipe listens.
+#[derive(Debug)]
+pub(crate) struct Place {
+    authority: String,
+    path: String,
+}
+
+impl Place {
+    pub(crate) fn parse(url: &str) -> Result<Self, String> {
+        let rest = url.strip_prefix("http://").ok_or_else(|| {
+            format!("{url}: write http://host:port of a pipe, which may run on this machine")
+        })?;
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let is_plain = |letter: char| letter.is_ascii_graphic();
+        if authority.is_empty() || !rest.chars().all(is_plain) {
+            return Err(format!("{url} is no URL"));
+        }
+        let port = if authority.rsplit(']').next().is_some_and(|end| end.contains(':')) {
+            ""
+        } else {
+            ":80"
+        };
+        Ok(Self { authority: format!("{authority}{port}"), path: format!("/{path}") })
+    }
+
+    /// Sends a body; the status of the answer.
+    fn post(&self, body: &str) -> io::Result<u16> {
+        let mut error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+        for address in self.authority.to_socket_addrs()? {
+            let mut stream = match TcpStream::connect_timeout(&address, PATIENCE) {
+                Ok(stream) => stream,
+                Err(refused) => {
+                    error = refused;
+                    continue;
+                }
+            };
+            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.set_write_timeout(Some(PATIENCE))?;
+            let head = format!(
+                "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/x-ndjson\r\n\
+                 Content-Length: {}\r\nConnection: close\r\n\r\n",
+                self.path,
+                self.authority,
+                body.len()
+            );
+            stream.write_all(&[head.as_bytes(), body.as_bytes()].concat())?;
+            let mut line = String::new();
+            BufReader::new(stream).read_line(&mut line)?;
+            let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
+            return status.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, line));
+        }
+        Err(error)
+    }
+}
+
+/// Starts the thread; it ends with the program.
+#[allow(clippy::disallowed_methods, reason = "programs of others have no `env`")]
+pub(crate) fn start(place: Place, queue: Arc<Queue>) -> io::Result<()> {
+    let run = move || {
+        loop {
+            let (mut lines, count, lost) = queue.take();
+            if lost > 0 {
+                let told = json!({ "level": "warn", "logger": "keld_events", "msg": "events were lost", "lost": lost });
+                lines.push_str(&told.to_string());
+            }
+            let [mut pause, longest] = PAUSES;
+            let refused = loop {
+                match place.post(&lines) {
+                    Ok(200..300) => break 0,
+                    // No second attempt makes them better.
+                    Ok(400 | 413 | 422) => break count,
+                    _ => {
+                        std::thread::sleep(pause);
+                        pause = longest.min(pause * 2);
+                    }
+                }
+            };
+            queue.done(if refused == 0 { lost } else { 0 }, refused);
+        }
+    };
+    std::thread::Builder::new().name("keld-events".to_owned()).spawn(run).map(drop)
+}

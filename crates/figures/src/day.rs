@@ -1,0 +1,249 @@
+//! A day of figures, a byte a minute.
+//!
+//! A byte holds 0, or a power of the sixth root of 2: what is read is at most 6 % off, which no curve
+//! shows. The minute that goes on is kept as it is.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::question::Subject;
+
+/// Milliseconds of a step.
+pub const MINUTE_MS: i64 = 60_000;
+
+/// Minutes that are kept before the one that goes on.
+const KEPT: usize = 24 * 60;
+
+/// Steps of the scale from a number to its double.
+const STEPS: f64 = 6.0;
+
+/// Figures of one name, oldest first.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Day {
+    /// What is counted.
+    pub figure: String,
+    /// The first minute, since 1970.
+    pub first: i64,
+    /// One a minute, up to the one that goes on.
+    pub values: Vec<u64>,
+}
+
+/// How figures of one minute that several nodes have come together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Merge {
+    /// Each has a part.
+    Sum,
+    /// Each sees the same, or its own: the worst counts.
+    Largest,
+}
+
+impl Day {
+    /// Since when it has been like this, in milliseconds since 1970; nothing where it is not so now.
+    pub fn since(&self, is_so: impl Fn(u64) -> bool) -> Option<i64> {
+        let count = self.values.iter().rev().take_while(|value| is_so(**value)).count();
+        let place = i64::try_from(self.values.len().checked_sub(count)?).ok()?;
+        (count > 0).then(|| (self.first + place) * MINUTE_MS)
+    }
+
+    /// Adds what another node has of the same.
+    pub fn add(&mut self, other: &Self, how: Merge) {
+        let end = |day: &Self| day.first + i64::try_from(day.values.len()).unwrap_or_default();
+        let (first, end) = (self.first.min(other.first), end(self).max(end(other)));
+        let at = |day: &Self, minute: i64| {
+            let place = usize::try_from(minute - day.first).ok();
+            place.and_then(|place| day.values.get(place)).copied().unwrap_or_default()
+        };
+        let both = |minute| match how {
+            Merge::Sum => at(self, minute).saturating_add(at(other, minute)),
+            Merge::Largest => at(self, minute).max(at(other, minute)),
+        };
+        self.values = (first..end).map(both).collect();
+        self.first = first;
+    }
+}
+
+/// The last 24 hours of many things. What has been nothing for a day is forgotten, and so are the smallest
+/// where there are too many.
+#[derive(Debug)]
+pub struct Days {
+    all: BTreeMap<(Subject, &'static str), Series>,
+    most: usize,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Series {
+    /// Minutes that are over.
+    kept: VecDeque<u8>,
+    /// The minute that goes on, and its value so far.
+    minute: i64,
+    now: u64,
+}
+
+fn packed(value: u64) -> u8 {
+    if value == 0 {
+        return 0;
+    }
+    // At most 64 doublings.
+    let step = (value as f64).log2() * STEPS;
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0 to 254")]
+    let step = step.round().clamp(0.0, 254.0) as u8;
+    step + 1
+}
+
+fn unpacked(byte: u8) -> u64 {
+    match byte {
+        0 => 0,
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "below 2^43")]
+        byte => (f64::from(byte - 1) / STEPS).exp2().round() as u64,
+    }
+}
+
+impl Series {
+    /// Goes on to a minute. Those in between had nothing that anybody saw.
+    fn go_on(&mut self, minute: i64) {
+        let passed = usize::try_from(minute - self.minute).unwrap_or_default();
+        if passed == 0 {
+            return;
+        }
+        self.kept.push_back(packed(std::mem::take(&mut self.now)));
+        self.kept.extend(std::iter::repeat_n(0, passed.min(KEPT) - 1));
+        self.kept.drain(..self.kept.len().saturating_sub(KEPT));
+        self.minute = minute;
+    }
+
+    fn is_nothing(&self) -> bool {
+        self.now == 0 && self.kept.iter().all(|byte| *byte == 0)
+    }
+
+    fn weight(&self) -> u64 {
+        self.kept.iter().map(|byte| unpacked(*byte)).fold(self.now, u64::saturating_add)
+    }
+}
+
+impl Days {
+    /// Keeps so many things at most, of 1,440 bytes each.
+    pub fn new(most: usize) -> Self {
+        Self { all: BTreeMap::new(), most }
+    }
+
+    fn series(&mut self, minute: i64, about: &Subject, figure: &'static str) -> &mut Series {
+        let begun = || Series { kept: VecDeque::new(), minute, now: 0 };
+        let series = self.all.entry((about.clone(), figure)).or_insert_with(begun);
+        series.go_on(minute);
+        series
+    }
+
+    /// So much came in this minute.
+    pub fn add(&mut self, minute: i64, about: &Subject, figure: &'static str, came: u64) {
+        if came > 0 {
+            let series = self.series(minute, about, figure);
+            series.now = series.now.saturating_add(came);
+        }
+    }
+
+    /// It is so much now. Nothing is only noted of what was something.
+    pub fn set(&mut self, minute: i64, about: &Subject, figure: &'static str, value: u64) {
+        if value > 0 || self.all.contains_key(&(about.clone(), figure)) {
+            self.series(minute, about, figure).now = value;
+        }
+    }
+
+    /// Forgets what is not worth its place.
+    pub fn sweep(&mut self, minute: i64) {
+        self.all.retain(|_, series| {
+            series.go_on(minute);
+            !series.is_nothing()
+        });
+        if self.all.len() > self.most {
+            let weigh = |series: &Series| series.weight();
+            let mut weights: Vec<u64> = self.all.values().map(weigh).collect();
+            weights.sort_unstable_by(|one, two| two.cmp(one));
+            let least = weights.get(self.most).copied().unwrap_or_default();
+            self.all.retain(|_, series| series.weight() > least);
+        }
+    }
+
+    /// What is kept of something, up to this minute.
+    pub fn of(&self, about: &Subject, minute: i64) -> Vec<Day> {
+        let own = self.all.iter().filter(|((subject, _), _)| subject == about);
+        own.map(|((_, figure), series)| {
+            let mut series = series.clone();
+            series.go_on(minute);
+            let before = i64::try_from(series.kept.len()).unwrap_or_default();
+            let kept = series.kept.iter().map(|byte| unpacked(*byte));
+            Day {
+                figure: (*figure).to_owned(),
+                first: series.minute - before,
+                values: kept.chain([series.now]).collect(),
+            }
+        })
+        .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_is_near_enough() {
+        for value in [0, 1, 2, 3, 10, 999, 1_000_000, 123_456_789_012] {
+            let off = unpacked(packed(value)).abs_diff(value) as f64;
+            assert!(off <= value as f64 * 0.06 + 0.5, "{value}: {}", unpacked(packed(value)));
+        }
+        assert_eq!(packed(u64::MAX), 255);
+    }
+
+    #[test]
+    fn a_day_is_kept_and_no_more() {
+        let topic = Subject::Topic("orders".to_owned());
+        let mut days = Days::new(10);
+        days.add(5, &topic, "written", 3);
+        days.add(5, &topic, "written", 4);
+        days.add(7, &topic, "written", 2);
+        let told = |days: &Days, minute| {
+            let day = days.of(&topic, minute).pop()?;
+            Some((day.first, day.values))
+        };
+        assert_eq!(told(&days, 8), Some((5, vec![7, 0, 2, 0])));
+        days.sweep(7 + 1440);
+        let (first, values) = told(&days, 7 + 1440).expect("the last of it");
+        assert_eq!((first, values.len(), values[0]), (7, 1441, 2));
+        days.sweep(8 + 1440);
+        assert_eq!(told(&days, 8 + 1440), None);
+    }
+
+    #[test]
+    fn the_smallest_go_first() {
+        let group = |number: u64| Subject::Group(number.to_string());
+        let mut days = Days::new(2);
+        for number in 1..=4 {
+            days.set(1, &group(number), "lag", number * 100);
+        }
+        days.set(1, &group(9), "lag", 0);
+        days.sweep(1);
+        assert_eq!(days.all.len(), 2);
+        assert!(days.of(&group(4), 1).len() == 1 && days.of(&group(1), 1).is_empty());
+    }
+
+    #[test]
+    fn it_is_known_since_when() {
+        let day = Day { figure: String::new(), first: 100, values: vec![9, 0, 8, 9] };
+        assert_eq!(day.since(|value| value > 0), Some(102 * MINUTE_MS));
+        assert_eq!(day.since(|value| value > 8), Some(103 * MINUTE_MS));
+        assert_eq!(day.since(|value| value > 9), None);
+    }
+
+    #[test]
+    fn nodes_tell_of_the_same_minutes() {
+        let day = |first, values: &[u64]| Day {
+            figure: "written".to_owned(),
+            first,
+            values: values.to_vec(),
+        };
+        let mut one = day(10, &[1, 2, 3]);
+        one.add(&day(9, &[5, 5]), Merge::Sum);
+        assert_eq!(one, day(9, &[5, 6, 2, 3]));
+        one.add(&day(12, &[1, 7]), Merge::Largest);
+        assert_eq!(one, day(9, &[5, 6, 2, 3, 7]));
+    }
+}

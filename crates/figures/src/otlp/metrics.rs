@@ -1,0 +1,210 @@
+//! Metrics, of the text that Prometheus is given: the same families under the same names.
+
+use keld_schemas::protobuf::wire::Writer;
+
+use super::{Resource, Value, attribute, request};
+
+/// `AGGREGATION_TEMPORALITY_CUMULATIVE`
+const CUMULATIVE: u64 = 2;
+
+/// Labels of a series.
+type Labels = Vec<(String, String)>;
+
+/// A family, as far as it was read.
+#[derive(Default)]
+struct Family {
+    name: String,
+    help: String,
+    unit: &'static str,
+    kind: String,
+    points: Vec<(Labels, Point)>,
+}
+
+enum Point {
+    Whole(i64),
+    Real(f64),
+    Times { sum: f64, count: u64, buckets: Vec<(f64, u64)> },
+}
+
+/// When the node began to count, and now, in nanoseconds since 1970.
+type Span = (u64, u64);
+
+/// Writes an `ExportMetricsServiceRequest` of a text in the format of OpenMetrics.
+pub fn metrics(text: &str, resource: &Resource, span: Span) -> Vec<u8> {
+    let mut told = Vec::new();
+    let mut family = Family::default();
+    for line in text.lines() {
+        let described = |what| line.strip_prefix(what).and_then(|rest| rest.split_once(' '));
+        if let Some((name, help)) = described("# HELP ") {
+            told.extend(std::mem::take(&mut family).written(span));
+            (family.name, family.help) = (name.to_owned(), help.to_owned());
+        } else if let Some((_, kind)) = described("# TYPE ") {
+            kind.clone_into(&mut family.kind);
+        } else if let Some((_, unit)) = described("# UNIT ") {
+            family.unit = if unit == "seconds" { "s" } else { "" };
+        } else if !line.starts_with('#') {
+            family.add(line);
+        }
+    }
+    told.extend(family.written(span));
+    request(resource, &told)
+}
+
+impl Family {
+    /// Takes a line such as `keld_requests_total{api="Produce"} 5`.
+    fn add(&mut self, line: &str) -> Option<()> {
+        let (series, value) = line.rsplit_once(' ')?;
+        let (name, labels) = match series.split_once('{') {
+            Some((name, labels)) => (name, read_labels(labels.strip_suffix('}')?)?),
+            None => (series, Labels::new()),
+        };
+        let part = name.strip_prefix(self.name.as_str())?;
+        let real = || value.replace("+Inf", "inf").parse::<f64>().ok();
+        if self.kind != "histogram" {
+            let point = match value.parse() {
+                Ok(whole) => Point::Whole(whole),
+                Err(_) => Point::Real(real()?),
+            };
+            self.points.push((labels, point));
+            return Some(());
+        }
+        let (bound, labels): (Vec<_>, Labels) =
+            labels.into_iter().partition(|(name, _)| name == "le");
+        if self.points.last().is_none_or(|(known, _)| *known != labels) {
+            let times = Point::Times { sum: 0.0, count: 0, buckets: Vec::new() };
+            self.points.push((labels, times));
+        }
+        let (_, Point::Times { sum, count, buckets }) = self.points.last_mut()? else {
+            return None;
+        };
+        match part {
+            "_sum" => *sum = real()?,
+            "_count" => *count = value.parse().ok()?,
+            _ => {
+                let (_, bound) = bound.first()?;
+                buckets.push((bound.replace("+Inf", "inf").parse().ok()?, value.parse().ok()?));
+            }
+        }
+        Some(())
+    }
+
+    /// The `Metric`; none where there is no series.
+    fn written(self, span: Span) -> Option<Writer> {
+        if self.points.is_empty() {
+            return None;
+        }
+        let (mut metric, mut data) = (Writer::default(), Writer::default());
+        metric.bytes(1, self.name.as_bytes());
+        metric.bytes(2, self.help.as_bytes());
+        metric.bytes(3, self.unit.as_bytes());
+        for (labels, point) in &self.points {
+            data.bytes(1, &written(labels, point, span).0);
+        }
+        match self.kind.as_str() {
+            "histogram" => {
+                data.number(2, CUMULATIVE);
+                metric.bytes(9, &data.0);
+            }
+            "counter" => {
+                data.number(2, CUMULATIVE);
+                // It only grows.
+                data.number(3, 1);
+                metric.bytes(7, &data.0);
+            }
+            _ => metric.bytes(5, &data.0),
+        }
+        Some(metric)
+    }
+}
+
+/// A `NumberDataPoint` or `HistogramDataPoint`.
+fn written(labels: &Labels, point: &Point, (began_ns, now_ns): Span) -> Writer {
+    let mut message = Writer::default();
+    message.fixed(2, &began_ns.to_le_bytes());
+    message.fixed(3, &now_ns.to_le_bytes());
+    let attributes = match point {
+        Point::Whole(value) => {
+            message.fixed(6, &value.to_le_bytes());
+            7
+        }
+        Point::Real(value) => {
+            message.fixed(4, &value.to_le_bytes());
+            7
+        }
+        Point::Times { sum, count, buckets } => {
+            message.fixed(4, &count.to_le_bytes());
+            message.fixed(5, &sum.to_le_bytes());
+            let (mut below, mut counts, mut bounds) = (0, Vec::new(), Vec::new());
+            for (bound, up_to) in buckets {
+                // Here each has its own only.
+                counts.extend_from_slice(&up_to.saturating_sub(below).to_le_bytes());
+                below = *up_to;
+                if bound.is_finite() {
+                    bounds.extend_from_slice(&bound.to_le_bytes());
+                }
+            }
+            message.bytes(6, &counts);
+            message.bytes(7, &bounds);
+            9
+        }
+    };
+    for (name, value) in labels {
+        attribute(&mut message, attributes, name, &Value::Text(value));
+    }
+    message
+}
+
+/// Reads `a="b",c="d"`; in values `\\`, `\"` and `\n` stand for what they are.
+fn read_labels(text: &str) -> Option<Labels> {
+    let mut labels = Labels::new();
+    let mut rest = text;
+    while !rest.is_empty() {
+        let (name, behind) = rest.split_once("=\"")?;
+        let (mut value, mut letters) = (String::new(), behind.char_indices());
+        let end = loop {
+            match letters.next()? {
+                (at, '"') => break at,
+                (_, '\\') => match letters.next()? {
+                    (_, 'n') => value.push('\n'),
+                    (_, letter) => value.push(letter),
+                },
+                (_, letter) => value.push(letter),
+            }
+        };
+        labels.push((name.to_owned(), value));
+        rest = behind.get(end + 1..)?;
+        rest = rest.strip_prefix(',').unwrap_or(rest);
+    }
+    Some(labels)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_read_with_all_their_letters() {
+        let labels = read_labels(r#"user="a\"b\\,c=\n",topic="☃""#).expect("labels");
+        let expected = [("user", "a\"b\\,c=\n"), ("topic", "☃")];
+        assert_eq!(labels, expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(read_labels("a=\"b"), None);
+    }
+
+    #[test]
+    fn buckets_have_their_own_counts_only() {
+        let mut family =
+            Family { name: "t".to_owned(), kind: "histogram".to_owned(), ..Family::default() };
+        for line in [
+            "t_sum{api=\"x\"} 0.5",
+            "t_count{api=\"x\"} 7",
+            "t_bucket{le=\"0.1\",api=\"x\"} 3",
+            "t_bucket{le=\"+Inf\",api=\"x\"} 7",
+        ] {
+            family.add(line).expect(line);
+        }
+        assert_eq!(family.points.len(), 1);
+        let message = family.written((1, 2)).expect("series").0;
+        let counts = [3_u64.to_le_bytes(), 4_u64.to_le_bytes()].concat();
+        assert!(message.windows(16).any(|bytes| bytes == counts), "{message:?}");
+    }
+}

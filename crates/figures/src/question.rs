@@ -1,0 +1,121 @@
+//! How a node is asked: by the name of an option that it tells only to whoever asks for it, as it does with
+//! links. Each line of the answer is a JSON object.
+
+use std::fmt;
+
+const PREFIX: &str = "keld.figures.";
+
+/// What figures are about.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Subject {
+    /// The node itself; all of them are the cluster.
+    Cluster,
+    /// A topic.
+    Topic(String),
+    /// A group.
+    Group(String),
+    /// Clients by their id, or by the user that they log in as.
+    Client(String),
+}
+
+/// What a node can be asked.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Question {
+    /// What it has of each topic.
+    Sizes,
+    /// The slowest requests of the last hour.
+    Slow,
+    /// The last 24 hours.
+    Day(Subject),
+    /// What clients wait for, looked at for so many milliseconds from now on.
+    Watch {
+        /// What is looked at.
+        subject: Subject,
+        /// For how long.
+        ms: u32,
+    },
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster => f.write_str("cluster"),
+            Self::Topic(name) => write!(f, "topic.{name}"),
+            Self::Group(name) => write!(f, "group.{name}"),
+            Self::Client(name) => write!(f, "client.{name}"),
+        }
+    }
+}
+
+impl Subject {
+    fn parse(text: &str) -> Option<Self> {
+        if text == "cluster" {
+            return Some(Self::Cluster);
+        }
+        // Names may have dots of their own.
+        let (kind, name) = text.split_once('.')?;
+        let name = name.to_owned();
+        Some(match kind {
+            "topic" => Self::Topic(name),
+            "group" => Self::Group(name),
+            "client" => Self::Client(name),
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Question {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Sizes => write!(f, "{PREFIX}sizes"),
+            Self::Slow => write!(f, "{PREFIX}slow"),
+            Self::Day(subject) => write!(f, "{PREFIX}day.{subject}"),
+            Self::Watch { subject, ms } => write!(f, "{PREFIX}watch.{ms}.{subject}"),
+        }
+    }
+}
+
+impl Question {
+    /// The question that a name is.
+    pub fn parse(name: &str) -> Option<Self> {
+        let text = name.strip_prefix(PREFIX)?;
+        match text {
+            "sizes" => return Some(Self::Sizes),
+            "slow" => return Some(Self::Slow),
+            _ => {}
+        }
+        match text.split_once('.')? {
+            ("day", subject) => Some(Self::Day(Subject::parse(subject)?)),
+            ("watch", rest) => {
+                let (ms, subject) = rest.split_once('.')?;
+                Some(Self::Watch { subject: Subject::parse(subject)?, ms: ms.parse().ok()? })
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_are_read_as_they_were_written() {
+        let name = || "a.b c/☃".to_owned();
+        for question in [
+            Question::Sizes,
+            Question::Slow,
+            Question::Day(Subject::Cluster),
+            Question::Day(Subject::Group(name())),
+            Question::Watch { subject: Subject::Topic(name()), ms: 1000 },
+            Question::Watch { subject: Subject::Client(String::new()), ms: 0 },
+        ] {
+            assert_eq!(Question::parse(&question.to_string()), Some(question));
+        }
+        for other in
+            ["keld.figures.", "keld.figures.day.all", "keld.figures.watch.x.cluster", "log.dirs"]
+        {
+            assert_eq!(Question::parse(other), None, "{other}");
+        }
+    }
+}

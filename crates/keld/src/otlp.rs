@@ -1,0 +1,254 @@
+//! Sends metrics and spans to an OpenTelemetry collector, by OTLP over HTTP.
+//!
+//! Nobody waits for the collector: where it is away, slow or refuses, it is asked again after ever longer
+//! pauses, metrics are those of that moment, and of the spans that come meanwhile the newest are left out and
+//! counted.
+
+mod settings;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use keld_broker::Node;
+use keld_env::Env;
+use keld_figures::otlp;
+use keld_pipes::Restarts;
+use keld_transport::https::{Endpoint, Request};
+
+use crate::pipes::NodePipes;
+use settings::{Settings, Signal};
+
+/// Spans of one request, and how long they are gathered.
+const SPANS_MAX: usize = 512;
+const GATHERING: Duration = Duration::from_secs(5);
+
+/// More of an answer is not read.
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
+
+/// What became of a signal.
+#[derive(Debug, Default)]
+struct Counts {
+    sent: AtomicU64,
+    failed: AtomicU64,
+    dropped: AtomicU64,
+}
+
+/// See the module; nothing where no collector is named.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Exporter(Option<Arc<(Counts, Counts)>>);
+
+/// A signal on its way.
+struct Sender {
+    env: Env,
+    endpoint: Endpoint,
+    head: String,
+    timeout: Duration,
+    what: &'static str,
+    /// Since the last request was not taken.
+    failures: Option<Restarts>,
+}
+
+/// What an answer means.
+enum Taken {
+    Yes,
+    /// It never will be.
+    Never,
+    /// Nobody knows, or later.
+    NotNow,
+}
+
+/// Begins to send, if somebody wants that.
+pub(crate) async fn start(
+    node: &Arc<Node>,
+    env: &Env,
+    pipes: &NodePipes,
+) -> anyhow::Result<Exporter> {
+    let config = node.config();
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let Some(settings) = Settings::read(&config.otlp, variable)? else {
+        return Ok(Exporter::default());
+    };
+    let mut resource = settings.resource.clone();
+    for (name, value) in [
+        ("service.name", "keld".to_owned()),
+        ("service.version", env!("CARGO_PKG_VERSION").to_owned()),
+        ("service.instance.id", config.node_id.to_string()),
+        ("kafka.cluster.id", node.cluster_id().to_string()),
+    ] {
+        if !resource.iter().any(|(known, _)| known == name) {
+            resource.push((name.to_owned(), value));
+        }
+    }
+    let resource = Arc::new(resource);
+    let counts: Arc<(Counts, Counts)> = Arc::default();
+    let exporter = Exporter(Some(Arc::clone(&counts)));
+    if let Some(signal) = &settings.metrics {
+        let sender = Sender::new(env, signal, &settings, "metrics").await?;
+        let (node, pipes, exporter) = (Arc::clone(node), pipes.clone(), exporter.clone());
+        let resource = Arc::clone(&resource);
+        let text =
+            move || format!("{}{}{}", node.metrics_text(), pipes.metrics(), exporter.metrics());
+        let task = sender.metrics(text, resource, Arc::clone(&counts), settings.interval);
+        env.spawn.spawn("metrics to a collector", Box::pin(task));
+    }
+    if let Some(signal) = &settings.traces {
+        let sender = Sender::new(env, signal, &settings, "traces").await?;
+        node.trace(settings.ratio);
+        let task = sender.spans(Arc::clone(node), resource, counts);
+        env.spawn.spawn("spans to a collector", Box::pin(task));
+    }
+    Ok(exporter)
+}
+
+impl Exporter {
+    /// What became of it, for Prometheus.
+    pub(crate) fn metrics(&self) -> String {
+        let Some(counts) = &self.0 else { return String::new() };
+        let signals = [("metrics", &counts.0), ("traces", &counts.1)];
+        let family = |name: &str, help: &str, of: fn(&Counts) -> &AtomicU64| {
+            let line = |(signal, counts): &(&str, &Counts)| {
+                let count = of(counts).load(Ordering::Relaxed);
+                format!("keld_otlp_{name}_total{{signal=\"{signal}\"}} {count}\n")
+            };
+            let lines: String = signals.iter().map(line).collect();
+            format!("# HELP keld_otlp_{name} {help}\n# TYPE keld_otlp_{name} counter\n{lines}")
+        };
+        [
+            family("sent", "Requests that the collector of OpenTelemetry took.", |it| &it.sent),
+            family("failed", "Requests that it did not take.", |it| &it.failed),
+            family("dropped", "Metrics and spans that it lacks.", |it| &it.dropped),
+        ]
+        .concat()
+    }
+}
+
+impl Sender {
+    async fn new(
+        env: &Env,
+        signal: &Signal,
+        settings: &Settings,
+        what: &'static str,
+    ) -> anyhow::Result<Self> {
+        let (own, url, tls) = (env.clone(), signal.url.clone(), settings.tls.clone());
+        let made = env.block("certificates", move || Endpoint::new(&own, &url, &tls)).await;
+        let endpoint = made.context("reading certificates failed")?;
+        Ok(Self {
+            env: env.clone(),
+            endpoint: endpoint.context("the collector of OpenTelemetry")?,
+            head: signal.head.clone(),
+            timeout: settings.timeout,
+            what,
+            failures: None,
+        })
+    }
+
+    async fn wait(&self, time: Duration) {
+        self.env.clock.sleep_until(self.env.clock.monotonic() + time).await;
+    }
+
+    /// Sends a body, and waits a while where it is not taken.
+    async fn send(&mut self, body: &[u8], counts: &Counts) -> Taken {
+        let request = Request {
+            method: "POST",
+            head: &self.head,
+            body,
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            timeout: self.timeout,
+        };
+        let reason = match self.endpoint.ask(request).await {
+            Ok(answer) if (200..300).contains(&answer.status) => {
+                if self.failures.take().is_some() {
+                    tracing::info!("the collector of OpenTelemetry takes {} again", self.what);
+                }
+                counts.sent.fetch_add(1, Ordering::Relaxed);
+                return Taken::Yes;
+            }
+            Ok(answer) => {
+                let said =
+                    String::from_utf8_lossy(&answer.body).chars().take(200).collect::<String>();
+                (matches!(answer.status, 429 | 502..=504), format!("{} {said}", answer.status))
+            }
+            Err(error) => (true, error.to_string()),
+        };
+        counts.failed.fetch_add(1, Ordering::Relaxed);
+        let (may_retry, error) = reason;
+        if self.failures.is_none() {
+            tracing::warn!(
+                error,
+                "the collector of OpenTelemetry does not take {}: trying again",
+                self.what
+            );
+        }
+        let pause = self.failures.get_or_insert_default().failed(Duration::ZERO);
+        self.wait(pause).await;
+        if may_retry { Taken::NotNow } else { Taken::Never }
+    }
+
+    /// Sends a body until it is taken, or refused for good; whether it was taken.
+    async fn deliver(&mut self, body: &[u8], counts: &Counts) -> bool {
+        loop {
+            match self.send(body, counts).await {
+                Taken::Yes => return true,
+                Taken::Never => return false,
+                Taken::NotNow => {}
+            }
+        }
+    }
+
+    async fn metrics(
+        mut self,
+        text: impl Fn() -> String + Send + Sync + 'static,
+        resource: Arc<Vec<(String, String)>>,
+        counts: Arc<(Counts, Counts)>,
+        interval: Duration,
+    ) {
+        let now_ns = |env: &Env| {
+            u64::try_from(env.clock.wall_ms()).unwrap_or_default().saturating_mul(1_000_000)
+        };
+        let (began_ns, text) = (now_ns(&self.env), Arc::new(text));
+        loop {
+            self.wait(interval).await;
+            loop {
+                let (text, resource) = (Arc::clone(&text), Arc::clone(&resource));
+                let span = (began_ns, now_ns(&self.env));
+                let write = move || otlp::metrics(&text(), &resource, span);
+                let Some(body) = self.env.block("metrics", write).await else { break };
+                if let Taken::Yes = self.send(&body, &counts.0).await {
+                    break;
+                }
+                // The next ones count on from the same beginning, and are newer.
+                counts.0.dropped.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
+
+    async fn spans(
+        mut self,
+        node: Arc<Node>,
+        resource: Arc<Vec<(String, String)>>,
+        counts: Arc<(Counts, Counts)>,
+    ) {
+        let (mut refused, mut is_full) = (0, false);
+        loop {
+            if !is_full {
+                tokio::select! {
+                    () = self.wait(GATHERING) => {}
+                    () = node.many_spans() => {}
+                }
+            }
+            let (from, resource) = (Arc::clone(&node), Arc::clone(&resource));
+            let write = move || {
+                let spans = from.take_spans(SPANS_MAX);
+                (spans.len(), otlp::spans(&spans, &resource))
+            };
+            let Some((count, body)) = self.env.block("spans", write).await else { continue };
+            is_full = count == SPANS_MAX;
+            if count > 0 && !self.deliver(&body, &counts.1).await {
+                refused += count as u64;
+            }
+            counts.1.dropped.store(refused + node.dropped_spans(), Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Pipes in this process: the role beside the broker, and what commands ask of the cluster's pipes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use keld_broker::Node;
+use keld_cli::{PipeRefusal, Pipes};
+use keld_client::{Client, ClientError};
+use keld_connect::{About, Folders, KINDS, Place, Running, Store, routes};
+use keld_env::{BoxFuture, Env};
+use keld_http::Site;
+use keld_pipes::{Change, Classes, Item, Kinds, Latest, Pipe, State, TOPIC};
+use keld_types::TopicName;
+
+use crate::own_client::own_client;
+
+/// How often is looked whether anybody has declared a pipe.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// The pipes that a node runs, if it does.
+#[derive(Clone, Debug)]
+pub(crate) struct NodePipes(Option<(Running, Place)>);
+
+/// Runs the cluster's pipes on a node that has `keld.pipes.enable`.
+pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodePipes {
+    let config = node.config();
+    let client = config.pipes.is_enabled.then(|| own_client(node, env, "keld-pipes")).flatten();
+    let Some(client) = client else { return NodePipes(None) };
+    let place = Place {
+        env: env.clone(),
+        client,
+        name: config.node_id.to_string(),
+        folders: Folders::Below(config.pipes.folders.clone()),
+        https: config.pipes.https.clone(),
+    };
+    let (node, clock) = (Arc::downgrade(node), Arc::clone(&env.clock));
+    // The node knows all topics, so that waiting costs next to nothing.
+    let wanted = async move {
+        let topic = TopicName::new(TOPIC);
+        while node.upgrade().is_some_and(|node| node.image().topic(&topic).is_none()) {
+            clock.sleep_until(clock.monotonic() + LOOK).await;
+        }
+        if node.upgrade().is_none() {
+            std::future::pending().await
+        }
+    };
+    NodePipes(Some((keld_connect::start(place.clone(), Box::pin(wanted)), place)))
+}
+
+/// Answers as a worker of Kafka Connect where the node is told to.
+pub(crate) async fn serve(node: &Node, env: &Env) -> anyhow::Result<()> {
+    let config = &node.config().connect;
+    if config.listeners.is_empty() {
+        return Ok(());
+    }
+    let client = own_client(node, env, "keld-connect");
+    let client = client.context("keld.connect.listeners is for nodes with the broker role")?;
+    let about = About {
+        cluster_id: node.cluster_id().to_string(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    let site = Site {
+        name: "Kafka Connect's interface",
+        option: "keld.connect.listeners",
+        routes: routes(client, about),
+    };
+    keld_http::serve(env, config, site).await?;
+    Ok(())
+}
+
+impl NodePipes {
+    /// Counts of what they did, for Prometheus.
+    pub(crate) fn metrics(&self) -> String {
+        self.0.as_ref().map_or_else(String::new, |(running, _)| running.metrics())
+    }
+
+    /// Lets other nodes take over.
+    pub(crate) async fn stop(&self) {
+        if let Some((running, place)) = &self.0 {
+            running.stop(place).await;
+        }
+    }
+}
+
+/// The pipes of the cluster that a client knows.
+pub(crate) fn open(env: &Env, client: Client) -> Arc<dyn Pipes> {
+    Arc::new(Known { env: env.clone(), client })
+}
+
+struct Known {
+    env: Env,
+    client: Client,
+}
+
+impl Pipes for Known {
+    fn kinds(&self) -> Kinds {
+        KINDS
+    }
+
+    fn state(&self) -> BoxFuture<Result<State, ClientError>> {
+        let mut store = Store::new(&self.client);
+        Box::pin(async move {
+            store.catch_up(Duration::ZERO).await?;
+            Ok(store.state().clone())
+        })
+    }
+
+    fn change(&self, change: Change) -> BoxFuture<Result<bool, PipeRefusal>> {
+        let mut store = Store::new(&self.client);
+        Box::pin(async move { store.change(&change, KINDS).await })
+    }
+
+    fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+        keld_connect::sample(pipe, bytes, now_ns)
+    }
+
+    fn latest(&self, pipe: &Pipe) -> BoxFuture<Result<Latest, String>> {
+        let (client, pipe) = (self.client.clone(), pipe.clone());
+        Box::pin(async move { keld_connect::latest(&client, &pipe).await })
+    }
+
+    fn run(
+        &self,
+        pipes: Vec<Pipe>,
+        classes: Classes,
+        name: String,
+        end: BoxFuture<()>,
+    ) -> BoxFuture<State> {
+        let (env, client) = (self.env.clone(), self.client.clone());
+        let place = Place { env, client, name, folders: Folders::Any, https: None };
+        Box::pin(async move {
+            let running = keld_connect::start_own(&place, pipes, classes);
+            end.await;
+            running.stop(&place).await;
+            running.state(&place)
+        })
+    }
+}

@@ -1,0 +1,237 @@
+//! What a log adds up to, stretch by stretch: by it two clusters compare a partition, and only sums
+//! travel between them.
+//!
+//! A stretch is so many offsets; a batch belongs to the one that its first record is in. The sum of a
+//! stretch is that of its batches, so it does not matter in how many parts it was read. A batch counts
+//! with its place, the checksum that it has, and the one that its bytes have now.
+//!
+//! A broker answers for its own replica, as the value of an option that is there for whoever asks for
+//! it by name:
+//!
+//! ```text
+//! keld.log.digest.<partition>.<from>.<to>.<offsets in a stretch>.<topic>
+//!
+//! stretch  number  records  sum
+//! next     offset                 what is below was looked at
+//! damage   offset  words          nothing can be read there
+//! ```
+//!
+//! Fields have tabs between them.
+
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use std::collections::BTreeMap;
+use std::fmt;
+
+const NAME: &str = "keld.log.digest.";
+
+/// The stretches of one answer, however small they are.
+const STRETCHES_MAX: usize = 10_000;
+
+/// What somebody wants to know.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DigestQuery {
+    /// Of which partition.
+    pub partition: TopicPartition,
+    /// From the batch with this offset on.
+    pub from: Offset,
+    /// Up to the last batch that begins below this one.
+    pub to: Offset,
+    /// How many offsets a stretch has.
+    pub each: i64,
+}
+
+/// What a stretch adds up to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Stretch {
+    /// Its records.
+    pub records: i64,
+    /// The sum of its batches.
+    pub sum: u64,
+}
+
+/// A batch as it counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DigestedBatch {
+    /// The offset of its first record.
+    pub first: Offset,
+    /// That of the last.
+    pub last: Offset,
+    /// How many it has.
+    pub records: i32,
+    /// The checksum that stands in it.
+    pub noted: u32,
+    /// The checksum of its bytes.
+    pub computed: u32,
+}
+
+/// What a log adds up to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Digest {
+    /// By number: the first offset divided by the length.
+    pub stretches: BTreeMap<i64, Stretch>,
+    /// Up to where it was looked at.
+    pub next: Offset,
+    /// Why not further.
+    pub damage: Option<String>,
+    each: i64,
+}
+
+impl fmt::Display for DigestQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition: TopicPartition { topic, partition }, from, to, each } = self;
+        write!(f, "{NAME}{partition}.{from}.{to}.{each}.{topic}")
+    }
+}
+
+impl DigestQuery {
+    /// The query that an option's name is; `None` for any other option.
+    pub fn parse(name: &str) -> Option<Self> {
+        let mut fields = name.strip_prefix(NAME)?.splitn(5, '.');
+        let mut number = || fields.next()?.parse::<i64>().ok();
+        let partition = PartitionIndex::new(i32::try_from(number()?).ok()?);
+        let (from, to, each) = (Offset::new(number()?), Offset::new(number()?), number()?);
+        let topic = fields.next()?.parse::<TopicName>().ok()?;
+        let is_sound = from.get() >= 0 && each > 0;
+        is_sound.then(|| Self { partition: TopicPartition::new(topic, partition), from, to, each })
+    }
+}
+
+impl Digest {
+    /// Nothing yet, from an offset on.
+    pub fn new(from: Offset, each: i64) -> Self {
+        Self { stretches: BTreeMap::new(), next: from, damage: None, each: each.max(1) }
+    }
+
+    /// Whether it is large enough for one answer.
+    pub fn is_full(&self) -> bool {
+        self.stretches.len() >= STRETCHES_MAX
+    }
+
+    /// Counts a batch.
+    pub fn add(&mut self, batch: &DigestedBatch) {
+        let DigestedBatch { first, last, records, noted, computed } = *batch;
+        let stretch = self.stretches.entry(first.get().div_euclid(self.each)).or_default();
+        stretch.records += i64::from(records);
+        let sums = (u64::from(noted) << 32) | u64::from(computed);
+        let of_batch = [first.get().cast_unsigned(), last.get().cast_unsigned(), sums]
+            .into_iter()
+            .fold(0, |hash: u64, value| mixed(hash ^ value));
+        stretch.sum = stretch.sum.wrapping_add(of_batch);
+        self.next = last.next();
+    }
+
+    /// As lines.
+    pub fn lines(&self) -> Vec<String> {
+        let stretches = self.stretches.iter().map(|(number, Stretch { records, sum })| {
+            format!("stretch\t{number}\t{records}\t{sum:016x}")
+        });
+        let next = format!("next\t{}", self.next);
+        let damage = self.damage.iter().map(|words| {
+            format!("damage\t{}\t{}", self.next, words.replace(['\t', '\n', '\r'], " "))
+        });
+        stretches.chain([next]).chain(damage).collect()
+    }
+
+    /// Adds what a broker answered to a query from [`Self::next`] on. False when it said nothing: it
+    /// has no such log, or is not one of Keld's.
+    pub fn take(&mut self, lines: &[String]) -> bool {
+        let mut is_answered = false;
+        for line in lines {
+            let fields: Vec<&str> = line.split('\t').collect();
+            match fields[..] {
+                ["stretch", number, records, sum] => {
+                    let (Ok(number), Ok(records), Ok(sum)) =
+                        (number.parse(), records.parse::<i64>(), u64::from_str_radix(sum, 16))
+                    else {
+                        return false;
+                    };
+                    let stretch = self.stretches.entry(number).or_default();
+                    stretch.records = stretch.records.saturating_add(records);
+                    stretch.sum = stretch.sum.wrapping_add(sum);
+                }
+                ["next", offset] => {
+                    let Ok(offset) = offset.parse() else { return false };
+                    (self.next, is_answered) = (Offset::new(offset), true);
+                }
+                ["damage", _, words] => self.damage = Some(words.to_owned()),
+                _ => {}
+            }
+        }
+        is_answered
+    }
+
+    /// The stretches in which two logs differ, by number.
+    pub fn differing<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = i64> + 'a {
+        let both = self.stretches.keys().chain(other.stretches.keys());
+        let numbers: std::collections::BTreeSet<i64> = both.copied().collect();
+        numbers
+            .into_iter()
+            .filter(|number| self.stretches.get(number) != other.stretches.get(number))
+    }
+}
+
+/// The last steps of `SplitMix64`: each bit of the value changes half of the result's.
+fn mixed(value: u64) -> u64 {
+    let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ (value >> 31)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn batch(first: i64, count: i32, crc: u32) -> DigestedBatch {
+        let last = Offset::new(first + i64::from(count) - 1);
+        DigestedBatch { first: Offset::new(first), last, records: count, noted: crc, computed: crc }
+    }
+
+    #[test]
+    fn a_query_is_the_name_of_an_option() {
+        let partition = TopicPartition::new(TopicName::new("a.b"), PartitionIndex::new(3));
+        let query = DigestQuery { partition, from: Offset::new(5), to: Offset::new(9), each: 16 };
+        assert_eq!(query.to_string(), "keld.log.digest.3.5.9.16.a.b");
+        assert_eq!(DigestQuery::parse(&query.to_string()), Some(query));
+        for bad in ["keld.log.digest", "keld.log.digest.3.5.9.0.t", "keld.log.digest.3.5.9.1", "x"]
+        {
+            assert_eq!(DigestQuery::parse(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_log_adds_up_to_the_same_however_it_is_read() {
+        let batches: Vec<_> = (0..10).map(|at| batch(at * 3, 3, 7)).collect();
+        let mut whole = Digest::new(Offset::ZERO, 10);
+        batches.iter().for_each(|batch| whole.add(batch));
+        let mut parts = Digest::new(Offset::ZERO, 10);
+        for part in batches.chunks(2) {
+            let mut answer = Digest::new(parts.next, 10);
+            part.iter().for_each(|batch| answer.add(batch));
+            assert!(parts.take(&answer.lines()));
+        }
+        assert_eq!(parts, whole);
+        assert_eq!((whole.stretches.len(), whole.next), (3, Offset::new(30)));
+        assert!(!parts.take(&[]), "a broker that has no digests");
+    }
+
+    #[test]
+    fn a_byte_that_changed_is_in_its_stretch() {
+        let sum = |changed: Option<DigestedBatch>| {
+            let mut digest = Digest::new(Offset::ZERO, 10);
+            for at in 0..10 {
+                digest.add(&changed.filter(|it| it.first.get() == at * 3).unwrap_or(batch(
+                    at * 3,
+                    3,
+                    7,
+                )));
+            }
+            digest
+        };
+        let damaged = DigestedBatch { computed: 8, ..batch(15, 3, 7) };
+        for other in [batch(15, 3, 8), damaged, batch(15, 2, 7)] {
+            assert_eq!(sum(None).differing(&sum(Some(other))).collect::<Vec<_>>(), [1]);
+        }
+        assert_eq!(sum(None).differing(&sum(None)).count(), 0);
+    }
+}

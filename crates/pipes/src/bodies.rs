@@ -1,0 +1,41 @@
+//! Bodies of requests: one value of JSON, several behind each other or in lines, or a list of them.
+
+use serde_json::{Deserializer, Value};
+
+/// The values of a body in their order. The error says which one is wrong; nothing is taken then.
+pub fn values(body: &[u8]) -> Result<Vec<Value>, String> {
+    let body = body.strip_prefix(&keld_config::UTF_8_MARK).unwrap_or(body);
+    let mut values = Vec::new();
+    for read in Deserializer::from_slice(body).into_iter::<Value>() {
+        match read {
+            Ok(Value::Array(items)) => values.extend(items),
+            Ok(value) => values.push(value),
+            Err(error) => {
+                return Err(format!("value {} of the body is no JSON: {error}", values.len() + 1));
+            }
+        }
+    }
+    Ok(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn single_values_lists_and_lines_are_the_same() {
+        for (body, expected) in [
+            ("{\"a\":1}", vec![json!({ "a": 1 })]),
+            ("[{\"a\":1}, 2]", vec![json!({ "a": 1 }), json!(2)]),
+            ("\u{feff}{\"a\":1}\r\n\n{\"a\":2}\n", vec![json!({ "a": 1 }), json!({ "a": 2 })]),
+            ("", vec![]),
+        ] {
+            assert_eq!(values(body.as_bytes()).as_ref(), Ok(&expected), "{body}");
+        }
+        let error = values(b"{\"a\":1}\n{\"a\":\n").expect_err("half a value");
+        assert!(error.starts_with("value 2 of the body is no JSON: "), "{error}");
+        assert!(values(&b"[".repeat(100_000)).is_err());
+    }
+}

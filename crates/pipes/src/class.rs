@@ -1,0 +1,360 @@
+//! Classes of criticality: what an event is worth, and by which levels it belongs to which class.
+//!
+//! ```text
+//! critical.levels=fatal,error,audit      the word that a sender uses counts before what it means
+//! critical.acks=all
+//! critical.min.insync.replicas=2
+//! debug.overload=shed
+//! ```
+//!
+//! What is not said is as built in; a class of one's own begins as `normal`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use keld_types::RequiredAcks;
+
+use crate::instead::instead;
+use crate::level::Level;
+
+/// What is promised of the events of a class, and what they may take.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Class {
+    /// Its name.
+    pub name: String,
+    /// Levels, by any name that a sender may have for them.
+    pub levels: Vec<String>,
+    /// Who must have an event before its sender is told.
+    pub acks: RequiredAcks,
+    /// `keld.durability` of its topics.
+    pub durability: String,
+    /// `min.insync.replicas` of its topics, where there are as many brokers.
+    pub replicas_min: u16,
+    /// `retention.ms` of its topics.
+    pub retention_ms: i64,
+    /// How much of a pipe's memory may be taken while it still gets in.
+    pub priority: Priority,
+    /// What is done when there is no room.
+    pub overload: Overload,
+}
+
+/// Who gets in when memory is short.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Priority {
+    /// Up to half of the memory.
+    Low,
+    /// Up to three quarters.
+    Normal,
+    /// All of it.
+    High,
+}
+
+/// What becomes of events that find no room.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Overload {
+    /// Their sender waits.
+    Wait,
+    /// Of each ten one gets in while half of the room for the class is taken; then none does.
+    Sample,
+    /// They are dropped.
+    Shed,
+}
+
+/// Names of values, for files and for people.
+trait Named: Sized + Copy + PartialEq + 'static {
+    const ALL: &'static [(Self, &'static str)];
+
+    fn name(self) -> &'static str {
+        Self::ALL.iter().find(|(known, _)| *known == self).map_or("", |(_, name)| name)
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let known = Self::ALL.iter().find(|(_, name)| *name == text).map(|(value, _)| *value);
+        known.ok_or_else(|| {
+            let names: Vec<&str> = Self::ALL.iter().map(|(_, name)| *name).collect();
+            format!("is none of {}", names.join(", "))
+        })
+    }
+}
+
+impl Named for Priority {
+    const ALL: &'static [(Self, &'static str)] =
+        &[(Self::High, "high"), (Self::Normal, "normal"), (Self::Low, "low")];
+}
+
+impl Named for Overload {
+    const ALL: &'static [(Self, &'static str)] =
+        &[(Self::Wait, "wait"), (Self::Sample, "sample"), (Self::Shed, "shed")];
+}
+
+impl Named for RequiredAcks {
+    const ALL: &'static [(Self, &'static str)] =
+        &[(Self::AllInSync, "all"), (Self::Leader, "1"), (Self::None, "0")];
+}
+
+/// By how much their events are worth, the most first.
+const DURABILITIES: [&str; 3] = ["fsync", "replicated", "memory"];
+
+const DAY_MS: i64 = 24 * 3_600_000;
+
+/// The most classes: each has producers and topics of its own.
+const CLASSES_MAX: usize = 20;
+
+/// All classes, and who belongs where.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Classes(Vec<Class>);
+
+/// The class of what nobody has said anything of.
+const USUAL: &str = "normal";
+
+impl Default for Classes {
+    fn default() -> Self {
+        let class = |name: &str, levels: &[&str]| Class {
+            name: name.to_owned(),
+            levels: levels.iter().map(|level| (*level).to_owned()).collect(),
+            acks: RequiredAcks::AllInSync,
+            durability: "replicated".to_owned(),
+            replicas_min: 1,
+            retention_ms: 30 * DAY_MS,
+            priority: Priority::Normal,
+            overload: Overload::Wait,
+        };
+        Self(vec![
+            Class {
+                durability: "fsync".to_owned(),
+                replicas_min: 2,
+                retention_ms: 365 * DAY_MS,
+                priority: Priority::High,
+                ..class("critical", &["fatal", "error"])
+            },
+            class(USUAL, &["warn", "info"]),
+            Class {
+                acks: RequiredAcks::Leader,
+                durability: "memory".to_owned(),
+                retention_ms: DAY_MS,
+                priority: Priority::Low,
+                overload: Overload::Sample,
+                ..class("debug", &["debug", "trace"])
+            },
+        ])
+    }
+}
+
+impl Classes {
+    /// Reads a file's settings over those that are built in.
+    pub fn parse(settings: &BTreeMap<String, String>) -> Result<Self, String> {
+        let mut classes = Self::default();
+        let usual = Class { levels: Vec::new(), ..classes.get(USUAL).clone() };
+        for (key, value) in settings {
+            let (name, property) = key.split_once('.').ok_or_else(|| {
+                format!("{key} is no setting of a class: write CLASS.acks and its like")
+            })?;
+            let is_good = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
+            if name.is_empty() || name.len() > 50 || !name.chars().all(is_good) {
+                return Err(format!("{key}: a class has letters, digits, - and _ in its name"));
+            }
+            let place = classes.0.iter().position(|class| class.name == name);
+            let place = place.unwrap_or_else(|| {
+                classes.0.push(Class { name: name.to_owned(), ..usual.clone() });
+                classes.0.len() - 1
+            });
+            if let Some(class) = classes.0.get_mut(place) {
+                class
+                    .set(property, value.trim())
+                    .map_err(|reason| format!("{key}={value} {reason}"))?;
+            }
+        }
+        if classes.0.len() > CLASSES_MAX {
+            return Err(format!("there are more than {CLASSES_MAX} classes"));
+        }
+        classes.settle(settings)?;
+        Ok(classes)
+    }
+
+    /// A level that somebody was given is nobody else's by default.
+    fn settle(&mut self, settings: &BTreeMap<String, String>) -> Result<(), String> {
+        let mut given: BTreeMap<String, String> = BTreeMap::new();
+        let is_given = |class: &Class| settings.contains_key(&format!("{}.levels", class.name));
+        for class in self.0.iter().filter(|class| is_given(class)) {
+            for level in &class.levels {
+                if let Some(other) = given.insert(level.clone(), class.name.clone()) {
+                    return Err(format!("the level {level} is of {other} and of {}", class.name));
+                }
+            }
+        }
+        for class in self.0.iter_mut().filter(|class| !is_given(class)) {
+            class.levels.retain(|level| !given.contains_key(level));
+        }
+        Ok(())
+    }
+
+    /// All of them.
+    pub fn iter(&self) -> impl Iterator<Item = &Class> {
+        self.0.iter()
+    }
+
+    /// A class by name.
+    pub fn find(&self, name: &str) -> Option<&Class> {
+        self.0.iter().find(|class| class.name == name)
+    }
+
+    /// A class by name, or the usual one.
+    pub fn get(&self, name: &str) -> &Class {
+        // The built-in ones are always there.
+        self.find(name).or_else(|| self.find(USUAL)).unwrap_or(&self.0[0])
+    }
+
+    /// The class of a level, by the word that its sender has for it, or else by what that means.
+    pub fn of_level(&self, word: &str) -> &Class {
+        let of = |word: &str| {
+            let mut classes = self.0.iter();
+            classes.find(|class| class.levels.iter().any(|level| level.eq_ignore_ascii_case(word)))
+        };
+        let known = || of(Level::of_name(word).unwrap_or(Level::Info).name());
+        of(word).or_else(known).unwrap_or_else(|| self.get(USUAL))
+    }
+
+    /// What one topic must promise that holds events of all classes: the most that any asks.
+    pub fn strictest(&self) -> Class {
+        let mut strictest = self.get(USUAL).clone();
+        let worth =
+            |class: &Class| DURABILITIES.iter().position(|known| *known == class.durability);
+        for class in &self.0 {
+            strictest.replicas_min = strictest.replicas_min.max(class.replicas_min);
+            strictest.retention_ms = match (strictest.retention_ms, class.retention_ms) {
+                (-1, _) | (_, -1) => -1,
+                (one, other) => one.max(other),
+            };
+            if worth(class) < worth(&strictest) {
+                strictest.durability = class.durability.clone();
+            }
+        }
+        strictest
+    }
+
+    /// Every setting of every class, as [`Self::parse`] reads them.
+    pub fn settings(&self) -> BTreeMap<String, String> {
+        let of = |class: &Class| {
+            class.settings().map(|(name, value)| (format!("{}.{name}", class.name), value))
+        };
+        self.0.iter().flat_map(of).collect()
+    }
+}
+
+impl Class {
+    fn set(&mut self, property: &str, value: &str) -> Result<(), String> {
+        let number = |least: i64, most: i64| {
+            let number = value.parse::<i64>().ok().filter(|number| (least..=most).contains(number));
+            number.ok_or_else(|| format!("is no number from {least} to {most}"))
+        };
+        match property {
+            "levels" => {
+                let levels = value.split(',').map(|level| level.trim().to_lowercase());
+                self.levels = levels.filter(|level| !level.is_empty()).collect();
+            }
+            "acks" => self.acks = Named::parse(value)?,
+            "durability" if DURABILITIES.contains(&value) => self.durability = value.to_owned(),
+            "durability" => return Err(format!("is none of {}", DURABILITIES.join(", "))),
+            "min.insync.replicas" => {
+                self.replicas_min = u16::try_from(number(1, 100)?).unwrap_or(1);
+            }
+            "retention.ms" => self.retention_ms = number(-1, i64::MAX)?,
+            "priority" => self.priority = Named::parse(value)?,
+            "overload" => self.overload = Named::parse(value)?,
+            _ => {
+                let names: Vec<&str> = self.settings().map(|(name, _)| name).into();
+                return Err(format!("is not known: {}", instead("", property, &names)));
+            }
+        }
+        Ok(())
+    }
+
+    fn settings(&self) -> [(&'static str, String); 7] {
+        [
+            ("levels", self.levels.join(",")),
+            ("acks", self.acks.name().to_owned()),
+            ("durability", self.durability.clone()),
+            ("min.insync.replicas", self.replicas_min.to_string()),
+            ("retention.ms", self.retention_ms.to_string()),
+            ("priority", self.priority.name().to_owned()),
+            ("overload", self.overload.name().to_owned()),
+        ]
+    }
+
+    /// Settings of a topic for such events, by the names that brokers have for them.
+    pub fn of_topic(&self, brokers: usize) -> BTreeMap<String, String> {
+        let replicas = brokers.min(self.replicas_min.into()).max(1);
+        [
+            ("keld.durability", self.durability.clone()),
+            ("min.insync.replicas", replicas.to_string()),
+            ("retention.ms", self.retention_ms.to_string()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value))
+        .into()
+    }
+}
+
+impl fmt::Display for Class {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Classes, String> {
+        let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
+        Classes::parse(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    #[test]
+    fn levels_of_all_systems_have_a_class() {
+        let classes = Classes::default();
+        for (word, class) in [
+            ("CRITICAL", "critical"),
+            ("err", "critical"),
+            ("Warning", "normal"),
+            ("notice", "normal"),
+            ("TRACE", "debug"),
+            ("", "normal"),
+            ("audit", "normal"),
+        ] {
+            assert_eq!(classes.of_level(word).name, class, "{word}");
+        }
+    }
+
+    #[test]
+    fn a_word_counts_before_what_it_means_and_has_one_class() {
+        let classes = parse("critical.levels=fatal,audit,notice own.levels=error own.acks=1");
+        let classes = classes.expect("valid");
+        let of = |word| &*classes.of_level(word).name;
+        assert_eq!(
+            [of("NOTICE"), of("info"), of("audit"), of("severe")],
+            ["critical", "normal", "critical", "own"]
+        );
+        assert_eq!(classes.get("own").retention_ms, classes.get("normal").retention_ms);
+        let again = Classes::parse(&classes.settings()).expect("its own words");
+        assert_eq!(again, classes);
+        assert_eq!(classes.strictest().of_topic(1)["min.insync.replicas"], "1");
+        assert_eq!(classes.strictest().of_topic(3)["min.insync.replicas"], "2");
+        assert_eq!(classes.strictest().durability, "fsync");
+    }
+
+    #[test]
+    fn what_makes_no_sense_is_refused_with_what_would() {
+        for (text, reason) in [
+            ("levels=error", "write CLASS.acks"),
+            ("critical.akcs=all", "did you mean acks?"),
+            ("critical.acks=2", "is none of all, 1, 0"),
+            ("critical.durability=disk", "fsync"),
+            ("critical.retention.ms=-2", "is no number from -1"),
+            ("a.levels=error b.levels=error", "the level error is of a and of b"),
+            ("a/b.acks=all", "has letters, digits"),
+        ] {
+            let refused = parse(text).expect_err(text);
+            assert!(refused.contains(reason), "{text}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! One form for what happened, whoever tells it: `ts`, `level`, `logger`, `msg`, `service`, `trace_id`,
+//! `span_id`, and all the rest in `attrs`.
+//!
+//! Nothing that was said is lost: what has no place of its own, or does not read as what its name says,
+//! stays in `attrs` under its name.
+
+use serde_json::{Map, Value};
+
+use crate::item::Item;
+use crate::level::Level;
+use crate::time;
+
+/// See the module's documentation. Texts are empty where nothing was said.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Event {
+    /// When it happened: nanoseconds since 1970.
+    pub ts_ns: i64,
+    /// As the sender calls it.
+    pub level: String,
+    /// What in the program tells it.
+    pub logger: String,
+    /// For people.
+    pub msg: String,
+    /// The program.
+    pub service: String,
+    /// The trace that it belongs to.
+    pub trace_id: String,
+    /// The span in it.
+    pub span_id: String,
+    /// Everything else.
+    pub attrs: Map<String, Value>,
+}
+
+/// Brokers refuse records from further ahead, and somebody's clock may be wrong.
+const AHEAD_MS: i64 = 60_000;
+
+/// What is older might be deleted as soon as it is written.
+const BEHIND_MS: i64 = 24 * 3_600_000;
+
+/// Names that senders have for the same, the surest first.
+const TIMES: [&str; 8] =
+    ["ts", "time", "timestamp", "@timestamp", "datetime", "eventTime", "created", "date"];
+const LEVELS: [&str; 7] =
+    ["level", "severity", "levelname", "log.level", "severityText", "severitytext", "lvl"];
+const LOGGERS: [&str; 5] = ["logger", "logger_name", "loggerName", "log.logger", "target"];
+const MESSAGES: [&str; 4] = ["message", "msg", "body", "text"];
+const SERVICES: [&str; 4] = ["service", "service.name", "service_name", "application"];
+const TRACES: [&str; 4] = ["trace_id", "traceId", "trace.id", "traceid"];
+const SPANS: [&str; 4] = ["span_id", "spanId", "span.id", "spanid"];
+const MORE: [&str; 2] = ["attrs", "attributes"];
+
+impl Event {
+    /// Something that was said in one text, now.
+    pub fn of_text(msg: impl Into<String>, now_ns: i64) -> Self {
+        Self { ts_ns: now_ns, msg: msg.into(), ..Self::default() }
+    }
+
+    /// Reads what a program has sent as JSON, by the names that the usual libraries have.
+    pub fn of_json(value: Value, now_ns: i64) -> Self {
+        let mut members = match value {
+            Value::Object(members) => members,
+            Value::String(text) => return Self::of_text(text, now_ns),
+            other => return Self::of_text(other.to_string(), now_ns),
+        };
+        if members.contains_key("specversion") {
+            return Self::of_cloud_event(members, now_ns);
+        }
+        let mut event = Self { ts_ns: now_ns, ..Self::default() };
+        // Before `levelno` would be one more attribute.
+        let is_python = members.contains_key("levelname");
+        event.level = take_level(&mut members);
+        event.ts_ns = take(&mut members, &TIMES, time_of).unwrap_or(now_ns);
+        event.logger = take(&mut members, &LOGGERS, text_of).unwrap_or_default();
+        if is_python && event.logger.is_empty() {
+            event.logger = take(&mut members, &["name"], text_of).unwrap_or_default();
+        }
+        event.msg = take(&mut members, &MESSAGES, text_of).unwrap_or_default();
+        event.service = take(&mut members, &SERVICES, name_of).unwrap_or_default();
+        event.trace_id = take(&mut members, &TRACES, text_of).unwrap_or_default();
+        event.span_id = take(&mut members, &SPANS, text_of).unwrap_or_default();
+        for name in MORE {
+            if members.get(name).is_some_and(Value::is_object)
+                && let Some(Value::Object(more)) = members.shift_remove(name)
+            {
+                event.attrs.extend(more);
+            }
+        }
+        event.attrs.extend(members);
+        event
+    }
+
+    /// Of CloudEvents: the type says what tells it, the source is the program.
+    fn of_cloud_event(mut members: Map<String, Value>, now_ns: i64) -> Self {
+        let mut event = Self {
+            ts_ns: take(&mut members, &["time"], time_of).unwrap_or(now_ns),
+            level: take_level(&mut members),
+            logger: take(&mut members, &["type"], text_of).unwrap_or_default(),
+            service: take(&mut members, &["source"], text_of).unwrap_or_default(),
+            ..Self::default()
+        };
+        if let Some(Value::String(_)) = members.get("data") {
+            event.msg = take(&mut members, &["data"], text_of).unwrap_or_default();
+        }
+        event.attrs = members;
+        event
+    }
+
+    /// The event as a value for a topic.
+    pub fn into_json(self) -> Value {
+        let known = Level::of_name(&self.level).map(|level| level.name().to_owned());
+        let level = match known {
+            Some(name) => name,
+            None if self.level.is_empty() => Level::Info.name().to_owned(),
+            None => self.level.to_lowercase(),
+        };
+        let mut members = Map::new();
+        members.insert("ts".to_owned(), time::text(self.ts_ns).into());
+        members.insert("level".to_owned(), level.into());
+        for (name, text) in [
+            ("logger", self.logger),
+            ("msg", self.msg),
+            ("service", self.service),
+            ("trace_id", self.trace_id),
+            ("span_id", self.span_id),
+        ] {
+            if !text.is_empty() {
+                members.insert(name.to_owned(), text.into());
+            }
+        }
+        if !self.attrs.is_empty() {
+            members.insert("attrs".to_owned(), self.attrs.into());
+        }
+        members.into()
+    }
+
+    /// The event on its way. The record has its time, where that can be right.
+    pub fn into_item(self, now_ms: i64) -> Item {
+        let at_ms = self.ts_ns.div_euclid(1_000_000);
+        let is_right = (now_ms - BEHIND_MS..=now_ms + AHEAD_MS).contains(&at_ms);
+        let level = self.level.to_lowercase();
+        let timestamp_ms = if is_right { at_ms } else { now_ms };
+        Item { level, ..Item::new(self.into_json(), timestamp_ms) }
+    }
+}
+
+/// Takes the first of some members that reads as what it should be.
+fn take<T>(
+    members: &mut Map<String, Value>,
+    names: &[&str],
+    read: fn(&Value) -> Option<T>,
+) -> Option<T> {
+    names.iter().find_map(|name| {
+        let found = read(members.get(*name)?)?;
+        members.shift_remove(*name);
+        Some(found)
+    })
+}
+
+/// A level by name, or by the number that the member's name belongs to.
+fn take_level(members: &mut Map<String, Value>) -> String {
+    let number = |value: &Value| {
+        value.as_i64().or_else(|| value.as_str().and_then(|digits| digits.trim().parse().ok()))
+    };
+    let python = members.shift_remove("levelno").as_ref().and_then(number);
+    let open_telemetry =
+        ["severityNumber", "severity_number"].iter().find_map(|name| members.shift_remove(*name));
+    for name in LEVELS {
+        let level = match members.get(name) {
+            Some(Value::String(text)) if !text.trim().is_empty() => text.trim().to_owned(),
+            Some(value @ Value::Number(_)) => match number(value) {
+                Some(number) => Level::of_bunyan(number).name().to_owned(),
+                None => continue,
+            },
+            _ => continue,
+        };
+        members.shift_remove(name);
+        return level;
+    }
+    let python = python.map(Level::of_python);
+    let level = python.or_else(|| Level::of_open_telemetry(number(&open_telemetry?)?));
+    level.map_or_else(String::new, |level| level.name().to_owned())
+}
+
+fn time_of(value: &Value) -> Option<i64> {
+    match value {
+        Value::String(text) => time::of_text(text),
+        Value::Number(number) => {
+            number.as_i64().map(time::of_whole).or_else(|| time::of_real(number.as_f64()?))
+        }
+        _ => None,
+    }
+}
+
+fn text_of(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// A text, or an object with no more than a name, as Elastic's schema has it.
+fn name_of(value: &Value) -> Option<String> {
+    match value {
+        Value::Object(members) if members.len() == 1 => text_of(members.get("name")?),
+        other => text_of(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// 2025-06-24T12:00:00Z
+    const NOON: i64 = 1_750_766_400_000_000_000;
+
+    fn read(value: Value) -> Value {
+        Event::of_json(value, NOON).into_json()
+    }
+
+    #[test]
+    fn the_usual_libraries_mean_the_same() {
+        let expected = json!({
+            "ts": "2025-06-24T12:00:01.000Z", "level": "warn", "logger": "shop.cart", "msg": "slow",
+            "attrs": { "ms": 7 }
+        });
+        for (library, sent) in [
+            (
+                "log4j",
+                json!({ "@timestamp": "2025-06-24T12:00:01Z", "log.level": "WARN", "log.logger": "shop.cart", "message": "slow", "ms": 7 }),
+            ),
+            (
+                "python",
+                json!({ "created": 1_750_766_401.0, "levelname": "WARNING", "levelno": 30, "name": "shop.cart", "msg": "slow", "ms": 7 }),
+            ),
+            (
+                "bunyan",
+                json!({ "time": 1_750_766_401_000_i64, "level": 40, "logger": "shop.cart", "msg": "slow", "ms": 7 }),
+            ),
+            (
+                "tracing",
+                json!({ "timestamp": "2025-06-24T12:00:01.000000Z", "level": "WARN", "target": "shop.cart", "message": "slow", "attributes": { "ms": 7 } }),
+            ),
+            ("itself", expected.clone()),
+        ] {
+            assert_eq!(read(sent), expected, "{library}");
+        }
+    }
+
+    #[test]
+    fn cloud_events_keep_all_they_say() {
+        let sent = json!({
+            "specversion": "1.0", "id": "7", "source": "/shop", "type": "order.made",
+            "time": "2025-06-24T12:00:01Z", "data": { "total": 5 }
+        });
+        assert_eq!(
+            read(sent),
+            json!({
+                "ts": "2025-06-24T12:00:01.000Z", "level": "info", "logger": "order.made",
+                "service": "/shop", "attrs": { "specversion": "1.0", "id": "7", "data": { "total": 5 } }
+            })
+        );
+    }
+
+    #[test]
+    fn what_does_not_read_as_its_name_says_stays_an_attribute() {
+        assert_eq!(
+            read(
+                json!({ "time": "soon", "level": { "deep": 1 }, "message": ["a"], "name": "anna" })
+            ),
+            json!({
+                "ts": "2025-06-24T12:00:00.000Z", "level": "info",
+                "attrs": { "time": "soon", "level": { "deep": 1 }, "message": ["a"], "name": "anna" }
+            })
+        );
+        assert_eq!(read(json!("text"))["msg"], "text");
+        assert_eq!(read(json!([1]))["msg"], "[1]");
+        assert_eq!(read(json!({ "level": "AUDIT" }))["level"], "audit");
+    }
+
+    #[test]
+    fn a_record_has_the_time_of_its_event_unless_a_clock_is_wrong() {
+        let now_ms = NOON / 1_000_000;
+        let at =
+            |ts: &str| Event::of_json(json!({ "ts": ts }), NOON).into_item(now_ms).timestamp_ms;
+        assert_eq!(at("2025-06-24T11:00:00Z"), now_ms - 3_600_000);
+        for wrong in ["1970-01-01T00:00:00Z", "2031-01-01T00:00:00Z"] {
+            assert_eq!(at(wrong), now_ms, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The last record of each key of some topics, where steps look keys up.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::postgres::UNCHANGED;
+
+/// What a record takes beside its bytes.
+const RECORD_BYTES: u64 = 100;
+
+/// See the module's documentation.
+#[derive(Clone, Debug)]
+pub struct Latest {
+    topics: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
+    bytes: u64,
+    bytes_max: u64,
+}
+
+impl Latest {
+    /// Nothing of these topics yet, and never more than so many bytes.
+    pub(crate) fn new<'a>(topics: impl Iterator<Item = &'a str>, bytes_max: u64) -> Self {
+        let topics = topics.map(|topic| (topic.to_owned(), BTreeMap::new())).collect();
+        Self { topics, bytes: 0, bytes_max }
+    }
+
+    /// Takes a record over those before it. The error says that there are too many.
+    pub fn put(
+        &mut self,
+        topic: &str,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) -> Result<(), String> {
+        let (Some(records), Some(key)) = (self.topics.get_mut(topic), key) else { return Ok(()) };
+        let name: Box<str> = name_of(key).into();
+        let size = |name: &str, text: &str| (name.len() + text.len()) as u64 + RECORD_BYTES;
+        let old = records.remove(&name);
+        if let Some(old) = &old {
+            self.bytes -= size(&name, old);
+        }
+        if let Some(content) = value.and_then(|value| content(value, old.as_deref())) {
+            let text: Box<str> = content.to_string().into();
+            self.bytes += size(&name, &text);
+            records.insert(name, text);
+        }
+        if self.bytes > self.bytes_max {
+            return Err(format!(
+                "`enrich` would keep more than {} bytes in memory, of topic {topic} among others: raise \
+                 enrich.bytes.max if there is room",
+                self.bytes_max
+            ));
+        }
+        Ok(())
+    }
+
+    /// What the last record of a key says.
+    pub(crate) fn get(&self, topic: &str, key: &Value) -> Option<Value> {
+        let text = self.topics.get(topic)?.get(&*name(key))?;
+        serde_json::from_str(text).ok()
+    }
+}
+
+/// A key as a text: `5`, `"5"` and `{"id":5}` are the same, as some write it so and others so.
+fn name(key: &Value) -> String {
+    let only = key.as_object().filter(|members| members.len() == 1);
+    match only.and_then(|members| members.values().next()).unwrap_or(key) {
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+fn name_of(key: &[u8]) -> String {
+    let is_json = key.first().is_some_and(|first| b"{\"".contains(first));
+    let read = is_json.then(|| serde_json::from_slice(key).ok()).flatten();
+    read.map_or_else(|| String::from_utf8_lossy(key).into_owned(), |key: Value| name(&key))
+}
+
+/// The row in Debezium's envelope, or the value as it is; nothing of what was deleted.
+fn content(value: &[u8], old: Option<&str>) -> Option<Value> {
+    let read = serde_json::from_slice(value);
+    match read.unwrap_or_else(|_| String::from_utf8_lossy(value).into_owned().into()) {
+        Value::Null => None,
+        Value::Object(mut members)
+            if members.contains_key("op") && members.contains_key("after") =>
+        {
+            let mut row = members.shift_remove("after").filter(|row| !row.is_null())?;
+            let cells = row.as_object_mut().into_iter().flat_map(|row| row.iter_mut());
+            let mut unchanged = cells.filter(|(_, cell)| **cell == UNCHANGED).peekable();
+            if unchanged.peek().is_some() {
+                let mut old: Value = serde_json::from_str(old.unwrap_or("{}")).unwrap_or_default();
+                unchanged.for_each(|(name, cell)| *cell = old[name.as_str()].take());
+            }
+            Some(row)
+        }
+        other => Some(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn keys_are_found_however_they_are_written_and_the_last_record_counts() {
+        let mut latest = Latest::new(["a"].into_iter(), 1000);
+        let mut put = |key: &str, value: Value| {
+            let value = (!value.is_null()).then(|| value.to_string());
+            latest.put("a", Some(key.as_bytes()), value.as_ref().map(|it| it.as_bytes()))
+        };
+        for (key, value) in [
+            ("5", json!({ "n": 1 })),
+            ("{\"id\":6}", json!({ "op": "c", "after": { "id": 6, "n": "long", "m": 1 } })),
+            ("{\"id\":6}", json!({ "op": "u", "after": { "id": 6, "n": UNCHANGED, "m": 2 } })),
+            ("\"12e4\"", json!("text")),
+            ("7", json!(1)),
+            ("7", Value::Null),
+            ("{\"id\":8}", json!({ "op": "c", "after": {} })),
+            ("{\"id\":8}", json!({ "op": "d", "after": null })),
+        ] {
+            assert_eq!(put(key, value), Ok(()), "{key}");
+        }
+        let found = |key: Value| latest.get("a", &key);
+        assert_eq!(found(json!("5")), Some(json!({ "n": 1 })));
+        assert_eq!(found(json!({ "key": 5 })), found(json!(5)));
+        assert_eq!(found(json!(6)), Some(json!({ "id": 6, "n": "long", "m": 2 })));
+        assert_eq!(found(json!("12e4")), Some(json!("text")));
+        assert_eq!((found(json!(7)), found(json!(8))), (None, None));
+        assert_eq!(latest.get("b", &json!(5)), None);
+    }
+
+    #[test]
+    fn memory_has_a_bound_that_old_records_do_not_count_for() {
+        let mut latest = Latest::new(["a"].into_iter(), 250);
+        for _ in 0..10 {
+            assert_eq!(latest.put("a", Some(b"1"), Some(b"1")), Ok(()));
+        }
+        assert_eq!(latest.put("a", Some(b"2"), Some(b"2")), Ok(()));
+        let refused = latest.put("a", Some(b"3"), Some(b"3")).expect_err("too much");
+        assert!(refused.contains("raise enrich.bytes.max"), "{refused}");
+        assert_eq!(latest.put("a", Some(b"3"), None), Ok(()));
+    }
+}

@@ -1,0 +1,126 @@
+//! How serious something is, in the words and numbers of the systems that log.
+
+/// The levels that all of them have. Those of OpenTelemetry, four steps each, are these.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Level {
+    /// Every step of a program.
+    Trace,
+    /// What helps to find a fault.
+    Debug,
+    /// What happens.
+    Info,
+    /// What was survived.
+    Warn,
+    /// What failed.
+    Error,
+    /// What ended a program, or must be seen to now.
+    Fatal,
+}
+
+/// Names in small letters, by system: Log4j and Logback; syslog; Python; java.util.logging; Go's.
+const NAMES: [(Level, &[&str]); 6] = [
+    (
+        Level::Fatal,
+        &["fatal", "emerg", "emergency", "alert", "crit", "critical", "panic", "dpanic"],
+    ),
+    (Level::Error, &["error", "err", "severe"]),
+    (Level::Warn, &["warn", "warning"]),
+    (Level::Info, &["info", "notice", "information", "informational", "config"]),
+    (Level::Debug, &["debug", "fine", "finer"]),
+    (Level::Trace, &["trace", "finest", "verbose", "notset"]),
+];
+
+impl Level {
+    /// The name that events have it by.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Trace => "trace",
+            Self::Debug => "debug",
+            Self::Info => "info",
+            Self::Warn => "warn",
+            Self::Error => "error",
+            Self::Fatal => "fatal",
+        }
+    }
+
+    /// By a name that some system has for it: `WARNING`, `crit`, `INFO2`.
+    pub fn of_name(name: &str) -> Option<Self> {
+        // OpenTelemetry's steps have a number behind the name.
+        let name = name.trim().trim_end_matches(['2', '3', '4']);
+        let is_one = |known: &&str| name.eq_ignore_ascii_case(known);
+        NAMES.iter().find(|(_, names)| names.iter().any(&is_one)).map(|(level, _)| *level)
+    }
+
+    /// By a word of a text for people, which need not name a level to tell one.
+    pub fn of_word(word: &str) -> Option<Self> {
+        let failures = ["errors", "failed", "failure", "exception"];
+        if failures.iter().any(|known| word.eq_ignore_ascii_case(known)) {
+            return Some(Self::Error);
+        }
+        // A word in prose, not a level.
+        Self::of_name(word).filter(|_| !word.eq_ignore_ascii_case("config"))
+    }
+
+    /// By OpenTelemetry's number, 1 to 24; 0 says nothing.
+    pub const fn of_open_telemetry(number: i64) -> Option<Self> {
+        Some(match number {
+            1..=4 => Self::Trace,
+            5..=8 => Self::Debug,
+            9..=12 => Self::Info,
+            13..=16 => Self::Warn,
+            17..=20 => Self::Error,
+            21..=24 => Self::Fatal,
+            _ => return None,
+        })
+    }
+
+    /// By Python's number, 10 to 50: own levels count as the one below them.
+    pub const fn of_python(number: i64) -> Self {
+        match number {
+            ..10 => Self::Trace,
+            10..20 => Self::Debug,
+            20..30 => Self::Info,
+            30..40 => Self::Warn,
+            40..50 => Self::Error,
+            50.. => Self::Fatal,
+        }
+    }
+
+    /// By the number that loggers for JavaScript write, 10 to 60.
+    pub const fn of_bunyan(number: i64) -> Self {
+        match number {
+            ..20 => Self::Trace,
+            20..30 => Self::Debug,
+            30..40 => Self::Info,
+            40..50 => Self::Warn,
+            50..60 => Self::Error,
+            60.. => Self::Fatal,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_system_is_understood() {
+        for (names, level) in [
+            (&["FATAL", "CRITICAL", "emerg", "FATAL4"][..], Level::Fatal),
+            (&["ERROR", "err", "SEVERE", "Error2"], Level::Error),
+            (&["WARN", "WARNING", "warn"], Level::Warn),
+            (&["INFO", "notice", "Information", " info "], Level::Info),
+            (&["DEBUG", "FINE"], Level::Debug),
+            (&["TRACE", "FINEST", "Verbose"], Level::Trace),
+        ] {
+            for name in names {
+                assert_eq!(Level::of_name(name), Some(level), "{name}");
+            }
+        }
+        assert_eq!(Level::of_name("audit"), None);
+        assert_eq!(Level::of_word("Failed"), Some(Level::Error));
+        assert_eq!([Level::of_python(30), Level::of_bunyan(30)], [Level::Warn, Level::Info]);
+        assert_eq!(Level::of_open_telemetry(17), Some(Level::Error));
+        assert_eq!(Level::of_open_telemetry(0), None);
+    }
+}

@@ -1,0 +1,45 @@
+//! Pipes without the world: what happened, in one form; how much it matters; what is done to it on its
+//! way; and the files that say so.
+//!
+//! ```text
+//! bytes --(bodies, lines, syslog, otlp)--> Event --> Item --(Step)--> class, topic
+//! a file --> Pipe, Classes --> records of the topic of pipes --> State
+//! ```
+//!
+//! Who reads and writes the bytes is elsewhere. The conditions of steps are those of `keld consume
+//! --where`, which has them from here.
+
+pub mod bodies;
+mod class;
+mod condition;
+mod event;
+mod instead;
+mod item;
+mod latest;
+mod level;
+mod line;
+pub mod lines;
+pub mod otlp;
+mod path;
+mod pipe;
+pub mod postgres;
+mod restart;
+mod room;
+mod state;
+mod step;
+pub mod syslog;
+pub mod time;
+pub mod upsert;
+
+pub use class::{Class, Classes, Overload, Priority};
+pub use condition::{Condition, Content, InvalidCondition, Parts, pattern};
+pub use event::Event;
+pub use item::{Item, Payload};
+pub use latest::Latest;
+pub use level::Level;
+pub use line::Line;
+pub use pipe::{CLASS, Form, HIDDEN, Kind, Kinds, Options, Pipe, Setting, Way};
+pub use restart::Restarts;
+pub use room::{Entry, Room};
+pub use state::{Change, Counts, Declared, Record, Refused, State, Status, TOPIC};
+pub use step::Step;

@@ -1,0 +1,139 @@
+//! One line of a log file: its level, program and time, where it says so.
+//!
+//! Understands the usual shapes (RFC 5424 and classic syslog, ISO 8601 stamps as of dpkg, journald
+//! exports and most services, `LEVEL:` words, JSON). Whatever it cannot tell is said as unknown, and the
+//! text is always kept.
+
+use serde_json::Value;
+
+use crate::event::Event;
+use crate::level::Level;
+use crate::time;
+
+/// What was read out of a line. Borrowed from it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Line<'a> {
+    /// The level, with the word that says so.
+    pub level: Option<(Level, &'a str)>,
+    /// The program that the line names.
+    pub program: Option<&'a str>,
+    /// Nanoseconds since 1970, where the line has a full date and time.
+    pub time_ns: Option<i64>,
+    /// What stands behind the time.
+    pub message: &'a str,
+}
+
+/// Words beyond this many are text, not level.
+const LEVEL_WORDS_MAX: usize = 12;
+
+impl<'a> Line<'a> {
+    /// Reads a line.
+    pub fn read(line: &'a str) -> Self {
+        let (priority, rest) = syslog_priority(line);
+        let (time_ns, message) = leading_time(rest);
+        let level = priority.or_else(|| {
+            let mut words = words(message).take(LEVEL_WORDS_MAX);
+            words.find_map(|word| Some((Level::of_word(word)?, word)))
+        });
+        Self { level, program: program(message), time_ns, message }
+    }
+}
+
+impl Event {
+    /// What a line of a log file tells; one of JSON by its members.
+    pub fn of_line(text: &str, now_ns: i64) -> Self {
+        if text.starts_with('{')
+            && let Ok(value @ Value::Object(_)) = serde_json::from_str(text)
+        {
+            return Self::of_json(value, now_ns);
+        }
+        let line = Line::read(text);
+        Self {
+            ts_ns: line.time_ns.unwrap_or(now_ns),
+            level: line.level.map_or_else(String::new, |(level, _)| level.name().to_owned()),
+            service: line.program.unwrap_or_default().to_owned(),
+            msg: line.message.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty())
+}
+
+/// `<34>` at the start: facility × 8 + severity (RFC 5424 §6.2.1).
+fn syslog_priority(line: &str) -> (Option<(Level, &str)>, &str) {
+    let Some((number, rest)) = line.strip_prefix('<').and_then(|text| text.split_once('>')) else {
+        return (None, line);
+    };
+    let Ok(priority) = number.parse::<u8>() else { return (None, line) };
+    let level = match priority % 8 {
+        0..=2 => Level::Fatal,
+        3 => Level::Error,
+        4 => Level::Warn,
+        5 | 6 => Level::Info,
+        _ => Level::Debug,
+    };
+    (Some((level, number)), rest)
+}
+
+/// A date and time at the start of the line, perhaps in brackets, and the text after it.
+fn leading_time(text: &str) -> (Option<i64>, &str) {
+    match time::leading(text.trim_start_matches(['[', ' '])) {
+        Some((time, rest)) => (Some(time), rest.trim_start_matches([']', ' ', ':'])),
+        None => (None, text),
+    }
+}
+
+/// `host program[pid]: text` or `program: text`.
+pub(crate) fn program(text: &str) -> Option<&str> {
+    let head = text.split(": ").next().filter(|head| head.len() < text.len())?;
+    let name = head.split_whitespace().last()?;
+    let name = name.split('[').next().unwrap_or(name);
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./@".contains(c);
+    let fits = !name.is_empty() && name.len() <= 64 && name.chars().all(plain);
+    (fits && Level::of_word(name).is_none()).then_some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2025-06-24T12:00:00Z
+    const NOON: Option<i64> = Some(1_750_766_400_000_000_000);
+
+    #[test]
+    fn the_usual_shapes_are_read() {
+        let check = |line: &str, level: Option<Level>, program, time_ns| {
+            let read = Line::read(line);
+            let found = (read.level.map(|(level, _)| level), read.program, read.time_ns);
+            assert_eq!(found, (level, program, time_ns), "{line}");
+        };
+        check("2025-06-24 12:00:00 status installed libc", None, None, NOON);
+        let later = NOON.map(|time| time + 250_000_000);
+        check("2025-06-24T12:00:00.250Z ERROR disk gone", Some(Level::Error), None, later);
+        let failed = "2025-06-24T14:00:00+02:00 web sshd[33]: Failed password";
+        check(failed, Some(Level::Error), Some("sshd"), NOON);
+        let later = NOON.map(|time| time + 7_000_000);
+        check("[2025-06-24 12:00:00,007] WARN [Log] slow", Some(Level::Warn), None, later);
+        let missing = "<11>Jun 24 12:00:00 web cron[9]: job missing";
+        check(missing, Some(Level::Error), Some("cron"), None);
+        check("<15>verbose words", Some(Level::Debug), None, None);
+        check("kernel: panic - not syncing", Some(Level::Fatal), Some("kernel"), None);
+        check("DEBUG state=3", Some(Level::Debug), None, None);
+        for odd in ["plain text", "<", "<999>x", "2025-99-99 99:99:99", "é: ü", "[[[[", ""] {
+            check(odd, None, None, None);
+        }
+    }
+
+    #[test]
+    fn lines_become_events_and_keep_their_text() {
+        let event = Event::of_line("2025-06-24 12:00:00 web sshd[33]: Failed password", 5);
+        assert_eq!((Some(event.ts_ns), &*event.level, &*event.service), (NOON, "error", "sshd"));
+        assert_eq!(event.msg, "web sshd[33]: Failed password");
+        let event = Event::of_line(r#"{"level":"WARN","msg":"slow","n":1}"#, 5);
+        assert_eq!((&*event.level, &*event.msg, event.ts_ns), ("WARN", "slow", 5));
+        assert_eq!(Event::of_line("{half", 5).msg, "{half");
+    }
+}

@@ -1,0 +1,322 @@
+//! Lines cut out of a stream of bytes, in whichever encoding, each with the position after it.
+//!
+//! A line that is longer than its bound comes in parts, so that nothing of it is lost and no more of it
+//! is held.
+
+use bytes::{Buf as _, BytesMut};
+use keld_config::{ByteOrder, Text};
+use regex::Regex;
+
+/// How letters are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Encoding {
+    /// UTF-8, and Windows-1252 in the lines that are none.
+    Narrow,
+    /// UTF-16.
+    Wide(ByteOrder),
+}
+
+impl Encoding {
+    /// What the first bytes of a file say, and how many of them are a mark.
+    pub fn of_head(head: &[u8]) -> (Self, usize) {
+        match ByteOrder::of_head(head) {
+            Some((order, mark)) => (Self::Wide(order), mark),
+            None if head.starts_with(&keld_config::UTF_8_MARK) => (Self::Narrow, 3),
+            None => (Self::Narrow, 0),
+        }
+    }
+
+    const fn width(self) -> usize {
+        match self {
+            Self::Narrow => 1,
+            Self::Wide(_) => 2,
+        }
+    }
+
+    /// Where the first line's end begins.
+    fn end(self, bytes: &[u8]) -> Option<usize> {
+        match self {
+            Self::Narrow => memchr::memchr(b'\n', bytes),
+            Self::Wide(order) => {
+                let (units, _) = bytes.as_chunks::<2>();
+                units.iter().position(|unit| order.unit(*unit) == 0x0a).map(|at| at * 2)
+            }
+        }
+    }
+
+    /// The last place up to `length` where no letter is cut.
+    fn boundary(self, bytes: &[u8], length: usize) -> usize {
+        match self {
+            Self::Narrow => {
+                let is_inner = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
+                (length.saturating_sub(3)..=length).rev().find(|at| !is_inner(at)).unwrap_or(length)
+            }
+            Self::Wide(order) => {
+                let length = length & !1;
+                let last =
+                    bytes.get(length.saturating_sub(2)..length).and_then(|it| it.first_chunk());
+                let is_half =
+                    last.is_some_and(|unit| (0xd800..0xdc00).contains(&order.unit(*unit)));
+                if is_half { length - 2 } else { length }
+            }
+        }
+    }
+
+    fn decode(self, bytes: &[u8]) -> (String, bool) {
+        match self {
+            Self::Narrow => {
+                let Text { text, guessed_lines } = Text::of_bytes(bytes.to_vec());
+                (text, !guessed_lines.is_empty())
+            }
+            Self::Wide(order) => {
+                let (units, _) = bytes.as_chunks::<2>();
+                let letters = char::decode_utf16(units.iter().map(|unit| order.unit(*unit)));
+                let mut is_guessed = false;
+                let text = letters.map(|letter| {
+                    is_guessed |= letter.is_err();
+                    letter.unwrap_or(char::REPLACEMENT_CHARACTER)
+                });
+                (text.collect(), is_guessed)
+            }
+        }
+    }
+}
+
+/// A line, several that belong together, or a part of one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Piece {
+    /// Without the line's end.
+    pub text: String,
+    /// The position after it.
+    pub end: u64,
+    /// Some letter was none in the encoding.
+    pub is_guessed: bool,
+    /// Which part of a line that was too long, from 1 on; 0 for a whole one.
+    pub part: u32,
+}
+
+/// Cuts lines out of what is pushed.
+#[derive(Debug)]
+pub struct Cutter {
+    encoding: Encoding,
+    bytes_max: usize,
+    pending: BytesMut,
+    /// So much of `pending` has no line's end.
+    searched: usize,
+    /// Where `pending` begins.
+    position: u64,
+    /// Parts given of the line that is being read.
+    parts: u32,
+}
+
+impl Cutter {
+    /// Begins at a position, where a line does.
+    pub fn new(position: u64, encoding: Encoding, bytes_max: usize) -> Self {
+        let pending = BytesMut::new();
+        Self { encoding, bytes_max: bytes_max.max(8), pending, searched: 0, position, parts: 0 }
+    }
+
+    /// Where the next bytes are expected.
+    pub fn position(&self) -> u64 {
+        self.position + self.pending.len() as u64
+    }
+
+    /// Takes the next bytes.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.pending.extend_from_slice(bytes);
+    }
+
+    /// The next line that is whole, or too long.
+    pub fn next_piece(&mut self) -> Option<Piece> {
+        // With room for the end of a line that is just short enough.
+        let limit = self.bytes_max + self.encoding.width();
+        let window = self.pending.len().min(limit);
+        let found =
+            self.pending.get(self.searched..window).and_then(|left| self.encoding.end(left));
+        if let Some(at) = found {
+            return Some(self.cut(self.searched + at, self.encoding.width()));
+        }
+        if self.pending.len() >= limit {
+            self.parts += 1;
+            let length = self.encoding.boundary(&self.pending, self.bytes_max);
+            return Some(self.cut(length, 0));
+        }
+        self.searched = window - window % self.encoding.width();
+        None
+    }
+
+    /// What is there without a line's end, once nothing more comes.
+    pub fn rest(&mut self) -> Option<Piece> {
+        if self.pending.is_empty() {
+            return None;
+        }
+        self.parts += u32::from(self.parts > 0);
+        let rest = self.cut(self.pending.len(), 0);
+        self.parts = 0;
+        Some(rest)
+    }
+
+    fn cut(&mut self, length: usize, end: usize) -> Piece {
+        let bytes = self.pending.split_to(length);
+        self.pending.advance(end);
+        self.position += (length + end) as u64;
+        self.searched = 0;
+        let (mut text, is_guessed) = self.encoding.decode(&bytes);
+        if end > 0 && text.ends_with('\r') {
+            text.pop();
+        }
+        // The last part is the one with the line's end.
+        let part = if end > 0 && self.parts > 0 { self.parts + 1 } else { self.parts };
+        if end > 0 {
+            self.parts = 0;
+        }
+        Piece { text, end: self.position, is_guessed, part }
+    }
+}
+
+/// With which lines something new begins.
+#[derive(Clone, Debug)]
+pub enum Begins {
+    /// With each.
+    Each,
+    /// With those that are not indented, as the traces of Java and Python are.
+    Unindented,
+    /// With those that match.
+    Matching(Regex),
+}
+
+impl Begins {
+    fn is_begun_by(&self, line: &str) -> bool {
+        match self {
+            Self::Each => true,
+            Self::Unindented => {
+                !line.is_empty()
+                    && !line.starts_with([' ', '\t'])
+                    && !line.starts_with("Caused by: ")
+                    && !line.starts_with("Traceback (")
+            }
+            Self::Matching(pattern) => pattern.is_match(line),
+        }
+    }
+}
+
+/// Joins lines that belong together.
+#[derive(Debug)]
+pub struct Joiner {
+    begins: Begins,
+    bytes_max: usize,
+    held: Option<Piece>,
+}
+
+impl Joiner {
+    /// Nothing that it joins is longer than `bytes_max`.
+    pub fn new(begins: Begins, bytes_max: usize) -> Self {
+        Self { begins, bytes_max, held: None }
+    }
+
+    /// Takes a line, and gives what is whole by that.
+    pub fn push(&mut self, piece: Piece) -> Option<Piece> {
+        if matches!(self.begins, Begins::Each) {
+            return Some(piece);
+        }
+        match &mut self.held {
+            Some(held)
+                if piece.part == 0
+                    && held.part == 0
+                    && held.text.len() + piece.text.len() < self.bytes_max
+                    && !self.begins.is_begun_by(&piece.text) =>
+            {
+                held.text.push('\n');
+                held.text.push_str(&piece.text);
+                held.end = piece.end;
+                held.is_guessed |= piece.is_guessed;
+                None
+            }
+            held => held.replace(piece),
+        }
+    }
+
+    /// What may still go on, once nothing has come for a while.
+    pub fn take(&mut self) -> Option<Piece> {
+        self.held.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pieces(cutter: &mut Cutter, bytes: &[u8], chunk: usize) -> Vec<(String, u64, u32)> {
+        let mut found = Vec::new();
+        for chunk in bytes.chunks(chunk) {
+            cutter.push(chunk);
+            while let Some(piece) = cutter.next_piece() {
+                found.push((piece.text, piece.end, piece.part));
+            }
+        }
+        found
+    }
+
+    #[test]
+    fn lines_are_cut_however_their_bytes_come() {
+        let text = "one\r\nzażółć 😀\n\nhalf";
+        let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (encoding, bytes) in [
+            (Encoding::Narrow, text.as_bytes().to_vec()),
+            (Encoding::Wide(ByteOrder::Little), wide),
+        ] {
+            for chunk in 1..9 {
+                let mut cutter = Cutter::new(100, encoding, 1000);
+                let found = pieces(&mut cutter, &bytes, chunk);
+                let texts: Vec<&str> = found.iter().map(|(text, ..)| &**text).collect();
+                assert_eq!(texts, ["one", "zażółć 😀", ""], "{encoding:?} by {chunk}");
+                assert_eq!(cutter.position(), 100 + bytes.len() as u64);
+                let rest = cutter.rest().expect("half a line");
+                assert_eq!((&*rest.text, rest.end), ("half", 100 + bytes.len() as u64));
+            }
+        }
+    }
+
+    #[test]
+    fn long_lines_come_in_parts_and_no_letter_is_cut() {
+        let line = "ż😀".repeat(9);
+        let wide: Vec<u8> = line.encode_utf16().chain([10]).flat_map(u16::to_be_bytes).collect();
+        let narrow = format!("{line}\n").into_bytes();
+        for (encoding, bytes) in
+            [(Encoding::Narrow, narrow), (Encoding::Wide(ByteOrder::Big), wide)]
+        {
+            let mut cutter = Cutter::new(0, encoding, 11);
+            let found = pieces(&mut cutter, &[&bytes[..], &bytes[..]].concat(), 1000);
+            let joined: String = found.iter().map(|(text, ..)| &**text).collect();
+            assert_eq!(joined, line.repeat(2), "{encoding:?}");
+            let parts: Vec<u32> = found.iter().map(|(.., part)| *part).collect();
+            assert_eq!(parts[..parts.len() / 2], parts[parts.len() / 2..]);
+            assert_eq!((parts[0], parts[1]), (1, 2));
+        }
+    }
+
+    #[test]
+    fn another_encoding_is_read_and_told() {
+        let mut cutter = Cutter::new(0, Encoding::Narrow, 100);
+        cutter.push(b"Jos\xe9\n");
+        let piece = cutter.next_piece().expect("a line");
+        assert_eq!((&*piece.text, piece.is_guessed), ("José", true));
+        assert_eq!(Encoding::of_head(b"\xff\xfea\0"), (Encoding::Wide(ByteOrder::Little), 2));
+        assert_eq!(Encoding::of_head(b"\xef\xbb\xbfa"), (Encoding::Narrow, 3));
+    }
+
+    #[test]
+    fn traces_stay_with_their_first_line() {
+        let mut joiner = Joiner::new(Begins::Unindented, 1000);
+        let lines = ["ERROR x", "java.lang.E: y", "\tat a", "Caused by: z", "\tat b", "INFO"];
+        let mut found = Vec::new();
+        for (at, line) in lines.iter().enumerate() {
+            let piece = Piece { text: (*line).to_owned(), end: at as u64, ..Piece::default() };
+            found.extend(joiner.push(piece));
+        }
+        found.extend(joiner.take());
+        let texts: Vec<&str> = found.iter().map(|piece| &*piece.text).collect();
+        assert_eq!(texts, ["ERROR x", "java.lang.E: y\n\tat a\nCaused by: z\n\tat b", "INFO"]);
+        assert_eq!(found[1].end, 4);
+    }
+}

@@ -1,0 +1,317 @@
+//! Logs as OpenTelemetry's exporters send them (`ExportLogsServiceRequest`), in protobuf or JSON.
+//!
+//! | message | fields that are read |
+//! |---|---|
+//! | request | 1 resource logs |
+//! | resource logs | 1 resource (1 attributes), 2 scope logs |
+//! | scope logs | 1 scope (1 name), 2 records |
+//! | record | 1 time, 2 severity number, 3 severity text, 5 body, 6 attributes, 9 trace, 10 span, 11 observed time, 12 event name |
+//! | value | 1 text, 2 boolean, 3 whole number, 4 real number, 5 list (1 values), 6 object (1 attributes), 7 bytes |
+
+use keld_schemas::base64;
+use keld_schemas::protobuf::wire::{Malformed, Raw, fields};
+use serde_json::{Map, Value};
+
+use crate::event::Event;
+use crate::level::Level;
+
+/// Values within values: more than anybody sends, and a bound on the stack.
+const DEPTH_MAX: usize = 50;
+
+/// Where a record comes from.
+#[derive(Clone, Default)]
+struct Origin {
+    service: String,
+    logger: String,
+    attrs: Map<String, Value>,
+}
+
+impl Origin {
+    fn of_resource(mut attrs: Map<String, Value>) -> Self {
+        let service = match attrs.shift_remove("service.name") {
+            Some(Value::String(name)) => name,
+            _ => String::new(),
+        };
+        Self { service, logger: String::new(), attrs }
+    }
+
+    fn event(&self, record: Record, now_ns: i64) -> Event {
+        let mut times = [record.time_ns, record.observed_ns].into_iter();
+        let mut attrs = self.attrs.clone();
+        attrs.extend(record.attrs);
+        if !record.name.is_empty() {
+            attrs.insert("event.name".to_owned(), record.name.into());
+        }
+        let level = match Level::of_name(&record.level) {
+            None if record.level.is_empty() => {
+                Level::of_open_telemetry(record.number).map_or("", Level::name).to_owned()
+            }
+            _ => record.level,
+        };
+        let msg = match record.body {
+            Value::Null => String::new(),
+            Value::String(text) => text,
+            other => other.to_string(),
+        };
+        Event {
+            ts_ns: times.find(|time| *time > 0).unwrap_or(now_ns),
+            level,
+            logger: self.logger.clone(),
+            msg,
+            service: self.service.clone(),
+            trace_id: record.trace_id,
+            span_id: record.span_id,
+            attrs,
+        }
+    }
+}
+
+/// A record in either form.
+#[derive(Default)]
+struct Record {
+    time_ns: i64,
+    observed_ns: i64,
+    number: i64,
+    level: String,
+    body: Value,
+    attrs: Map<String, Value>,
+    trace_id: String,
+    span_id: String,
+    name: String,
+}
+
+/// Reads a request in protobuf.
+pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, Malformed> {
+    let mut events = Vec::new();
+    for (_, resource_logs) in of(body, 1)? {
+        let mut origin = Origin::default();
+        for (_, resource) in of(resource_logs, 1)? {
+            origin = Origin::of_resource(attributes(resource, 1, 0)?);
+        }
+        for (_, scope_logs) in of(resource_logs, 2)? {
+            origin.logger = String::new();
+            for (_, scope) in of(scope_logs, 1)? {
+                for (_, name) in of(scope, 1)? {
+                    origin.logger = text(name);
+                }
+            }
+            for (_, bytes) in of(scope_logs, 2)? {
+                events.push(origin.event(record(bytes)?, now_ns));
+            }
+        }
+    }
+    Ok(events)
+}
+
+/// The messages and texts of one field.
+fn of(message: &[u8], number: u32) -> Result<Vec<(u32, &[u8])>, Malformed> {
+    let found = fields(message)?.into_iter().filter(|(field, _)| *field == number);
+    found.map(|(field, raw)| Ok((field, raw.bytes()?))).collect()
+}
+
+fn record(message: &[u8]) -> Result<Record, Malformed> {
+    let mut record = Record::default();
+    let hex = |raw: Raw<'_>| {
+        let bytes = raw.bytes()?;
+        // All zeros stand for none.
+        let is_any = bytes.iter().any(|byte| *byte != 0);
+        Ok(bytes.iter().filter(|_| is_any).map(|byte| format!("{byte:02x}")).collect::<String>())
+    };
+    for (field, raw) in fields(message)? {
+        match field {
+            1 => record.time_ns = fixed(raw)?.cast_signed(),
+            2 => record.number = raw.int()?.into(),
+            3 => record.level = text(raw.bytes()?),
+            5 => record.body = value(raw.bytes()?, 0)?,
+            6 => {
+                let (name, value) = attribute(raw.bytes()?, 0)?;
+                record.attrs.insert(name, value);
+            }
+            9 => record.trace_id = hex(raw)?,
+            10 => record.span_id = hex(raw)?,
+            11 => record.observed_ns = fixed(raw)?.cast_signed(),
+            12 => record.name = text(raw.bytes()?),
+            _ => {}
+        }
+    }
+    Ok(record)
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+fn fixed(raw: Raw<'_>) -> Result<u64, Malformed> {
+    let bytes = raw.bytes()?.try_into().map_err(|_| Malformed)?;
+    Ok(u64::from_le_bytes(bytes))
+}
+
+fn attributes(message: &[u8], number: u32, depth: usize) -> Result<Map<String, Value>, Malformed> {
+    of(message, number)?.into_iter().map(|(_, pair)| attribute(pair, depth)).collect()
+}
+
+fn attribute(pair: &[u8], depth: usize) -> Result<(String, Value), Malformed> {
+    let mut found = (String::new(), Value::Null);
+    for (field, raw) in fields(pair)? {
+        match field {
+            1 => found.0 = text(raw.bytes()?),
+            2 => found.1 = value(raw.bytes()?, depth + 1)?,
+            _ => {}
+        }
+    }
+    Ok(found)
+}
+
+fn value(message: &[u8], depth: usize) -> Result<Value, Malformed> {
+    if depth > DEPTH_MAX {
+        return Err(Malformed);
+    }
+    let mut found = Value::Null;
+    for (field, raw) in fields(message)? {
+        found = match (field, raw) {
+            (1, _) => text(raw.bytes()?).into(),
+            (2, _) => raw.bool()?.into(),
+            (3, Raw::Number(number)) => number.cast_signed().into(),
+            (4, _) => f64::from_bits(fixed(raw)?).into(),
+            (5, _) => {
+                let items = of(raw.bytes()?, 1)?.into_iter();
+                items.map(|(_, item)| value(item, depth + 1)).collect::<Result<Value, _>>()?
+            }
+            (6, _) => attributes(raw.bytes()?, 1, depth + 1)?.into(),
+            (7, _) => base64::encode(raw.bytes()?).into(),
+            _ => continue,
+        };
+    }
+    Ok(found)
+}
+
+/// Reads a request in JSON. The error says what is wrong.
+pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, String> {
+    let request: Value =
+        serde_json::from_slice(body).map_err(|error| format!("the body is no JSON: {error}"))?;
+    if !request["resourceLogs"].is_array() {
+        return Err("the body has no `resourceLogs`, as an exporter's has".to_owned());
+    }
+    let mut events = Vec::new();
+    for resource_logs in items(&request["resourceLogs"]) {
+        let mut origin =
+            Origin::of_resource(plain_object(&resource_logs["resource"]["attributes"]));
+        for scope_logs in items(&resource_logs["scopeLogs"]) {
+            origin.logger = plain_text(&scope_logs["scope"]["name"]);
+            for record in items(&scope_logs["logRecords"]) {
+                let record = Record {
+                    time_ns: plain_number(&record["timeUnixNano"]),
+                    observed_ns: plain_number(&record["observedTimeUnixNano"]),
+                    number: plain_number(&record["severityNumber"]),
+                    level: plain_text(&record["severityText"]),
+                    body: plain(&record["body"]),
+                    attrs: plain_object(&record["attributes"]),
+                    trace_id: plain_text(&record["traceId"]),
+                    span_id: plain_text(&record["spanId"]),
+                    name: plain_text(&record["eventName"]),
+                };
+                events.push(origin.event(record, now_ns));
+            }
+        }
+    }
+    Ok(events)
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn plain_text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+/// JSON has numbers of 64 bits as texts.
+fn plain_number(value: &Value) -> i64 {
+    let of_text = || value.as_str().and_then(|digits| digits.parse().ok());
+    value.as_i64().or_else(of_text).unwrap_or_default()
+}
+
+fn plain_object(pairs: &Value) -> Map<String, Value> {
+    items(pairs).map(|pair| (plain_text(&pair["key"]), plain(&pair["value"]))).collect()
+}
+
+/// `{"stringValue": "a"}` and its like. The reader of JSON bounds how deep they go.
+fn plain(value: &Value) -> Value {
+    let Some((kind, value)) = value.as_object().and_then(|members| members.iter().next()) else {
+        return Value::Null;
+    };
+    match kind.as_str() {
+        "intValue" => plain_number(value).into(),
+        "arrayValue" => items(&value["values"]).map(plain).collect(),
+        "kvlistValue" => plain_object(&value["values"]).into(),
+        _ => value.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A field of protobuf with a length.
+    fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+        let length = u8::try_from(bytes.len()).expect("short");
+        assert!(length < 128);
+        [&[number << 3 | 2, length], bytes].concat()
+    }
+
+    #[test]
+    fn both_forms_say_the_same() {
+        let pair = |name: &str, value: Vec<u8>| {
+            field(6, &[field(1, name.as_bytes()), field(2, &value)].concat())
+        };
+        let list = field(5, &field(1, &field(1, b"x")));
+        let record = [
+            vec![1 << 3 | 1],
+            1_750_766_400_000_000_000_u64.to_le_bytes().to_vec(),
+            vec![2 << 3, 13],
+            field(5, &field(1, b"slow")),
+            pair("n", vec![3 << 3, 7]),
+            pair("l", list),
+            field(9, &[0xab; 16]),
+            field(10, &[0; 8]),
+        ]
+        .concat();
+        let service = [field(1, b"service.name"), field(2, &field(1, b"shop"))].concat();
+        let scope = [field(1, &field(1, b"cart")), field(2, &record)].concat();
+        let binary = field(1, &[field(1, &field(1, &service)), field(2, &scope)].concat());
+        let text = json!({ "resourceLogs": [{
+            "resource": { "attributes": [{ "key": "service.name", "value": { "stringValue": "shop" } }] },
+            "scopeLogs": [{ "scope": { "name": "cart" }, "logRecords": [{
+                "timeUnixNano": "1750766400000000000", "severityNumber": 13,
+                "body": { "stringValue": "slow" }, "traceId": "ab".repeat(16),
+                "attributes": [
+                    { "key": "n", "value": { "intValue": "7" } },
+                    { "key": "l", "value": { "arrayValue": { "values": [{ "stringValue": "x" }] } } }
+                ]
+            }] }]
+        }] });
+        let events = of_protobuf(&binary, 0).expect("protobuf");
+        assert_eq!(events, of_json(text.to_string().as_bytes(), 0).expect("JSON"));
+        assert_eq!(
+            events[0].clone().into_json(),
+            json!({
+                "ts": "2025-06-24T12:00:00.000Z", "level": "warn", "logger": "cart", "msg": "slow",
+                "service": "shop", "trace_id": "ab".repeat(16), "attrs": { "n": 7, "l": ["x"] }
+            })
+        );
+    }
+
+    #[test]
+    fn nonsense_is_refused_and_depth_has_a_bound() {
+        assert!(of_protobuf(b"\x0a\x05ab", 0).is_err());
+        assert!(of_json(b"{}", 0).is_err() && of_json(b"{", 0).is_err());
+        let mut deep = field(1, b"x");
+        for _ in 0..30 {
+            deep = field(5, &field(1, &deep));
+        }
+        assert!(value(&deep, 0).is_ok());
+        assert!(value(&deep, DEPTH_MAX - 10).is_err());
+    }
+}

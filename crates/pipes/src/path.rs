@@ -1,0 +1,206 @@
+//! Places in JSON: `.customer.orders[0]`.
+//!
+//! Names may have dots in them, as those of OpenTelemetry have: where there is no `http` with a
+//! `method` in it, `.http.method` is the member `http.method`.
+
+use serde_json::{Map, Value};
+
+/// See the module's documentation. The empty place is the whole value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Path(Vec<Step>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Step {
+    Field(String),
+    Item(usize),
+}
+
+/// More steps than anybody writes, and a bound on how many names with dots are tried.
+const STEPS_MAX: usize = 16;
+
+impl Path {
+    /// Reads a place; the error says how to write one.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let mut steps = Vec::new();
+        let mut rest = text;
+        while !rest.is_empty() {
+            let wrong = || format!("`{text}` is no path: write .name and [0]");
+            if let Some(item) = rest.strip_prefix('[') {
+                let (index, after) = item.split_once(']').ok_or_else(wrong)?;
+                steps.push(Step::Item(index.parse().map_err(|_| wrong())?));
+                rest = after;
+            } else {
+                let field = rest.strip_prefix('.').ok_or_else(wrong)?;
+                let end = field.find(['.', '[']).unwrap_or(field.len());
+                let (name, after) = field.split_at(end);
+                if name.is_empty() {
+                    return Err(wrong());
+                }
+                steps.push(Step::Field(name.to_owned()));
+                rest = after;
+            }
+        }
+        if steps.len() > STEPS_MAX {
+            return Err(format!("`{text}` has more than {STEPS_MAX} steps"));
+        }
+        Ok(Self(steps))
+    }
+
+    /// What is there.
+    pub(crate) fn get<'a>(&self, value: &'a Value) -> Option<&'a Value> {
+        find(value, &self.0)
+    }
+
+    /// Takes out what is there.
+    pub(crate) fn take(&self, value: &mut Value) -> Option<Value> {
+        let mut steps = located(value, &self.0)?;
+        let last = steps.pop()?;
+        match (last, follow(value, &steps)?) {
+            (Step::Field(name), Value::Object(members)) => members.shift_remove(&name),
+            (Step::Item(index), Value::Array(items)) if index < items.len() => {
+                Some(items.remove(index))
+            }
+            _ => None,
+        }
+    }
+
+    /// Moves what is there to the same place of another object.
+    pub(crate) fn move_to(&self, from: &mut Value, to: &mut Value) -> Result<(), String> {
+        let Some(steps) = located(from, &self.0) else { return Ok(()) };
+        let exact = Self(steps);
+        exact.take(from).map_or(Ok(()), |taken| exact.put(to, taken))
+    }
+
+    /// Whether it leads into a list.
+    pub(crate) fn has_items(&self) -> bool {
+        self.0.iter().any(|step| matches!(step, Step::Item(_)))
+    }
+
+    /// What is there, to be changed.
+    pub(crate) fn get_mut<'a>(&self, value: &'a mut Value) -> Option<&'a mut Value> {
+        let steps = located(value, &self.0)?;
+        follow(value, &steps)
+    }
+
+    /// Puts something there, in objects that are made where they are missing. The error says what is
+    /// in the way.
+    pub(crate) fn put(&self, value: &mut Value, new: Value) -> Result<(), String> {
+        let mut place = value;
+        for step in &self.0 {
+            let in_the_way = |kind: &str| format!("{} is in the way: {kind}", shown(step));
+            if place.is_null() && matches!(step, Step::Field(_)) {
+                *place = Map::new().into();
+            }
+            place = match (step, place) {
+                (Step::Field(name), Value::Object(members)) => {
+                    members.entry(name.clone()).or_insert(Value::Null)
+                }
+                (Step::Item(index), Value::Array(items)) => {
+                    items.get_mut(*index).ok_or_else(|| in_the_way("the list is shorter"))?
+                }
+                (Step::Field(_), _) => return Err(in_the_way("what it would be in is no object")),
+                (Step::Item(_), _) => return Err(in_the_way("what it would be in is no list")),
+            };
+        }
+        *place = new;
+        Ok(())
+    }
+}
+
+fn shown(step: &Step) -> String {
+    match step {
+        Step::Field(name) => format!(".{name}"),
+        Step::Item(index) => format!("[{index}]"),
+    }
+}
+
+/// The members that steps may mean: `a`, `a.b`, and so on, each with the steps that are left.
+fn members(steps: &[Step]) -> impl Iterator<Item = (String, &[Step])> {
+    let mut name = String::new();
+    let fields = steps.iter().enumerate().map_while(|(at, step)| match step {
+        Step::Field(field) => Some((at, field)),
+        Step::Item(_) => None,
+    });
+    fields.map(move |(at, field)| {
+        if at > 0 {
+            name.push('.');
+        }
+        name.push_str(field);
+        (name.clone(), steps.get(at + 1..).unwrap_or_default())
+    })
+}
+
+fn find<'a>(value: &'a Value, steps: &[Step]) -> Option<&'a Value> {
+    match steps.split_first() {
+        None => Some(value),
+        Some((Step::Item(index), rest)) => find(value.get(index)?, rest),
+        Some((Step::Field(name), rest)) => {
+            let object = value.as_object()?;
+            let direct = object.get(name).and_then(|inner| find(inner, rest));
+            direct.or_else(|| {
+                members(steps).skip(1).find_map(|(name, rest)| find(object.get(&name)?, rest))
+            })
+        }
+    }
+}
+
+/// The same place without doubt about names.
+fn located(value: &Value, steps: &[Step]) -> Option<Vec<Step>> {
+    let before = |step: Step, mut rest: Vec<Step>| {
+        rest.insert(0, step);
+        rest
+    };
+    match steps.split_first() {
+        None => Some(Vec::new()),
+        Some((Step::Item(index), rest)) => {
+            located(value.get(index)?, rest).map(|rest| before(Step::Item(*index), rest))
+        }
+        Some((Step::Field(_), _)) => members(steps).find_map(|(name, rest)| {
+            let rest = located(value.get(&name)?, rest)?;
+            Some(before(Step::Field(name), rest))
+        }),
+    }
+}
+
+fn follow<'a>(value: &'a mut Value, steps: &[Step]) -> Option<&'a mut Value> {
+    steps.iter().try_fold(value, |value, step| match step {
+        Step::Field(name) => value.get_mut(name),
+        Step::Item(index) => value.get_mut(index),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn path(text: &str) -> Path {
+        Path::parse(text).expect(text)
+    }
+
+    #[test]
+    fn names_with_dots_are_found_changed_and_taken() {
+        let mut value = json!({ "a": { "b.c": [1, { "d": 2 }] }, "a.x": 3 });
+        assert_eq!(path(".a.b.c[1].d").get(&value), Some(&json!(2)));
+        assert_eq!(path(".a.x").get(&value), Some(&json!(3)));
+        assert_eq!(path(".a.y").get(&value), None);
+        *path(".a.b.c[0]").get_mut(&mut value).expect("there") = json!("one");
+        assert_eq!(path(".a.b.c[1]").take(&mut value), Some(json!({ "d": 2 })));
+        assert_eq!(path(".a.x").take(&mut value), Some(json!(3)));
+        assert_eq!(value, json!({ "a": { "b.c": ["one"] } }));
+        assert_eq!(path(".a.b.c[7]").take(&mut value), None);
+    }
+
+    #[test]
+    fn what_is_missing_on_the_way_is_made_and_nothing_is_replaced() {
+        let mut value = json!({ "a": 1 });
+        path(".b.c").put(&mut value, json!(2)).expect("made");
+        assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
+        let refused = path(".a.b").put(&mut value, json!(2)).expect_err("in the way");
+        assert!(refused.contains(".b is in the way"), "{refused}");
+        assert!(path(".b[0]").put(&mut value, json!(2)).is_err());
+        assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
+        assert!(Path::parse(&".a".repeat(17)).is_err());
+    }
+}

@@ -1,0 +1,431 @@
+//! Changes of PostgreSQL's tables, as its plug-in `pgoutput` tells them (version 1), in Debezium's envelope.
+//!
+//! | message | what it has |
+//! |---|---|
+//! | `B` begin | i64 place of the commit, i64 time, i32 transaction |
+//! | `C` commit | i8, i64 place, i64 end, i64 time |
+//! | `R` relation | i32 id, schema, name, i8 identity, i16 columns: i8 flags (1 key), name, i32 type, i32 modifier |
+//! | `I`, `U`, `D` | i32 relation, then rows: `N` new, `O` old, `K` the old key |
+//! | `T` truncate | i32 relations, i8 options, i32 each |
+//!
+//! A row has i16 columns, each `n` (null), `u` (large, and not changed), or `t` with i32 length and text.
+//! Times are microseconds since 2000.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use keld_schemas::base64;
+use serde_json::Value;
+
+use crate::item::{Item, Payload};
+use crate::time;
+
+/// Microseconds from 1970 to 2000.
+pub const EPOCH_US: i64 = 946_684_800_000_000;
+
+/// What stands where a large value did not change, and so was not sent.
+pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
+
+/// A name of a table, with its schema or without, as SQL has it.
+pub fn quoted(name: &str) -> String {
+    name.split('.').map(identifier).collect::<Vec<_>>().join(".")
+}
+
+/// A single name as SQL has it, dots and all.
+pub(crate) fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// A text as SQL has it.
+pub fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+/// A column of a table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Column {
+    /// Its name.
+    pub name: String,
+    /// The number of its type.
+    pub type_id: u32,
+    /// It is part of the key.
+    pub is_key: bool,
+}
+
+/// A table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Table {
+    /// Its schema.
+    pub schema: String,
+    /// Its name.
+    pub name: String,
+    /// Its columns.
+    pub columns: Vec<Column>,
+}
+
+/// A value as text; `Err` stands for one that was not sent.
+type Cell = Result<Option<String>, ()>;
+
+/// What a message came to.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Told {
+    /// A transaction begins that was committed at this place.
+    Begin(u64),
+    /// It has ended; the next one is behind this place.
+    End(u64),
+    /// A change, as records.
+    Change(Vec<Item>),
+    /// Nothing that changes a table.
+    Nothing,
+}
+
+/// Reads messages one after the other.
+#[derive(Clone, Debug)]
+pub struct Changes {
+    /// What topics and records name the database by.
+    pub name: String,
+    /// The database.
+    pub database: String,
+    tables: BTreeMap<u32, Table>,
+    transaction: u32,
+    place: u64,
+    time_ms: i64,
+}
+
+/// Bytes that are read from the start.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(length)?;
+        self.0 = rest;
+        Some(taken)
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.take(1)?.first().copied()
+    }
+
+    fn short(&mut self) -> Option<u16> {
+        Some(u16::from_be_bytes(self.take(2)?.try_into().ok()?))
+    }
+
+    fn int(&mut self) -> Option<u32> {
+        Some(u32::from_be_bytes(self.take(4)?.try_into().ok()?))
+    }
+
+    fn long(&mut self) -> Option<u64> {
+        Some(u64::from_be_bytes(self.take(8)?.try_into().ok()?))
+    }
+
+    fn text(&mut self) -> Option<String> {
+        let end = self.0.iter().position(|byte| *byte == 0)?;
+        let text = String::from_utf8_lossy(self.take(end)?).into_owned();
+        self.byte()?;
+        Some(text)
+    }
+
+    fn row(&mut self) -> Option<Vec<Cell>> {
+        let count = self.short()?;
+        let cell = |reader: &mut Self| match reader.byte()? {
+            b'n' => Some(Ok(None)),
+            b'u' => Some(Err(())),
+            b't' => {
+                let length = usize::try_from(reader.int()?).ok()?;
+                Some(Ok(Some(String::from_utf8_lossy(reader.take(length)?).into_owned())))
+            }
+            _ => None,
+        };
+        (0..count).map(|_| cell(self)).collect()
+    }
+}
+
+impl Changes {
+    /// Of a database, under a name for topics.
+    pub fn new(name: &str, database: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            database: database.to_owned(),
+            tables: BTreeMap::new(),
+            transaction: 0,
+            place: 0,
+            time_ms: 0,
+        }
+    }
+
+    /// Takes a message, at a time in milliseconds. Nothing if it cannot be read.
+    pub fn take(&mut self, message: &[u8], now_ms: i64) -> Option<Told> {
+        let mut reader = Reader(message);
+        Some(match reader.byte()? {
+            b'B' => {
+                self.place = reader.long()?;
+                let time_us = reader.long()?.cast_signed().saturating_add(EPOCH_US);
+                self.time_ms = time_us / 1000;
+                self.transaction = reader.int()?;
+                Told::Begin(self.place)
+            }
+            b'C' => {
+                reader.take(9)?;
+                Told::End(reader.long()?)
+            }
+            b'R' => {
+                let id = reader.int()?;
+                let (schema, name) = (reader.text()?, reader.text()?);
+                reader.byte()?;
+                let column = |reader: &mut Reader<'_>| {
+                    let is_key = reader.byte()? & 1 == 1;
+                    let (name, type_id) = (reader.text()?, reader.int()?);
+                    reader.int()?;
+                    Some(Column { name, type_id, is_key })
+                };
+                let columns = (0..reader.short()?).map(|_| column(&mut reader));
+                let columns = columns.collect::<Option<_>>()?;
+                self.tables.insert(id, Table { schema, name, columns });
+                Told::Nothing
+            }
+            kind @ (b'I' | b'U' | b'D') => {
+                let table = self.tables.get(&reader.int()?)?;
+                let (mut old, mut new, mut is_whole) = (None, None, false);
+                while !reader.0.is_empty() {
+                    match reader.byte()? {
+                        b'N' => new = Some(reader.row()?),
+                        part @ (b'O' | b'K') => {
+                            is_whole = part == b'O';
+                            old = Some(reader.row()?);
+                        }
+                        _ => return None,
+                    }
+                }
+                let change = Change { of: self, table, is_snapshot: false, now_ms };
+                Told::Change(match (kind, old, new) {
+                    (b'I', _, Some(new)) => vec![change.item("c", None, Some(&new))],
+                    (b'D', Some(old), _) => change.deletion(&old).into(),
+                    (b'U', Some(old), Some(new)) if change.key(&old) != change.key(&new) => {
+                        // Another key is another record.
+                        let deletion = change.deletion(&old);
+                        deletion.into_iter().chain([change.item("c", None, Some(&new))]).collect()
+                    }
+                    (b'U', old, Some(new)) => {
+                        vec![change.item("u", old.as_ref().filter(|_| is_whole), Some(&new))]
+                    }
+                    _ => return None,
+                })
+            }
+            b'T' => {
+                let count = reader.int()?;
+                reader.byte()?;
+                let mut items = Vec::new();
+                for _ in 0..count {
+                    let table = self.tables.get(&reader.int()?)?;
+                    let change = Change { of: self, table, is_snapshot: false, now_ms };
+                    items.push(Item { key: None, ..change.item("t", None, None) });
+                }
+                Told::Change(items)
+            }
+            _ => Told::Nothing,
+        })
+    }
+
+    /// A row as it was when the changes began.
+    pub fn row(&self, table: &Table, row: Vec<Option<String>>, now_ms: i64) -> Item {
+        let row: Vec<Cell> = row.into_iter().map(Ok).collect();
+        Change { of: self, table, is_snapshot: true, now_ms }.item("r", None, Some(&row))
+    }
+}
+
+struct Change<'a> {
+    of: &'a Changes,
+    table: &'a Table,
+    is_snapshot: bool,
+    now_ms: i64,
+}
+
+impl Change<'_> {
+    /// Writes a row, or its key, as an object.
+    fn object(&self, out: &mut Vec<u8>, row: &[Cell], is_key: bool) {
+        let cells = self.table.columns.iter().zip(row);
+        let cells = cells.filter(|(column, _)| !is_key || column.is_key);
+        let mut before = b'{';
+        for (column, cell) in cells {
+            out.push(before);
+            before = b',';
+            text(out, &column.name);
+            out.push(b':');
+            match cell {
+                Ok(None) => out.extend(b"null"),
+                Ok(Some(cell)) => match value(column.type_id, cell) {
+                    Some(value) => json(out, &value),
+                    None => text(out, cell),
+                },
+                Err(()) => text(out, UNCHANGED),
+            }
+        }
+        out.extend(if before == b'{' { &b"{}"[..] } else { b"}" });
+    }
+
+    fn key(&self, row: &[Cell]) -> Option<Bytes> {
+        let has_key = self.table.columns.iter().any(|column| column.is_key);
+        has_key.then(|| {
+            let mut out = Vec::new();
+            self.object(&mut out, row, true);
+            out.into()
+        })
+    }
+
+    /// The change, and what lets compaction forget the key.
+    fn deletion(&self, old: &Vec<Cell>) -> [Item; 2] {
+        let change = self.item("d", Some(old), None);
+        let end = Item { value: Payload::Nothing, ..change.clone() };
+        [change, end]
+    }
+
+    fn item(&self, op: &str, before: Option<&Vec<Cell>>, after: Option<&Vec<Cell>>) -> Item {
+        let Changes { name, database, transaction, place, time_ms, .. } = self.of;
+        let at_ms = if self.is_snapshot { self.now_ms } else { *time_ms };
+        // Written as text at once: most changes go to their topic as they are.
+        let mut out = Vec::with_capacity(512);
+        for (label, row) in [("{\"before\":", before), (",\"after\":", after)] {
+            out.extend(label.as_bytes());
+            match row {
+                Some(row) => self.object(&mut out, row, false),
+                None => out.extend(b"null"),
+            }
+        }
+        let version = concat!("keld-", env!("CARGO_PKG_VERSION"));
+        for (label, value) in [
+            (",\"source\":{\"version\":", version),
+            (",\"connector\":", "postgresql"),
+            (",\"name\":", name),
+            (",\"snapshot\":", if self.is_snapshot { "true" } else { "false" }),
+            (",\"db\":", database),
+            (",\"schema\":", &self.table.schema),
+            (",\"table\":", &self.table.name),
+        ] {
+            out.extend(label.as_bytes());
+            text(&mut out, value);
+        }
+        let place = match self.is_snapshot {
+            true => "\"txId\":null,\"lsn\":null".to_owned(),
+            false => format!("\"txId\":{transaction},\"lsn\":{place}"),
+        };
+        let now_ms = self.now_ms;
+        let end = format!(
+            ",\"ts_ms\":{at_ms},{place}}},\"op\":\"{op}\",\"ts_ms\":{now_ms},\"transaction\":null}}"
+        );
+        out.extend(end.as_bytes());
+        Item {
+            topic: format!("{name}.{}.{}", self.table.schema, self.table.name),
+            key: after.or(before).and_then(|row| self.key(row)),
+            value: Payload::Bytes(out.into()),
+            timestamp_ms: now_ms,
+            ..Item::default()
+        }
+    }
+}
+
+fn text(out: &mut Vec<u8>, text: &str) {
+    // Writing to memory does not fail.
+    serde_json::to_writer(out, text).ok();
+}
+
+fn json(out: &mut Vec<u8>, value: &Value) {
+    serde_json::to_writer(out, value).ok();
+}
+
+/// A value by the number of its type, as Debezium has it with `decimal.handling.mode=string`; nothing where
+/// that is its text.
+fn value(type_id: u32, text: &str) -> Option<Value> {
+    let micros = |text: &str| time::of_text(text).map(|ns| ns / 1000);
+    match type_id {
+        16 => Some((text == "t").into()),
+        20 | 21 | 23 | 26 => text.parse::<i64>().ok().map(Value::from),
+        700 | 701 => text.parse::<f64>().ok().filter(|it| it.is_finite()).map(Value::from),
+        // Days, and microseconds, since 1970.
+        1082 => micros(&format!("{text} 00:00:00")).map(|us| (us / 86_400_000_000).into()),
+        1114 => micros(text).map(Value::from),
+        // With the zone that the connection has: UTC.
+        1184 => time::of_text(text.trim_end_matches("+00")).map(|ns| time::text(ns).into()),
+        17 => text.strip_prefix("\\x").and_then(|digits| {
+            let pair = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+            let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(pair).collect();
+            Some(base64::encode(&bytes?).into())
+        }),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn relation() -> Vec<u8> {
+        let mut bytes = b"R\0\0\0\x07public\0shop\0d\0\x02".to_vec();
+        bytes.extend(b"\x01id\0\0\0\0\x17\xff\xff\xff\xff");
+        bytes.extend(b"\0note\0\0\0\0\x19\xff\xff\xff\xff");
+        bytes
+    }
+
+    fn change(kind: &str, id: &str, note: Option<&str>) -> Vec<u8> {
+        let mut bytes = kind.as_bytes().to_vec();
+        bytes.extend(b"\0\0\0\x07");
+        bytes.push(if kind == "D" { b'K' } else { b'N' });
+        bytes.extend(b"\0\x02t\0\0\0\x01");
+        bytes.extend(id.as_bytes());
+        match note {
+            Some(note) => {
+                bytes.extend(b"t\0\0\0");
+                bytes.push(u8::try_from(note.len()).expect("short"));
+                bytes.extend(note.as_bytes());
+            }
+            None => bytes.push(b'n'),
+        }
+        bytes
+    }
+
+    #[test]
+    fn changes_have_the_envelope_that_consumers_know() {
+        let mut changes = Changes::new("db", "shop");
+        let begin = [&b"B"[..], &[0, 0, 0, 0, 0, 0, 0, 9], &[0; 8], &[0, 0, 0, 5]].concat();
+        assert_eq!(changes.take(&begin, 1), Some(Told::Begin(9)));
+        assert_eq!(changes.take(&relation(), 1), Some(Told::Nothing));
+        let Some(Told::Change(items)) = changes.take(&change("I", "4", Some("hi")), 1) else {
+            panic!("a change")
+        };
+        let value: Value = serde_json::from_str(&items[0].text()).expect("JSON");
+        assert_eq!(value["after"], json!({ "id": 4, "note": "hi" }));
+        assert_eq!((&value["op"], &value["before"]), (&json!("c"), &Value::Null));
+        assert_eq!((&value["source"]["lsn"], &value["source"]["txId"]), (&json!(9), &json!(5)));
+        assert_eq!(
+            (&*items[0].topic, items[0].key.as_deref()),
+            ("db.public.shop", Some(&b"{\"id\":4}"[..]))
+        );
+        let Some(Told::Change(items)) = changes.take(&change("D", "4", None), 1) else {
+            panic!("a change")
+        };
+        assert_eq!((items.len(), &items[1].value), (2, &Payload::Nothing));
+        for length in 0..relation().len() {
+            assert_eq!(changes.take(&relation()[..length], 1), None, "{length}");
+        }
+    }
+
+    #[test]
+    fn values_have_the_types_that_debezium_gives_them() {
+        for (type_id, text, expected) in [
+            (16, "t", json!(true)),
+            (20, "-5", json!(-5)),
+            (701, "1.5", json!(1.5)),
+            (701, "NaN", json!("NaN")),
+            (1700, "19.90", json!("19.90")),
+            (1082, "1970-01-03", json!(2)),
+            (1114, "1970-01-01 00:00:01.5", json!(1_500_000)),
+            (1184, "1970-01-01 00:00:01.5+00", json!("1970-01-01T00:00:01.500Z")),
+            (17, "\\x6869", json!("aGk=")),
+            (1082, "infinity", json!("infinity")),
+            (25, "text", json!("text")),
+        ] {
+            let value = value(type_id, text).unwrap_or_else(|| text.into());
+            assert_eq!(value, expected, "{type_id} {text}");
+        }
+    }
+}

@@ -1,0 +1,407 @@
+//! What is done to items on their way, a line each:
+//!
+//! ```text
+//! filter .level != trace              only these go on
+//! rename .attrs.uid .attrs.user       a member gets another place
+//! project .ts .msg .attrs.user        only these members stay
+//! remove .attrs.password
+//! mask .attrs.card keep 4             ************1234
+//! mask .msg '[0-9]{12,19}'            what matches in a text
+//! key .attrs.user                     the record's key, by which its partition is chosen
+//! enrich customers by .attrs.user as .attrs.customer [or fail]   what a topic has for a key
+//! route payments if .logger ~ '^pay'  the topic; of several that hold the last counts
+//! class critical if .attrs.total > 1000
+//! ```
+//!
+//! Conditions are those of `keld consume --where`.
+
+use std::collections::BTreeMap;
+
+use regex::Regex;
+use serde_json::{Map, Value};
+
+use crate::condition::{Condition, InvalidCondition};
+use crate::instead::instead;
+use crate::item::Item;
+use crate::latest::Latest;
+use crate::path::Path;
+
+/// A step, with the words it was given in.
+#[derive(Clone, Debug)]
+pub struct Step {
+    /// As it stands in the file.
+    pub text: String,
+    action: Action,
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    Filter(Condition),
+    Rename { from: Path, to: Path },
+    Project(Vec<Path>),
+    Remove(Vec<Path>),
+    Mask { path: Path, keep: usize, pattern: Option<Regex> },
+    Key(Path),
+    Enrich { topic: String, key: Path, place: Path, is_needed: bool },
+    Route { topic: String, when: Option<Condition> },
+    Class { name: String, when: Option<Condition> },
+}
+
+/// More steps than anybody writes.
+const STEPS_MAX: usize = 100;
+
+const ACTIONS: [&str; 9] =
+    ["filter", "rename", "project", "remove", "mask", "key", "enrich", "route", "class"];
+
+/// Stands where a letter was masked.
+const MASK: char = '*';
+
+impl Step {
+    /// Reads a step; the error says what to write.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+        let rest = rest.trim();
+        let wrong = |example: &str| format!("`{text}` is no step: write such as `{example}`");
+        let condition =
+            |text: &str| Condition::parse(text, false).map_err(|error| error.to_string());
+        let paths = |example: &str| match rest {
+            "" => Err(wrong(example)),
+            rest => rest.split_whitespace().map(|word| path(word, &wrong(example))).collect(),
+        };
+        let action = match word {
+            "filter" if rest.is_empty() => return Err(wrong("filter .level != trace")),
+            "filter" => Action::Filter(condition(rest)?),
+            "rename" => {
+                let mut paths: Vec<Path> = paths("rename .attrs.uid .attrs.user")?;
+                match (paths.pop(), paths.pop(), paths.pop()) {
+                    (Some(to), Some(from), None) => Action::Rename { from, to },
+                    _ => return Err(wrong("rename .attrs.uid .attrs.user")),
+                }
+            }
+            "project" => {
+                let paths: Vec<Path> = paths("project .ts .msg .attrs.user")?;
+                if paths.iter().any(Path::has_items) {
+                    return Err(format!("`{text}`: only members can stay, not items of lists"));
+                }
+                Action::Project(paths)
+            }
+            "remove" => Action::Remove(paths("remove .attrs.password")?),
+            "mask" => mask(rest, &wrong("mask .attrs.card keep 4"))?,
+            "enrich" => enrich(rest, &wrong("enrich customers by .attrs.user as .customer"))?,
+            "key" => match <[Path; 1]>::try_from(paths("key .attrs.user")?) {
+                Ok([path]) => Action::Key(path),
+                Err(_) => return Err(wrong("key .attrs.user")),
+            },
+            "route" | "class" => {
+                let (name, when) = match rest.split_once(" if ") {
+                    Some((name, when)) => (name.trim(), Some(condition(when)?)),
+                    None => (rest, None),
+                };
+                if name.is_empty() || name.contains(char::is_whitespace) {
+                    let example = "route payments if .logger ~ '^pay'";
+                    return Err(wrong(&example.replacen(
+                        "route payments",
+                        &format!("{word} NAME"),
+                        1,
+                    )));
+                }
+                let name = name.to_owned();
+                match word {
+                    "route" => Action::Route { topic: name, when },
+                    _ => Action::Class { name, when },
+                }
+            }
+            _ => return Err(format!("there is no step `{word}`: {}", instead("", word, &ACTIONS))),
+        };
+        Ok(Self { text: text.to_owned(), action })
+    }
+
+    /// The topic that it may send items to.
+    pub fn topic(&self) -> Option<&str> {
+        match &self.action {
+            Action::Route { topic, .. } => Some(topic),
+            _ => None,
+        }
+    }
+
+    /// The topic in which it looks keys up.
+    pub fn looked_up(&self) -> Option<&str> {
+        match &self.action {
+            Action::Enrich { topic, .. } => Some(topic),
+            _ => None,
+        }
+    }
+
+    /// The class that it may put items into.
+    pub fn class(&self) -> Option<&str> {
+        match &self.action {
+            Action::Class { name, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Does it, with the records that it may look up. False if the item goes no further; the error says
+    /// why it cannot be done.
+    pub fn apply(&self, item: &mut Item, latest: &Latest) -> Result<bool, String> {
+        let holds = |when: &Option<Condition>| when.as_ref().is_none_or(|when| item.is(when));
+        match &self.action {
+            Action::Filter(condition) => return Ok(item.is(condition)),
+            Action::Rename { from, to } => {
+                let value = item.json()?;
+                if let Some(taken) = from.take(value) {
+                    to.put(value, taken)?;
+                }
+            }
+            Action::Project(paths) => {
+                let value = item.json()?;
+                let mut projected = Value::from(Map::new());
+                for path in paths {
+                    path.move_to(value, &mut projected)?;
+                }
+                *value = projected;
+            }
+            Action::Remove(paths) => {
+                let value = item.json()?;
+                for path in paths {
+                    path.take(value);
+                }
+            }
+            Action::Mask { path, keep, pattern } => {
+                if let Some(value) = path.get_mut(item.json()?)
+                    && !value.is_null()
+                {
+                    let text = match &*value {
+                        Value::String(text) => text.clone(),
+                        other => other.to_string(),
+                    };
+                    *value = match pattern {
+                        None => masked(&text, *keep),
+                        Some(pattern) => pattern
+                            .replace_all(&text, |found: &regex::Captures<'_>| {
+                                found.get(0).map_or(String::new(), |it| masked(it.as_str(), *keep))
+                            })
+                            .into_owned(),
+                    }
+                    .into();
+                }
+            }
+            Action::Key(path) => {
+                let key = match path.get(item.json()?) {
+                    None | Some(Value::Null) => None,
+                    Some(Value::String(text)) => Some(text.clone()),
+                    Some(other) => Some(other.to_string()),
+                };
+                item.key = key.map(Into::into);
+            }
+            Action::Enrich { topic, key, place, is_needed } => {
+                let value = item.json()?;
+                let asked = key.get(value).filter(|key| !key.is_null());
+                match asked.and_then(|key| latest.get(topic, key)) {
+                    Some(found) => place.put(value, found)?,
+                    None if *is_needed => {
+                        let key = asked.unwrap_or(&Value::Null);
+                        return Err(format!("topic {topic} has no record of the key {key}"));
+                    }
+                    None => {}
+                }
+            }
+            Action::Route { topic, when } => {
+                if holds(when) {
+                    item.topic.clone_from(topic);
+                }
+            }
+            Action::Class { name, when } => {
+                if holds(when) {
+                    item.class = Some(name.clone());
+                }
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn path(word: &str, wrong: &str) -> Result<Path, String> {
+    if !word.starts_with('.') {
+        return Err(wrong.to_owned());
+    }
+    Path::parse(word.trim_end_matches(','))
+}
+
+/// `TOPIC by .key as .place [or fail]`.
+fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let (words, is_needed) = match &words[..] {
+        [words @ .., "or", "fail"] => (words, true),
+        words => (words, false),
+    };
+    let [topic, "by", key, "as", place] = words else { return Err(wrong.to_owned()) };
+    let (key, place) = (path(key, wrong)?, path(place, wrong)?);
+    Ok(Action::Enrich { topic: (*topic).to_owned(), key, place, is_needed })
+}
+
+/// `.attrs.card [keep N] ['PATTERN']`.
+fn mask(text: &str, wrong: &str) -> Result<Action, String> {
+    let (place, mut rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    let path = path(place, wrong)?;
+    let mut keep = 0;
+    rest = rest.trim();
+    if let Some(after) = rest.strip_prefix("keep ") {
+        let (number, left) =
+            after.trim().split_once(char::is_whitespace).unwrap_or((after.trim(), ""));
+        keep = number.parse().map_err(|_| wrong.to_owned())?;
+        rest = left.trim();
+    }
+    let pattern = match rest {
+        "" => None,
+        quoted => {
+            let inner = quoted.strip_prefix('\'').and_then(|inner| inner.strip_suffix('\''));
+            let text = inner.unwrap_or(quoted);
+            let wrong = |error| InvalidCondition::of_pattern(text, &error).to_string();
+            Some(Regex::new(text).map_err(wrong)?)
+        }
+    };
+    Ok(Action::Mask { path, keep, pattern })
+}
+
+fn masked(text: &str, keep: usize) -> String {
+    let length = text.chars().count();
+    let letters = text.chars().enumerate();
+    letters.map(|(at, letter)| if at + keep < length { MASK } else { letter }).collect()
+}
+
+/// The steps of a file, `step.1` first.
+pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Step>, String> {
+    let mut numbered = BTreeMap::new();
+    for (key, text) in settings {
+        let Some(number) = key.strip_prefix("step.") else { continue };
+        let place: u32 =
+            number.parse().map_err(|_| format!("{key}: write step.1, step.2 and so on"))?;
+        let step = Step::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
+        if numbered.insert(place, step).is_some() {
+            return Err(format!("{key}: there are two steps of this number"));
+        }
+    }
+    if numbered.len() > STEPS_MAX {
+        return Err(format!("there are more than {STEPS_MAX} steps"));
+    }
+    Ok(numbered.into_values().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn item() -> Item {
+        let value = json!({
+            "level": "info", "msg": "card 4111111111111111 refused", "logger": "pay.cards",
+            "attrs": { "card": 41111234, "user": "anna", "http.method": "GET" }
+        });
+        Item::new(value, 0)
+    }
+
+    fn customers() -> Latest {
+        let mut latest = Latest::new(["customers"].into_iter(), 1000);
+        let anna = "{\"city\":\"Gdańsk\"}".as_bytes();
+        latest.put("customers", Some(b"anna"), Some(anna)).expect("room");
+        latest
+    }
+
+    fn after(steps: &[&str]) -> Item {
+        let mut item = item();
+        for step in steps {
+            let step = Step::parse(step).expect(step);
+            assert_eq!(step.apply(&mut item, &customers()), Ok(true), "{}", step.text);
+        }
+        item
+    }
+
+    #[test]
+    fn each_step_does_what_it_says() {
+        let changed = after(&[
+            "filter .level = info and .attrs.user",
+            "rename .attrs.user .who",
+            "mask .attrs.card keep 4",
+            r"mask .msg keep 2 '\d{12,19}'",
+            "remove .logger .attrs.http.method",
+            "key .who",
+            "route payments if .msg ~ refused",
+            "route nowhere if .msg ~ accepted",
+            "class critical",
+        ]);
+        assert_eq!(
+            changed.value,
+            crate::item::Payload::Json(json!({
+                "level": "info", "msg": "card **************11 refused",
+                "attrs": { "card": "****1234" }, "who": "anna"
+            }))
+        );
+        assert_eq!(changed.key.as_deref(), Some(&b"anna"[..]));
+        assert_eq!((&*changed.topic, changed.class.as_deref()), ("payments", Some("critical")));
+        let projected = after(&["project .msg, .attrs.http.method .missing"]);
+        let expected =
+            json!({ "msg": "card 4111111111111111 refused", "attrs": { "http.method": "GET" } });
+        assert_eq!(projected.value, crate::item::Payload::Json(expected));
+        assert_eq!(
+            Step::parse("filter .level = warn").expect("valid").apply(&mut item(), &customers()),
+            Ok(false)
+        );
+    }
+
+    fn item_of(text: &'static str) -> Item {
+        Item { value: crate::item::Payload::Bytes(text.into()), ..Item::default() }
+    }
+
+    #[test]
+    fn what_is_no_json_can_be_filtered_and_nothing_else() {
+        let mut plain = item_of("plain");
+        let apply = |step: &str, item: &mut Item| {
+            Step::parse(step).expect("valid").apply(item, &customers())
+        };
+        assert_eq!(apply("filter value ~ lai", &mut plain), Ok(true));
+        let refused = apply("remove .a", &mut plain);
+        assert!(refused.expect_err("no JSON").starts_with("the value is no JSON: "));
+        assert_eq!(plain, item_of("plain"), "as it came");
+    }
+
+    #[test]
+    fn an_event_gets_what_a_topic_says_of_its_key() {
+        let changed = after(&[
+            "enrich customers by .attrs.user as .attrs.customer",
+            "enrich customers by .attrs.card as .attrs.other",
+            "enrich customers by .attrs.missing as .attrs.other",
+            "project .attrs.customer.city .attrs.other",
+        ]);
+        let expected = json!({ "attrs": { "customer": { "city": "Gdańsk" } } });
+        assert_eq!(changed.value, crate::item::Payload::Json(expected));
+        for (key, told) in [(".attrs.card", "41111234"), (".attrs.missing", "null")] {
+            let step = Step::parse(&format!("enrich customers by {key} as .customer or fail"));
+            let refused = step.expect("valid").apply(&mut item(), &customers());
+            let reason = format!("topic customers has no record of the key {told}");
+            assert_eq!(refused, Err(reason));
+        }
+    }
+
+    #[test]
+    fn what_is_no_step_is_told_with_an_example() {
+        for (text, reason) in [
+            ("fliter .a", "did you mean filter?"),
+            ("filter", "write such as `filter .level != trace`"),
+            ("filter a = 1", "is none of key"),
+            ("rename .a", "write such as `rename"),
+            ("project a", "write such as `project"),
+            ("mask", "write such as `mask"),
+            ("mask .a keep x", "write such as `mask"),
+            ("mask .a (", "is no pattern"),
+            ("route", "write such as `route NAME if"),
+            ("key .a .b", "write such as `key"),
+            ("enrich customers by id as .customer", "write such as `enrich customers by ."),
+            ("enrich customers by .id as .customer or", "write such as `enrich"),
+        ] {
+            let refused = Step::parse(text).expect_err(text);
+            assert!(refused.contains(reason), "{text}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Points in time as texts and numbers have them. Nanoseconds since 1970, UTC.
+
+const SECOND_NS: i64 = 1_000_000_000;
+const DAY_S: i64 = 86_400;
+
+/// `2026-12-24T12:00:00.123Z`, with three, six or nine digits of a second, as it takes.
+pub fn text(ns: i64) -> String {
+    let (seconds, rest) = (ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS));
+    let (year, month, day) = date(seconds.div_euclid(DAY_S));
+    let second = seconds.rem_euclid(DAY_S);
+    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    let fraction = match (rest % 1_000_000, rest % 1000) {
+        (0, _) => format!("{:03}", rest / 1_000_000),
+        (_, 0) => format!("{:06}", rest / 1000),
+        _ => format!("{rest:09}"),
+    };
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction}Z")
+}
+
+/// A whole text as RFC 3339 has it, or its neighbours: a blank for the `T`, a comma, no zone.
+pub fn of_text(text: &str) -> Option<i64> {
+    let text = text.trim();
+    match leading(text) {
+        Some((time, "")) => Some(time),
+        Some(_) => None,
+        None => {
+            text.parse::<i64>().ok().map(of_whole).or_else(|| text.parse().ok().and_then(of_real))
+        }
+    }
+}
+
+/// A date and a time of day at the start of a text, and what follows them.
+pub fn leading(text: &str) -> Option<(i64, &str)> {
+    let bytes = text.as_bytes();
+    for (at, wanted) in b"0000-00-00T00:00:00".iter().enumerate() {
+        let byte = bytes.get(at)?;
+        let fits = match wanted {
+            b'0' => byte.is_ascii_digit(),
+            b'T' => matches!(byte, b'T' | b't' | b' '),
+            other => byte == other,
+        };
+        if !fits {
+            return None;
+        }
+    }
+    let number = |from: usize, to: usize| text.get(from..to)?.parse::<i64>().ok();
+    let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
+    let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
+    let days = days(year, month, day);
+    // A 60th second is a leap second.
+    if date(days) != (year, month, day) || hour > 23 || minute > 59 || second > 60 {
+        return None;
+    }
+    let mut rest = text.get(19..)?;
+    let mut fraction = 0;
+    if let Some(after) = rest.strip_prefix(['.', ',']) {
+        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
+        let nine = after.bytes().take(digits).chain([b'0'; 9]).take(9);
+        fraction = nine.fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
+        rest = after.get(digits..)?;
+    }
+    let (offset, rest) = zone(rest);
+    let seconds = days * DAY_S + hour * 3600 + minute * 60 + second - offset;
+    Some((seconds.checked_mul(SECOND_NS)?.checked_add(fraction)?, rest))
+}
+
+/// `Z`, `+02:00` or `+0200` right after the time, in seconds; none means UTC.
+fn zone(text: &str) -> (i64, &str) {
+    if let Some(rest) = text.strip_prefix(['Z', 'z']) {
+        return (0, rest);
+    }
+    let bytes = text.as_bytes();
+    let sign = match bytes.first() {
+        Some(b'+') => 1,
+        Some(b'-') => -1,
+        _ => return (0, text),
+    };
+    let minutes = if bytes.get(3) == Some(&b':') { 4 } else { 3 };
+    let pair = |at: usize| {
+        let digits = text.get(at..at + 2)?;
+        digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse::<i64>().ok())?
+    };
+    match (pair(1), pair(minutes)) {
+        (Some(hours), Some(more)) => {
+            (sign * (hours * 3600 + more * 60), text.get(minutes + 2..).unwrap_or_default())
+        }
+        _ => (0, text),
+    }
+}
+
+/// A number of seconds, milli-, micro- or nanoseconds since 1970. Its size tells which, as nobody logs
+/// what happened in 1970, or after 2286.
+pub fn of_whole(number: i64) -> i64 {
+    let unit = match number.unsigned_abs() {
+        ..10_000_000_000 => SECOND_NS,
+        10_000_000_000..10_000_000_000_000 => 1_000_000,
+        10_000_000_000_000..10_000_000_000_000_000 => 1000,
+        _ => 1,
+    };
+    number.saturating_mul(unit)
+}
+
+/// The same with a fraction, as Python has it.
+pub fn of_real(number: f64) -> Option<i64> {
+    let seconds = match number.abs() {
+        size if size < 1e10 => number,
+        size if size < 1e13 => number / 1e3,
+        size if size < 1e16 => number / 1e6,
+        _ => return None,
+    };
+    // Such numbers have no more digits, and the cast cannot cut: 10¹⁶ is the most.
+    Some(((seconds * 1e6).round() as i64).saturating_mul(1000))
+}
+
+/// Days since 1970-01-01 of a date; a wrong month or day gives those of another date.
+fn days(year: i64, month: i64, day: i64) -> i64 {
+    // Years begin in March here, so that a leap day is their last.
+    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
+    let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
+    let year_days = 365 * of_era + of_era / 4 - of_era / 100;
+    era * 146_097 + year_days + (153 * month + 2) / 5 + day - 1 - 719_468
+}
+
+fn date(days: i64) -> (i64, i64, i64) {
+    let days = days + 719_468;
+    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let day = day - (153 * month + 2) / 5 + 1;
+    let month = if month < 10 { month + 3 } else { month - 9 };
+    (era * 400 + year + i64::from(month <= 2), month, day)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2025-06-24T12:00:00Z
+    const NOON: i64 = 1_750_766_400 * SECOND_NS;
+
+    #[test]
+    fn times_are_read_in_all_their_forms() {
+        for (written, expected) in [
+            ("2025-06-24T12:00:00Z", NOON),
+            ("2025-06-24 14:00:00+02:00", NOON),
+            ("2025-06-24T07:00:00.5-0500", NOON + SECOND_NS / 2),
+            ("2025-06-24 12:00:00,007", NOON + 7_000_000),
+            ("2025-06-24T12:00:00.123456789123Z", NOON + 123_456_789),
+            ("1750766400", NOON),
+            ("1750766400000", NOON),
+            ("1750766400000000", NOON),
+            ("1750766400000000000", NOON),
+            ("1750766400.25", NOON + SECOND_NS / 4),
+        ] {
+            assert_eq!(of_text(written), Some(expected), "{written}");
+        }
+        for wrong in
+            ["", "noon", "2025-13-01T00:00:00Z", "2025-02-29T00:00:00Z", "9999-01-01T00:00:00Z"]
+        {
+            assert_eq!(of_text(wrong), None, "{wrong}");
+        }
+        assert_eq!(leading("2025-06-24 12:00:00+0é"), Some((NOON, "+0é")));
+    }
+
+    #[test]
+    fn every_day_reads_as_it_is_written() {
+        for day in (-100_000..100_000).step_by(17) {
+            let ns = day * DAY_S * SECOND_NS + 1000;
+            assert_eq!(of_text(&text(ns)), Some(ns), "{}", text(ns));
+        }
+        assert_eq!(text(NOON), "2025-06-24T12:00:00.000Z");
+        assert_eq!(text(-1), "1969-12-31T23:59:59.999999999Z");
+    }
+}

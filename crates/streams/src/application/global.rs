@@ -1,0 +1,80 @@
+//! Keeps the global tables of a process as their topics are: all partitions, from the beginning.
+
+use super::process::Process;
+use super::{ApplicationError, logs};
+use crate::data::BadData;
+use crate::state::GlobalId;
+use keld_client::{Client, ConsumerRecord};
+use keld_transport::timer;
+use keld_types::{IsolationLevel, PartitionIndex, TopicName, TopicPartition};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_millis(500);
+
+/// Reads the tables' topics until the process stops. Tasks wait until it has come to their ends.
+pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), ApplicationError> {
+    let plans = process.layout.plan.globals.iter().enumerate();
+    let tables: BTreeMap<TopicName, GlobalId> =
+        plans.map(|(place, it)| (TopicName::new(&*it.topic), GlobalId(place))).collect();
+    let known = client.refresh_topics(tables.keys().cloned(), false).await?;
+    let mut partitions = Vec::new();
+    for name in tables.keys() {
+        let count = known.topics.get(name).map_or(0, |topic| topic.partitions.len());
+        let indexes = (0..).take(count).map(PartitionIndex::new);
+        partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
+    }
+    let all = partitions.iter().cloned();
+    let mut ends = logs::ends(&client, all, IsolationLevel::ReadCommitted).await?;
+    let mut consumer = logs::reader(&client)?;
+    consumer.assign(partitions)?;
+    while !process.is_stopping() {
+        if !ends.is_empty() {
+            logs::keep_unread(&mut ends, &consumer);
+        }
+        if ends.is_empty() {
+            process.are_globals_there.send_if_modified(|there| !std::mem::replace(there, true));
+        }
+        match consumer.poll(POLL).await {
+            Ok(records) => {
+                for record in &records {
+                    // A registry of schemas may have to answer first; without it no record counts.
+                    while let Err(error) = take(&process, &tables, record) {
+                        if process.is_stopping() {
+                            return Ok(());
+                        }
+                        tracing::warn!(%error, "a global table waits");
+                        let pause = process.settings.client.retry_backoff;
+                        timer::sleep(&*process.env.clock, pause).await;
+                    }
+                }
+            }
+            Err(error) if error.is_retriable() => {
+                tracing::debug!(%error, "global tables are behind");
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Records that are not of the table's types, or have no key, are left out.
+fn take(
+    process: &Process,
+    tables: &BTreeMap<TopicName, GlobalId>,
+    record: &ConsumerRecord,
+) -> Result<(), BadData> {
+    let Some(id) = tables.get(&record.partition.topic) else { return Ok(()) };
+    let Some(key) = &record.key else { return Ok(()) };
+    let value = record.value.as_ref();
+    if let Some(value) = value
+        && !(process.layout.plan.globals[id.0].types.fit)(key, value)?
+    {
+        let (partition, offset) = (&record.partition, record.offset);
+        tracing::warn!(%partition, %offset, "a row of a global table cannot be read");
+        return Ok(());
+    }
+    process.globals.lock(*id).restore(key, value.map(|value| (record.timestamp, &value[..])));
+    Ok(())
+}

@@ -1,0 +1,43 @@
+//! Topics that are read as a whole: from their beginning to where they ended.
+
+use keld_client::{Admin, Client, ClientError, Consumer, ConsumerConfig, OffsetReset, OffsetSpec};
+use keld_types::{IsolationLevel, Offset, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Reads what is committed, from the beginning, unless it is told otherwise.
+pub(super) fn reader(client: &Client) -> Result<Consumer, ClientError> {
+    let config = ConsumerConfig {
+        offset_reset: OffsetReset::Earliest,
+        isolation: IsolationLevel::ReadCommitted,
+        poll_records_max: 10_000,
+        create_topics: false,
+        ..ConsumerConfig::default()
+    };
+    Consumer::new(client, config)
+}
+
+/// Where partitions end. Those that are gone are left out.
+pub(super) async fn ends(
+    client: &Client,
+    partitions: impl Iterator<Item = TopicPartition>,
+    isolation: IsolationLevel,
+) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
+    let wanted = partitions.map(|partition| (partition, OffsetSpec::Latest)).collect();
+    let listed = Admin::new(client.clone()).list_offsets(&wanted, isolation).await?;
+    let end = |(partition, listed): (TopicPartition, keld_client::ApiResult<_>)| {
+        let what = format!("looking up the end of {partition}");
+        let listed: keld_client::ListedOffset =
+            listed.map_err(|error| ClientError::Api { what, error })?;
+        Ok((partition, listed.offset))
+    };
+    listed.into_iter().map(end).collect()
+}
+
+/// Leaves the ends that a reader has not come to yet. What was deleted before them does not come any more.
+pub(super) fn keep_unread(ends: &mut BTreeMap<TopicPartition, Offset>, reader: &Consumer) {
+    let positions = reader.next_offsets();
+    ends.retain(|partition, end| {
+        *end > Offset::ZERO
+            && positions.get(partition).is_none_or(|position| position.offset < *end)
+    });
+}

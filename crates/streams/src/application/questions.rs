@@ -1,0 +1,278 @@
+//! Questions about what an application keeps, answered by the process that has it.
+//!
+//! Whoever has a task says so in the offsets that it commits: where it answers questions. So any process,
+//! and whoever may read the group's offsets, finds the one that knows. Answers are of what was committed
+//! last.
+
+use super::layout::TaskId;
+use super::process::{Found, Process, Question, Wanted};
+use crate::data::{BadData, Data, digits, encode, undigits};
+use crate::state::{GlobalId, StoreId};
+use crate::store::{KEYS_END, Kind, Raw, window_key, window_of};
+use keld_client::{Admin, Client, ClientError, parse_addresses, partition_for_key};
+use keld_config::SslOptions;
+use keld_env::Env;
+use keld_transport::https::{Endpoint, Request};
+use keld_transport::timer;
+use keld_types::{GroupId, TopicPartition};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// How long another process may take to answer, or a thread of this one.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The largest answer of another process that is read.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// Why a question has no answer.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum QuestionError {
+    /// The topology has no such state.
+    #[error("no step keeps a state as `{0}`")]
+    Unknown(String),
+    /// The key, or what was found, is not of the types that were asked with.
+    #[error(transparent)]
+    Data(#[from] BadData),
+    /// The state moves, or is restored, or the process that has it answers no questions.
+    #[error("{0}: ask again in a moment")]
+    NotNow(String),
+    /// The cluster does not say who has it.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+/// What keeps a state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Kept {
+    Store(StoreId),
+    Global(GlobalId),
+}
+
+/// Asks in a process's name.
+#[derive(Clone, Debug)]
+pub(super) struct Asker {
+    pub(super) process: Arc<Process>,
+    pub(super) client: Client,
+}
+
+impl Asker {
+    pub(super) fn find(&self, name: &str) -> Result<Kept, QuestionError> {
+        let plan = &self.process.layout.plan;
+        let store = plan.stores.iter().position(|store| store.name == name);
+        let global = || plan.globals.iter().position(|global| global.topic == name);
+        let store = store.map(|place| Kept::Store(StoreId(place)));
+        let found = store.or_else(|| global().map(|place| Kept::Global(GlobalId(place))));
+        found.ok_or_else(|| QuestionError::Unknown(name.to_owned()))
+    }
+
+    /// What a key has.
+    pub(super) async fn get(&self, kept: Kept, key: &[u8]) -> Result<Option<Raw>, QuestionError> {
+        let found = self.ask(kept, Some(key), Wanted::Key(key.to_vec())).await?;
+        Ok(found.into_iter().next().map(|found| found.value))
+    }
+
+    /// What a key has in each of its windows, by their starts; none where the state has no windows.
+    pub(super) async fn windows(
+        &self,
+        kept: Kept,
+        key: &[u8],
+    ) -> Result<Option<Vec<Found>>, QuestionError> {
+        let Kept::Store(store) = kept else { return Ok(None) };
+        let kind = self.process.layout.plan.stores[store.0].shape.kind;
+        let Kind::Windows { .. } = kind else { return Ok(None) };
+        let [from, to] = [(0, 0), (i64::MAX, u32::MAX)]
+            .map(|(start, number)| window_key(key, start, number).to_vec());
+        let length = from.len();
+        let wanted = Wanted::Range { from, to, count_max: usize::MAX };
+        let mut found = self.ask(kept, Some(key), wanted).await?;
+        found.retain(|found| found.key.len() == length);
+        Ok(Some(found))
+    }
+
+    /// Keys from one to another, both included, of all partitions, in the order of their bytes.
+    pub(super) async fn range(
+        &self,
+        kept: Kept,
+        (from, to): (Vec<u8>, Option<Vec<u8>>),
+        count_max: usize,
+    ) -> Result<Vec<Found>, QuestionError> {
+        let to = to.unwrap_or_else(|| KEYS_END.to_vec());
+        let mut found = self.ask(kept, None, Wanted::Range { from, to, count_max }).await?;
+        found.sort_unstable();
+        found.truncate(count_max);
+        Ok(found)
+    }
+
+    /// Asks the tasks that may know: that of a key, or all.
+    async fn ask(
+        &self,
+        kept: Kept,
+        key: Option<&[u8]>,
+        wanted: Wanted,
+    ) -> Result<Vec<Found>, QuestionError> {
+        let store = match kept {
+            Kept::Store(store) => store,
+            Kept::Global(global) => return self.ask_global(global, &wanted),
+        };
+        let layout = &self.process.layout;
+        let name = &layout.plan.stores[store.0].name;
+        let place = layout.place_of(store).ok_or_else(|| QuestionError::Unknown(name.clone()))?;
+        let partitions = layout.places[place].partitions;
+        let partitions = match key.map(|key| partition_for_key(key, partitions)) {
+            Some(one) => one.map(|one| one.get()..one.get() + 1).unwrap_or_default(),
+            None => 0..partitions,
+        };
+        let (mut found, mut elsewhere) = (Vec::new(), Vec::new());
+        for partition in partitions {
+            let task = TaskId { place, partition };
+            match self.ask_here(task, store, wanted.clone()).await {
+                Some(here) => found.extend(here),
+                None => elsewhere.push(task),
+            }
+        }
+        let owners = self.owners(&elsewhere).await?;
+        for task in elsewhere {
+            let owner =
+                owners.get(&task).filter(|owner| self.process.endpoint.get() != Some(owner));
+            let nobody = || {
+                let partition = task.partition;
+                QuestionError::NotNow(format!(
+                    "nobody answers for partition {partition} of `{name}`"
+                ))
+            };
+            let owner = owner.ok_or_else(nobody)?;
+            let path = path_of(store, task.partition, &wanted);
+            let there = fetch(&self.process.env, owner, &path).await.map_err(|error| {
+                QuestionError::NotNow(format!(
+                    "{owner}, which has `{name}`, does not answer ({error})"
+                ))
+            })?;
+            found.extend(there);
+        }
+        Ok(found)
+    }
+
+    /// Asks the thread of this process that has a task; none if no thread has it, or it is not ready.
+    pub(super) async fn ask_here(
+        &self,
+        task: TaskId,
+        store: StoreId,
+        wanted: Wanted,
+    ) -> Option<Vec<Found>> {
+        let (answer, answered) = oneshot::channel();
+        self.process.ask(Question { task, store, wanted, answer });
+        let clock = &*self.process.env.clock;
+        let deadline = clock.monotonic() + PATIENCE;
+        timer::until(clock, deadline, answered).await.ok()?.ok()?
+    }
+
+    fn ask_global(&self, id: GlobalId, wanted: &Wanted) -> Result<Vec<Found>, QuestionError> {
+        let found = wanted.find_in(&mut self.process.globals.lock(id));
+        found.map_err(|error| QuestionError::NotNow(error.to_string()))
+    }
+
+    /// Where those answer who have tasks.
+    async fn owners(&self, tasks: &[TaskId]) -> Result<BTreeMap<TaskId, String>, QuestionError> {
+        let input = |task: &TaskId| {
+            let place = &self.process.layout.places[task.place];
+            place.inputs(task.partition).next().map(|(_, partition)| partition)
+        };
+        let inputs: BTreeMap<TopicPartition, TaskId> =
+            tasks.iter().filter_map(|task| Some((input(task)?, *task))).collect();
+        if inputs.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let partitions: Vec<TopicPartition> = inputs.keys().cloned().collect();
+        let group = GroupId::new(&*self.process.settings.application);
+        let admin = Admin::new(self.client.clone());
+        let committed = admin.list_group_offsets(&group, Some(&partitions)).await?;
+        let owners = committed.into_iter().filter_map(|(partition, offset)| {
+            let owner = offset.ok()?.metadata;
+            Some((*inputs.get(&partition)?, Some(owner).filter(|owner| !owner.is_empty())?))
+        });
+        Ok(owners.collect())
+    }
+}
+
+/// What a process of the application asks another: about one store and partition.
+fn path_of(store: StoreId, partition: i32, wanted: &Wanted) -> String {
+    match wanted {
+        Wanted::Key(key) => format!("/tasks/{}/{partition}?key={}", store.0, digits(key)),
+        Wanted::Range { from, to, count_max } => {
+            let (from, to) = (digits(from), digits(to));
+            format!("/tasks/{}/{partition}?from={from}&to={to}&count={count_max}", store.0)
+        }
+    }
+}
+
+/// Asks another process.
+async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<Found>> {
+    let at = parse_addresses(owner).map_err(io::Error::other)?;
+    let at = at.first().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let endpoint = Endpoint::new(env, &format!("http://{at}{path}"), &SslOptions::default());
+    let request = Request {
+        method: "GET",
+        head: "",
+        body: &[],
+        answer_bytes_max: ANSWER_BYTES_MAX,
+        timeout: PATIENCE,
+    };
+    let answer = endpoint.map_err(io::Error::other)?.ask(request).await;
+    let answer = answer.map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => {
+            io::Error::other(format!("{error}; fewer keys at once have a shorter answer"))
+        }
+        _ => error,
+    })?;
+    if answer.status != 200 {
+        return Err(io::Error::other(format!("it says {}", answer.status)));
+    }
+    let found: Vec<(String, String)> = serde_json::from_slice(&answer.body)?;
+    let read = |(key, value): (String, String)| {
+        let (key, value) = (undigits(&key)?, undigits(&value)?);
+        Some(Found { key: Raw::from_vec(key), value: Raw::from_vec(value) })
+    };
+    let found: Option<Vec<Found>> = found.into_iter().map(read).collect();
+    found.ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// The questions of a program that has the application, with types.
+impl Asker {
+    pub(super) async fn get_as<K: Data, V: Data>(
+        self,
+        name: String,
+        key: K,
+    ) -> Result<Option<V>, QuestionError> {
+        let found = self.get(self.find(&name)?, &encode(&key)?).await?;
+        Ok(found.map(|value| V::read(&value)).transpose()?)
+    }
+
+    pub(super) async fn windows_as<K: Data, V: Data>(
+        self,
+        name: String,
+        key: K,
+    ) -> Result<Vec<(i64, V)>, QuestionError> {
+        let found = self.windows(self.find(&name)?, &encode(&key)?).await?;
+        let found = found.ok_or_else(|| BadData::new(format!("`{name}` has no windows")))?;
+        let read = |found: Found| {
+            let start = window_of(&found.key).map_or(0, |(_, start)| start);
+            Ok((start, V::read(&found.value)?))
+        };
+        found.into_iter().map(read).collect()
+    }
+
+    pub(super) async fn range_as<K: Data, V: Data>(
+        self,
+        name: String,
+        keys: (K, K),
+        count_max: usize,
+    ) -> Result<Vec<(K, V)>, QuestionError> {
+        let keys = (encode(&keys.0)?, Some(encode(&keys.1)?));
+        let found = self.range(self.find(&name)?, keys, count_max).await?;
+        let read = |found: Found| Ok((K::read(&found.key)?, V::read(&found.value)?));
+        found.into_iter().map(read).collect()
+    }
+}

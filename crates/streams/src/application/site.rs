@@ -1,0 +1,222 @@
+//! What an application tells over HTTP: its state, how far it is, and what it does.
+//!
+//! | path | answer |
+//! |---|---|
+//! | `/` | the topology, as text |
+//! | `/state` | the names of what is kept |
+//! | `/state/NAME/KEY` | what a key has, as JSON; in windows, a list of them |
+//! | `/state/NAME?from=&to=&count=` | keys and what they have, in the order of their bytes |
+//! | `/metrics` | counts for Prometheus |
+//! | `/tasks/...` | what processes of the application ask each other |
+
+use super::ApplicationError;
+use super::layout::{Place, TaskId};
+use super::process::{Found, Wanted};
+use super::questions::{Asker, Kept, QuestionError};
+use crate::data::{BadData, digits, undigits};
+use crate::plan::Types;
+use crate::state::StoreId;
+use axum::Router;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Json, Response};
+use axum::routing::get;
+use keld_config::{HostPort, HttpConfig, HttpListener};
+use keld_env::Address;
+use keld_http::{OPEN_METRICS_TYPE, Site, serve};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+/// Keys in one answer, unless somebody asks for fewer.
+const COUNT_MAX: usize = 1_000;
+
+type Asked = Query<BTreeMap<String, String>>;
+
+/// Listens, and gives where.
+pub(super) async fn open(asker: Asker, at: &Address) -> Result<String, ApplicationError> {
+    let env = asker.process.env.clone();
+    let routes = Router::new()
+        .route("/", get(topology))
+        .route("/state", get(names))
+        .route("/state/{name}", get(range))
+        .route("/state/{name}/{key}", get(one))
+        .route("/tasks/{store}/{partition}", get(task))
+        .route("/metrics", get(metrics))
+        .with_state(asker);
+    let host_port = HostPort { host: at.host.clone(), port: at.port };
+    let listeners = vec![HttpListener { at: host_port, ssl: None }];
+    let config = HttpConfig { listeners, explicit: true };
+    let site = Site { name: "answers about the state", option: "serve_at", routes };
+    let listening = serve(&env, &config, site).await;
+    let listening = listening.map_err(|error| ApplicationError::Listen(error.to_string()))?;
+    let port = listening.first().map_or(at.port, std::net::SocketAddr::port);
+    Ok(Address { host: at.host.clone(), port }.to_string())
+}
+
+impl IntoResponse for QuestionError {
+    fn into_response(self) -> Response {
+        let status = match &self {
+            Self::Unknown(_) => StatusCode::NOT_FOUND,
+            Self::Data(_) => StatusCode::BAD_REQUEST,
+            Self::NotNow(_) | Self::Client(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, format!("{self}\n")).into_response()
+    }
+}
+
+async fn topology(State(asker): State<Asker>) -> String {
+    asker.process.description.clone()
+}
+
+async fn names(State(asker): State<Asker>) -> Json<Value> {
+    let plan = &asker.process.layout.plan;
+    let stores = plan.stores.iter().map(|store| &store.name);
+    let names = stores.chain(plan.globals.iter().map(|global| &global.topic));
+    Json(names.map(|name| Value::from(&**name)).collect())
+}
+
+fn types(asker: &Asker, kept: Kept) -> Types {
+    let plan = &asker.process.layout.plan;
+    match kept {
+        Kept::Store(store) => plan.stores[store.0].types,
+        Kept::Global(global) => plan.globals[global.0].types,
+    }
+}
+
+/// The bytes of a key as people write it: as text, or else as JSON.
+fn key_of(types: Types, text: &str) -> Result<Vec<u8>, BadData> {
+    let as_text = (types.of_key)(&Value::from(text));
+    as_text.or_else(|reason| match serde_json::from_str(text) {
+        Ok(json) => (types.of_key)(&json),
+        Err(_) => Err(reason),
+    })
+}
+
+async fn one(
+    State(asker): State<Asker>,
+    Path((name, text)): Path<(String, String)>,
+) -> Result<Response, QuestionError> {
+    let kept = asker.find(&name)?;
+    let types = types(&asker, kept);
+    let key = key_of(types, &text)?;
+    if let Some(windows) = asker.windows(kept, &key).await? {
+        return Ok(Json(rows(types, windows)?).into_response());
+    }
+    match asker.get(kept, &key).await? {
+        Some(value) => Ok(Json((types.value)(&value)?).into_response()),
+        None => {
+            let what = format!("`{name}` has nothing for `{text}`\n");
+            Ok((StatusCode::NOT_FOUND, what).into_response())
+        }
+    }
+}
+
+fn rows(types: Types, found: Vec<Found>) -> Result<Value, BadData> {
+    let row = |Found { key, value }: Found| {
+        Ok(json!({ "key": (types.key)(&key)?, "value": (types.value)(&value)? }))
+    };
+    found.into_iter().map(row).collect()
+}
+
+fn count_of(asked: &BTreeMap<String, String>) -> Result<usize, BadData> {
+    let count = asked.get("count").map(|count| count.parse::<usize>());
+    count.transpose().map_err(|_| BadData::new("`count` is no number")).map(|it| it.unwrap_or(100))
+}
+
+async fn range(
+    State(asker): State<Asker>,
+    Path(name): Path<String>,
+    Query(asked): Asked,
+) -> Result<Json<Value>, QuestionError> {
+    let kept = asker.find(&name)?;
+    let types = types(&asker, kept);
+    let end = |name: &str| asked.get(name).map(|text| key_of(types, text)).transpose();
+    let (from, to) = (end("from")?.unwrap_or_default(), end("to")?);
+    let found = asker.range(kept, (from, to), count_of(&asked)?.min(COUNT_MAX)).await?;
+    Ok(Json(rows(types, found)?))
+}
+
+/// What another process asks about a task that this one should have.
+async fn task(
+    State(asker): State<Asker>,
+    Path((store, partition)): Path<(usize, i32)>,
+    Query(asked): Asked,
+) -> Result<Json<Vec<(String, String)>>, QuestionError> {
+    let layout = &asker.process.layout;
+    let store = StoreId(store);
+    let is_known = store.0 < layout.plan.stores.len();
+    let place = is_known.then(|| layout.place_of(store)).flatten();
+    let place = place.ok_or_else(|| QuestionError::Unknown(store.0.to_string()))?;
+    let bytes = |name: &str| {
+        let bytes = asked.get(name).and_then(|text| undigits(text));
+        bytes.ok_or_else(|| BadData::new(format_args!("`{name}` is missing or no bytes")))
+    };
+    let wanted = match bytes("key") {
+        Ok(key) => Wanted::Key(key),
+        Err(_) => {
+            let (from, to) = (bytes("from")?, bytes("to")?);
+            Wanted::Range { from, to, count_max: count_of(&asked)? }
+        }
+    };
+    let found = asker.ask_here(TaskId { place, partition }, store, wanted).await;
+    let found = found.ok_or_else(|| QuestionError::NotNow("the task is not here".to_owned()))?;
+    let row = |found: Found| (digits(&found.key), digits(&found.value));
+    Ok(Json(found.into_iter().map(row).collect()))
+}
+
+/// A name as the value of a label.
+fn label(name: &str) -> String {
+    name.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+async fn metrics(State(asker): State<Asker>) -> Response {
+    let process = &asker.process;
+    let counts = process.counts();
+    let mut text = String::new();
+    for (name, help, value) in [
+        ("read", "Records read from topics", counts.read),
+        ("late", "Records that came after their window had closed", counts.late),
+        ("dead", "Records that became dead letters", counts.dead),
+    ] {
+        // Writing to a string does not fail.
+        let _ = write!(
+            text,
+            "# HELP keld_streams_{name}_records {help}.\n# TYPE keld_streams_{name}_records counter\n\
+             keld_streams_{name}_records_total {value}\n"
+        );
+    }
+    text.push_str("# HELP keld_streams_step_records Records that a step has sent on.\n");
+    text.push_str("# TYPE keld_streams_step_records counter\n");
+    let steps = process.steps();
+    let places = &process.layout.places;
+    for (part, place) in (1..).zip(places) {
+        for node in &place.part.nodes {
+            let (number, count) = (node.0 + 1, steps[node.0]);
+            let name = label(&process.layout.plan.nodes[node.0].name);
+            let _ = writeln!(
+                text,
+                "keld_streams_step_records_total{{part=\"{part}\",step=\"{number} {name}\"}} {count}"
+            );
+        }
+    }
+    text.push_str(
+        "# HELP keld_streams_lag_records Records of a partition that the steps of a part have not read yet.\n",
+    );
+    text.push_str("# TYPE keld_streams_lag_records gauge\n");
+    for (partition, lag) in process.lags() {
+        let (topic, index) = (&partition.topic, partition.partition);
+        let reads = |place: &Place| place.topics.iter().any(|(_, name, _)| name == topic);
+        let part = places.iter().position(reads).map_or(0, |place| place + 1);
+        let _ = writeln!(
+            text,
+            "keld_streams_lag_records{{topic=\"{topic}\",partition=\"{index}\",part=\"{part}\"}} {lag}"
+        );
+    }
+    text.push_str("# HELP keld_streams_state_bytes What the state takes in memory.\n");
+    text.push_str("# TYPE keld_streams_state_bytes gauge\n");
+    let _ = writeln!(text, "keld_streams_state_bytes {}", process.state_bytes());
+    text.push_str("# EOF\n");
+    ([(CONTENT_TYPE, OPEN_METRICS_TYPE)], text).into_response()
+}

@@ -1,0 +1,269 @@
+//! Makes what a thread has done last: in the cluster, and on its disk.
+
+use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Trouble, Worker};
+use crate::application::ApplicationError;
+use crate::application::layout::{Layout, TaskId};
+use crate::application::process::Report;
+use crate::plan::Topic;
+use crate::state::Written;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use keld_client::{
+    Admin, Delivery, OffsetAndMetadata, ProducerRecord, TransactionError, TransactionalProducer,
+};
+use keld_transport::timer;
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The transaction that a thread writes in. It begins when there is something to write.
+#[derive(Debug)]
+pub(super) struct Transaction {
+    pub(super) producer: TransactionalProducer,
+    is_open: bool,
+}
+
+impl Transaction {
+    pub(super) fn new(producer: TransactionalProducer) -> Self {
+        Self { producer, is_open: false }
+    }
+
+    fn begin(&mut self) -> Result<(), Trouble> {
+        if !std::mem::replace(&mut self.is_open, true) {
+            self.producer.begin()?;
+        }
+        Ok(())
+    }
+
+    /// Sends what a task has written.
+    pub(super) async fn send(
+        &mut self,
+        layout: &Layout,
+        written: &mut Vec<Written>,
+    ) -> Result<(), Trouble> {
+        if written.is_empty() {
+            return Ok(());
+        }
+        self.begin()?;
+        for Written { sink, key, value, timestamp, headers } in written.drain(..) {
+            let topic: &TopicName = sink.map_or(&layout.dead_letters, |sink| &layout.sinks[sink.0]);
+            let (topic, timestamp) = (topic.clone(), Some(timestamp));
+            let record = ProducerRecord { topic, partition: None, timestamp, key, value, headers };
+            self.producer.send(record).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Worker {
+    /// Makes what was done since the last commit last: what was written, what changed, how far was read.
+    pub(super) async fn commit(&mut self) -> Result<(), Trouble> {
+        let settings = &self.process.settings;
+        self.commit_at = self.process.env.clock.monotonic() + settings.commit_interval;
+        self.tell().await?;
+        let positions = self.consumer.next_offsets();
+        // Where questions are answered, others learn from the offsets who has a task.
+        let endpoint = self.process.endpoint.get().cloned();
+        let mut offsets = BTreeMap::new();
+        for work in self.works.values() {
+            if let Phase::Running(..) = work.phase {
+                let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
+                offsets.extend(work.inputs.progress(position, endpoint.is_some()));
+            }
+        }
+        let is_changed = self.works.values().any(|work| match &work.phase {
+            Phase::Running(task, _) => task.is_changed(),
+            Phase::Restoring(_) => false,
+        });
+        if offsets.is_empty() && !self.transaction.is_open && !is_changed {
+            return Ok(());
+        }
+        self.transaction.begin()?;
+        let logged = self.log_changes().await?;
+        let endpoint = endpoint.unwrap_or_default();
+        let committed = offsets.iter().map(|(partition, offset)| {
+            let offset = OffsetAndMetadata { offset: *offset, metadata: endpoint.clone() };
+            (partition.clone(), offset)
+        });
+        let place = self.place()?;
+        self.transaction.producer.send_offsets(&committed.collect(), &place).await?;
+        self.end(true).await?;
+        self.aborts = 0;
+        for (at, delivery) in logged {
+            let (task, store) = at;
+            let log = self.works.get_mut(&task).and_then(|work| work.logs.get_mut(&store));
+            // Where an answer was lost the offset is not known: the snapshot stays behind for once.
+            if let (Some((_, next)), Some(Ok(last))) = (log, delivery.now_or_never())
+                && last.offset != Offset::NONE
+            {
+                *next = last.offset + 1;
+            }
+        }
+        for work in self.works.values_mut() {
+            work.inputs.commit(&offsets);
+            if let Phase::Running(task, counted) = &mut work.phase {
+                task.commit();
+                self.process.count(std::mem::replace(counted, task.counts()), task.counts());
+                self.process.count_steps(&mut task.state_mut().steps);
+            }
+        }
+        Ok(())
+    }
+
+    /// Has tables tell of their changes that do it at commits only.
+    async fn tell(&mut self) -> Result<(), Trouble> {
+        for work in self.works.values_mut() {
+            let Phase::Running(task, _) = &mut work.phase else { continue };
+            task.tell()?;
+            self.transaction.send(&self.process.layout, task.written()).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes what has changed in the stores to their changelogs; gives the last record of each.
+    async fn log_changes(
+        &mut self,
+    ) -> Result<Vec<((TaskId, crate::state::StoreId), Delivery)>, Trouble> {
+        let mut logged = Vec::new();
+        for (at, work) in &mut self.works {
+            let Phase::Running(task, _) = &mut work.phase else { continue };
+            for (store, changes) in task.changes()? {
+                if self.process.layout.is_table(store) {
+                    continue;
+                }
+                let mut last = None;
+                for changed in changes {
+                    let (timestamp, value) = changed.now.map(|it| (it.time, it.value)).unzip();
+                    let record = ProducerRecord {
+                        topic: self.process.layout.logs[store.0].clone(),
+                        partition: Some(PartitionIndex::new(at.partition)),
+                        timestamp: timestamp.map(|time| time.max(0)),
+                        key: Some(Bytes::copy_from_slice(&changed.key)),
+                        value: value.map(|value| Bytes::copy_from_slice(&value)),
+                        headers: Vec::new(),
+                    };
+                    last = Some(self.transaction.producer.send(record).await?);
+                }
+                logged.extend(last.map(|last| ((*at, store), last)));
+            }
+        }
+        Ok(logged)
+    }
+
+    /// Ends the transaction, asking until the answer is known.
+    async fn end(&mut self, is_commit: bool) -> Result<(), Trouble> {
+        let mut attempts = 0;
+        loop {
+            let ended = match is_commit {
+                true => self.transaction.producer.commit().await,
+                false => self.transaction.producer.abort().await,
+            };
+            match ended {
+                Err(TransactionError::Unanswered(error)) if attempts < 10 => {
+                    attempts += 1;
+                    tracing::debug!(%error, "the end of a transaction is not known yet");
+                    let pause = self.process.settings.client.retry_backoff;
+                    timer::sleep(&*self.process.env.clock, pause).await;
+                }
+                ended => {
+                    ended?;
+                    self.transaction.is_open = false;
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    /// Takes everything back to the last commit, and reads on from there.
+    pub(super) async fn roll_back(&mut self) -> Result<(), Trouble> {
+        if self.transaction.is_open {
+            self.end(false).await.map_err(Trouble::anew)?;
+        }
+        let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
+        self.works.retain(|_, work| work.is_within(&assigned));
+        for work in self.works.values_mut() {
+            for (partition, offset) in work.inputs.roll_back() {
+                self.consumer.seek(&partition, offset)?;
+            }
+            if let Phase::Running(task, _) = &mut work.phase {
+                task.roll_back();
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes what was read from the application's own topics, now and then.
+    pub(super) fn purge(&mut self) {
+        let now = self.process.env.clock.monotonic();
+        if now < self.purge_at {
+            return;
+        }
+        self.purge_at = now + PURGE_INTERVAL;
+        let read: BTreeMap<TopicPartition, Offset> =
+            self.works.values().flat_map(|work| work.inputs.read_of_own()).collect();
+        if read.is_empty() {
+            return;
+        }
+        let admin = Admin::new(self.client.clone());
+        let task = async move {
+            if let Err(error) = admin.delete_records(&read).await {
+                tracing::debug!(%error, "what was read is not deleted yet");
+            }
+        };
+        self.process.env.spawn.spawn("streams purge", Box::pin(task));
+    }
+
+    /// Writes state to the disk now and then, and leaves to it what memory has no room for. Only right after
+    /// a commit.
+    pub(super) async fn keep_memory(&mut self) -> Result<(), Trouble> {
+        let bytes = |worker: &mut Self| -> usize {
+            let tasks = worker.works.values_mut().filter_map(super::Work::task);
+            tasks.map(|task| task.bytes()).sum()
+        };
+        let (now, bytes_max) = (self.process.env.clock.monotonic(), self.process.bytes_a_thread());
+        let state_bytes = bytes(self);
+        let is_full = state_bytes > bytes_max;
+        if self.process.endpoint.get().is_some() {
+            let partitions = self.consumer.assignment().into_iter();
+            let lags = partitions.filter_map(|it| Some((it.clone(), self.consumer.lag(&it)?)));
+            self.process.report(self.thread, Report { lags: lags.collect(), state_bytes });
+        }
+        if self.process.shelf.is_none() || !is_full && now < self.save_at {
+            return Ok(());
+        }
+        self.save_at = now + SAVE_INTERVAL;
+        self.save(|_| true).await?;
+        // What was asked for since the last time stays at first.
+        for _ in 0..2 {
+            if bytes(self) > bytes_max / 4 * 3 && is_full {
+                let tasks = self.works.values_mut().filter_map(super::Work::task);
+                tasks.for_each(|task| {
+                    task.state_mut().stores.iter_mut().for_each(crate::store::Store::shrink);
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the state of some tasks to the disk. Only right after a commit.
+    pub(super) async fn save(&mut self, of: impl Fn(TaskId) -> bool) -> Result<(), Trouble> {
+        if self.process.shelf.is_none() {
+            return Ok(());
+        }
+        for (_, work) in self.works.iter_mut().filter(|(at, _)| of(**at)) {
+            let Phase::Running(task, _) = &mut work.phase else { continue };
+            for (id, (topic, next)) in &work.logs {
+                let offset = if self.process.layout.is_table(*id) {
+                    let name = self.process.layout.plan.stores[id.0].name.clone();
+                    work.inputs.committed(&Topic::Outside(name)).unwrap_or(*next)
+                } else {
+                    *next
+                };
+                let saved = self.process.save(task.state_mut().store_mut(*id), *topic, offset);
+                saved.await.map_err(|error| {
+                    Trouble::Over(ApplicationError::Directory(error.to_string()))
+                })?;
+            }
+        }
+        Ok(())
+    }
+}

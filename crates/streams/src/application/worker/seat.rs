@@ -1,0 +1,233 @@
+//! A thread's place among those that share the work, by either protocol.
+
+use super::{Trouble, Worker};
+use crate::application::ApplicationError;
+use crate::application::layout::TaskId;
+use crate::application::process::Process;
+use crate::application::settings::GroupProtocol;
+use keld_client::{
+    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
+    OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig, StreamsTasks, TaskIds,
+    parse_addresses,
+};
+use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicPartition};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What is fetched at once, in all and of a partition. The records of one fetch are worked on while the next
+/// is under way, so twice as much is in memory; more at once is not faster.
+const FETCH_BYTES_MAX: i32 = 2 << 20;
+const PARTITION_FETCH_BYTES_MAX: i32 = 256 << 10;
+
+/// How long a task may take to be given up: a commit, and a snapshot of what it keeps.
+const REBALANCE_MAX: Duration = Duration::from_secs(300);
+
+#[derive(Debug)]
+pub(super) enum Seat {
+    /// The consumer is the member.
+    Classic,
+    Streams(StreamsMember),
+}
+
+/// Joins the group, and gives who reads for it.
+pub(super) fn take(
+    process: &Process,
+    client: &Client,
+    thread: usize,
+) -> Result<(Consumer, Seat), ClientError> {
+    let (settings, layout) = (&process.settings, &process.layout);
+    let group = GroupId::new(&*settings.application);
+    let instance_id = settings.instance.as_ref().map(|name| format!("{name}-{thread}"));
+    let config = ConsumerConfig {
+        group: Some(group.clone()),
+        instance_id: instance_id.clone(),
+        assignors: vec![Assignor::Colocated],
+        kin: Some(layout.fingerprint()),
+        auto_commit: false,
+        offset_reset: OffsetReset::Earliest,
+        isolation: IsolationLevel::ReadCommitted,
+        session_timeout: settings.session_timeout,
+        heartbeat_interval: (settings.session_timeout / 3).min(Duration::from_secs(3)),
+        poll_records_max: 2_000,
+        fetch_bytes_max: FETCH_BYTES_MAX,
+        partition_fetch_bytes_max: PARTITION_FETCH_BYTES_MAX,
+        create_topics: false,
+        ..ConsumerConfig::default()
+    };
+    let mut consumer = Consumer::new(client, config)?;
+    if settings.protocol == GroupProtocol::Classic {
+        let topics = layout.places.iter().flat_map(|place| &place.topics);
+        consumer.subscribe(topics.map(|(_, name, _)| name.clone()))?;
+        return Ok((consumer, Seat::Classic));
+    }
+    consumer.assign([])?;
+    let endpoint = process.endpoint.get().and_then(|at| parse_addresses(at).ok()?.pop());
+    let config = StreamsMemberConfig {
+        group,
+        process_id: process.id.clone(),
+        instance_id,
+        endpoint,
+        rebalance_timeout: REBALANCE_MAX,
+        topology: layout.for_broker(),
+    };
+    Ok((consumer, Seat::Streams(StreamsMember::join(client, config))))
+}
+
+fn tasks(ids: &TaskIds) -> BTreeSet<TaskId> {
+    let tasks = ids.iter().filter_map(|(id, partitions)| Some((id.parse().ok()?, partitions)));
+    tasks
+        .flat_map(|(place, partitions): (usize, &Vec<i32>)| {
+            partitions.iter().map(move |partition| TaskId { place, partition: *partition })
+        })
+        .collect()
+}
+
+/// What a refusal of the group means.
+fn refused(error: ClientError) -> Trouble {
+    match error.code() {
+        Some(ErrorCode::INVALID_REQUEST | ErrorCode::STREAMS_INVALID_TOPOLOGY) => {
+            Trouble::Over(ApplicationError::Topics(format!(
+                "another topology has this application id: choose another id, or stop those programs and \
+                 delete the group ({error})"
+            )))
+        }
+        Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH) => {
+            Trouble::Anew(error.to_string())
+        }
+        _ => error.into(),
+    }
+}
+
+impl Worker {
+    /// The member's place, as it commits offsets.
+    pub(super) fn place(&self) -> Result<GroupMetadata, Trouble> {
+        let place = match &self.seat {
+            Seat::Classic => self.consumer.group_metadata(),
+            Seat::Streams(member) => member.metadata(),
+        };
+        place.map_err(|error| Trouble::Again(error.to_string()))
+    }
+
+    /// Takes over a new share of the work, if there is one.
+    pub(super) async fn keep_share(&mut self, records: &[ConsumerRecord]) -> Result<(), Trouble> {
+        let target = match &self.seat {
+            Seat::Classic => {
+                let events = self.consumer.take_events();
+                if !events.is_empty() {
+                    self.reassign(&events, records).await?;
+                    self.note_tasks();
+                }
+                return Ok(());
+            }
+            Seat::Streams(member) => member.take_target(),
+        };
+        match target {
+            None => Ok(()),
+            Some(Err(error)) => Err(refused(error)),
+            Some(Ok(target)) => {
+                self.take_tasks(&target).await?;
+                self.note_tasks();
+                if let Seat::Streams(member) = &self.seat {
+                    member.report(target);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn note_tasks(&self) {
+        self.process.set_home(self.thread, self.works.keys().copied());
+    }
+
+    /// Gives up tasks that others are to have, and begins with new ones and with copies.
+    async fn take_tasks(&mut self, target: &StreamsTasks) -> Result<(), Trouble> {
+        let active = tasks(&target.active);
+        let copies = &tasks(&target.standby) | &tasks(&target.warmup);
+        if self.works.keys().any(|task| !active.contains(task)) {
+            // Nobody gets the tasks before the group hears that they are given up.
+            self.commit().await.map_err(Trouble::anew)?;
+            self.save(|task| !active.contains(&task)).await?;
+        }
+        self.works.retain(|task, _| active.contains(task));
+        self.copies.retain(|task, _| copies.contains(task) || active.contains(task));
+        let process = Arc::clone(&self.process);
+        let place = |task: &TaskId| process.layout.places.get(task.place);
+        let partitions = active.iter().flat_map(|task| {
+            let inputs = place(task).into_iter().flat_map(|place| place.inputs(task.partition));
+            inputs.map(|(_, partition)| partition)
+        });
+        self.consumer.assign(partitions)?;
+        for task in active {
+            if let Some(place) = place(&task).filter(|_| !self.works.contains_key(&task)) {
+                self.begin_task(task, place.inputs(task.partition).collect(), &[]).await?;
+            }
+        }
+        for task in copies {
+            let keeps = place(&task).is_some_and(|place| !place.part.stores.is_empty());
+            if keeps && !self.copies.contains_key(&task) {
+                self.begin_copy(task);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives up what others have, and takes what is new, as the consumer says it.
+    async fn reassign(
+        &mut self,
+        events: &[RebalanceEvent],
+        records: &[ConsumerRecord],
+    ) -> Result<(), Trouble> {
+        let is_lost = events.iter().any(|event| matches!(event, RebalanceEvent::Lost(_)));
+        if is_lost {
+            return Err(Trouble::Anew("the group has missed this member".to_owned()));
+        }
+        let partitions = |of: fn(&RebalanceEvent) -> Option<&Vec<TopicPartition>>| {
+            events.iter().filter_map(of).flatten().collect::<BTreeSet<_>>()
+        };
+        let revoked = partitions(|event| match event {
+            RebalanceEvent::Revoked(partitions) => Some(partitions),
+            _ => None,
+        });
+        let added = partitions(|event| match event {
+            RebalanceEvent::Assigned(partitions) => Some(partitions),
+            _ => None,
+        });
+        if !revoked.is_disjoint(&added) {
+            // Others may have had it in between: what was done of it since the last commit is worth nothing.
+            return Err(Trouble::Anew("a partition was taken away and given back".to_owned()));
+        }
+        let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
+        if events.iter().any(|event| matches!(event, RebalanceEvent::Revoked(_))) {
+            // Nobody gets the partitions before this member joins again.
+            self.commit().await.map_err(Trouble::anew)?;
+            let works = self.works.iter();
+            let given_up = works.filter(|(_, work)| !work.is_within(&assigned));
+            let given_up: BTreeSet<TaskId> = given_up.map(|(task, _)| *task).collect();
+            self.save(|task| given_up.contains(&task)).await?;
+        }
+        self.works.retain(|_, work| work.is_within(&assigned));
+        let process = Arc::clone(&self.process);
+        for (place, part) in process.layout.places.iter().enumerate() {
+            for partition in 0..part.partitions {
+                let task = TaskId { place, partition };
+                if self.works.contains_key(&task) {
+                    continue;
+                }
+                let inputs: Vec<_> = part.inputs(partition).collect();
+                if inputs.iter().all(|(_, partition)| assigned.contains(partition)) {
+                    self.begin_task(task, inputs, records).await?;
+                    continue;
+                }
+                // The rest of the task's partitions is still somebody else's.
+                for (_, partition) in inputs.iter().filter(|(_, it)| assigned.contains(it)) {
+                    if let Some(first) = records.iter().find(|it| it.partition == *partition) {
+                        self.consumer.seek(partition, first.offset)?;
+                    }
+                    self.consumer.pause(std::slice::from_ref(partition))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

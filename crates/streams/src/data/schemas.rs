@@ -1,0 +1,267 @@
+//! Types whose bytes are by a schema that a registry has, as the serializers of other languages write them.
+//!
+//! ```text
+//! 0  4-byte id of the schema  [Protobuf: places of the message in its file]  value
+//! ```
+//!
+//! What was written is read by the schema that it names. Registries are asked once for each schema; the
+//! thread that needs one waits for it.
+
+use super::BadData;
+use keld_config::SslOptions;
+use keld_env::Env;
+use keld_env::os::OsRuntime;
+use keld_schemas::json::Json;
+use keld_schemas::{Format, Reference, Schema};
+use keld_transport::https::{Answer, Endpoint, Request};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::io;
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+/// How long a registry may take to answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The longest answer that is read: a schema as JSON, in which every byte may take several.
+const ANSWER_BYTES_MAX: usize = 4 * keld_schemas::TEXT_BYTES_MAX;
+/// How many schemas one may refer to, directly or not.
+const REFERENCES_MAX: usize = 1_000;
+
+/// Asks registries for all threads of the process: they wait for it, and cannot wait for themselves.
+static RUNTIME: LazyLock<io::Result<OsRuntime>> = LazyLock::new(|| OsRuntime::start(1, 1));
+
+/// By which schema a type is written, and where that is registered.
+///
+/// ```no_run
+/// use keld_streams::{Json, Registered};
+/// use std::sync::LazyLock;
+///
+/// #[derive(Clone)]
+/// struct Order {
+///     id: i64,
+/// }
+/// # impl serde::Serialize for Order {
+/// #     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+/// #         serde_json::json!({ "id": self.id }).serialize(to)
+/// #     }
+/// # }
+/// # impl<'d> serde::Deserialize<'d> for Order {
+/// #     fn deserialize<D: serde::Deserializer<'d>>(from: D) -> Result<Self, D::Error> {
+/// #         let order = serde_json::Value::deserialize(from)?;
+/// #         Ok(Self { id: order["id"].as_i64().unwrap_or_default() })
+/// #     }
+/// # }
+///
+/// static ORDER: LazyLock<Registered> = LazyLock::new(|| {
+///     let schema = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
+///     Registered::avro("http://localhost:8081", "orders-value", schema)
+/// });
+///
+/// impl Json for Order {
+///     fn schema() -> Option<&'static Registered> {
+///         Some(&ORDER)
+///     }
+/// }
+/// ```
+#[derive(Debug)]
+pub struct Registered {
+    registry: String,
+    subject: String,
+    format: Format,
+    text: String,
+    /// The schema of what is written, with its id.
+    own: OnceLock<(i32, Arc<Schema>)>,
+    known: Mutex<BTreeMap<i32, Arc<Schema>>>,
+}
+
+impl Registered {
+    /// An Avro schema. It is registered under this subject, such as `orders-value`, with the first value that
+    /// is written.
+    pub fn avro(registry: &str, subject: &str, schema: &str) -> Self {
+        Self::new(Format::Avro, registry, subject, schema)
+    }
+
+    /// The same with a JSON Schema.
+    pub fn json(registry: &str, subject: &str, schema: &str) -> Self {
+        Self::new(Format::Json, registry, subject, schema)
+    }
+
+    /// The same with a Protobuf file, whose first message is what is written.
+    pub fn protobuf(registry: &str, subject: &str, schema: &str) -> Self {
+        Self::new(Format::Protobuf, registry, subject, schema)
+    }
+
+    fn new(format: Format, registry: &str, subject: &str, schema: &str) -> Self {
+        Self {
+            registry: registry.trim_end_matches('/').to_owned(),
+            subject: subject.to_owned(),
+            format,
+            text: schema.to_owned(),
+            own: OnceLock::new(),
+            known: Mutex::default(),
+        }
+    }
+
+    /// Appends a value that was given as JSON.
+    pub(crate) fn write(&self, value: &str, bytes: &mut Vec<u8>) -> Result<(), BadData> {
+        let (id, schema) = match self.own.get() {
+            Some(own) => own,
+            None => {
+                let own = self.register()?;
+                self.own.get_or_init(|| own)
+            }
+        };
+        let value = Json::parse(value).map_err(BadData::new)?;
+        let data = schema.write_data(&value);
+        let data = data.map_err(|error| BadData::new(format_args!("{}: {error}", self.subject)))?;
+        bytes.push(0);
+        bytes.extend_from_slice(&id.to_be_bytes());
+        bytes.extend_from_slice(&data);
+        Ok(())
+    }
+
+    /// A value as JSON, by the schema that it names.
+    pub(crate) fn read(&self, bytes: &[u8]) -> Result<String, BadData> {
+        let framed = bytes.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
+        let (id, data) = framed.ok_or_else(|| {
+            BadData::new(
+                "it does not begin with a 0 and the id of a schema, as a registry wants it",
+            )
+        })?;
+        let id = i32::from_be_bytes(*id);
+        let schema = self.known(id)?;
+        let value = schema.read_data(data);
+        let value = value.map_err(|error| BadData::new(format_args!("schema {id}: {error}")))?;
+        Ok(value.to_text())
+    }
+
+    fn known(&self, id: i32) -> Result<Arc<Schema>, BadData> {
+        let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(schema) = known().get(&id) {
+            return Ok(Arc::clone(schema));
+        }
+        let found = self.ask("GET", &format!("/schemas/ids/{id}"), &Value::Null)?;
+        let found = found.map_err(|reason| {
+            BadData::new(format_args!("{} has no schema {id}: {reason}", self.registry))
+        })?;
+        let schema = Arc::new(self.parse(&found)?);
+        known().insert(id, Arc::clone(&schema));
+        Ok(schema)
+    }
+
+    /// Has the registry know the own schema, if it does not yet.
+    fn register(&self) -> Result<(i32, Arc<Schema>), BadData> {
+        let Self { registry, subject, format, text, .. } = self;
+        let schema = Schema::parse(*format, text, &[]);
+        let schema = schema
+            .map_err(|error| BadData::passing(format_args!("the schema of {subject}: {error}")))?;
+        let body = json!({ "schema": text, "schemaType": format.name() });
+        let path = format!("/subjects/{}/versions", escaped(subject));
+        // No record is at fault where the registry refuses it: none could be written.
+        let refused = |reason| {
+            BadData::passing(format_args!("{registry} refuses the schema of {subject}: {reason}"))
+        };
+        let answer = self.ask("POST", &path, &body)?.map_err(refused)?;
+        let id = answer["id"].as_i64().and_then(|id| i32::try_from(id).ok());
+        Ok((id.ok_or_else(|| refused("it gives no id".to_owned()))?, Arc::new(schema)))
+    }
+
+    /// A schema as the registry tells it, with those that it refers to.
+    fn parse(&self, found: &Value) -> Result<Schema, BadData> {
+        let mut references = Vec::new();
+        self.resolve(found, &mut references)?;
+        let references: Vec<Reference<'_>> =
+            references.iter().map(|(name, text)| Reference { name, text }).collect();
+        let format = found["schemaType"].as_str().and_then(Format::parse).unwrap_or_default();
+        let text = found["schema"].as_str().unwrap_or_default();
+        Schema::parse_stored(format, text, &references).map_err(BadData::new)
+    }
+
+    /// The texts that a schema refers to, each after those that it refers to itself.
+    fn resolve(&self, schema: &Value, found: &mut Vec<(String, String)>) -> Result<(), BadData> {
+        for reference in schema["references"].as_array().into_iter().flatten() {
+            let name = reference["name"].as_str().unwrap_or_default();
+            if found.len() > REFERENCES_MAX || found.iter().any(|(known, _)| known == name) {
+                continue;
+            }
+            let subject = escaped(reference["subject"].as_str().unwrap_or_default());
+            let path = format!("/subjects/{subject}/versions/{}", reference["version"]);
+            let other = self.ask("GET", &path, &Value::Null)?.map_err(BadData::new)?;
+            // Its place is kept, so that a circle ends.
+            let place = found.len();
+            found.push((name.to_owned(), String::new()));
+            self.resolve(&other, found)?;
+            let (name, _) = found.remove(place);
+            found.push((name, other["schema"].as_str().unwrap_or_default().to_owned()));
+        }
+        Ok(())
+    }
+
+    /// What the registry answers, or why it refuses. That it does not answer is an error that passes.
+    fn ask(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: &Value,
+    ) -> Result<Result<Value, String>, BadData> {
+        let url = format!("{}{path}", self.registry);
+        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
+        let failed = |error: &dyn Display| {
+            BadData::passing(format_args!("{} does not answer: {error}", self.registry))
+        };
+        let runtime = RUNTIME.as_ref().map_err(|error| failed(error))?;
+        let env = runtime.env();
+        let asked = runtime.block_on(async move { ask(&env, &url, method, &body).await });
+        let answer =
+            asked.ok_or_else(|| failed(&"asking panicked"))?.map_err(|error| failed(&error))?;
+        let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        match answer.status {
+            200..300 => Ok(Ok(said)),
+            400..500 => {
+                Ok(Err(said["message"].as_str().unwrap_or("it does not say why").to_owned()))
+            }
+            status => Err(failed(&format_args!("status {status}"))),
+        }
+    }
+}
+
+async fn ask(env: &Env, url: &str, method: &str, body: &[u8]) -> io::Result<Answer> {
+    let endpoint = Endpoint::new(env, url, &SslOptions::default()).map_err(io::Error::other)?;
+    let head = "Accept: application/json\r\nContent-Type: application/json\r\n";
+    let answer_bytes_max = ANSWER_BYTES_MAX;
+    endpoint.ask(Request { method, head, body, answer_bytes_max, timeout: PATIENCE }).await
+}
+
+/// A subject as a part of a path.
+fn escaped(subject: &str) -> String {
+    let escape = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
+            char::from(byte).to_string()
+        }
+        _ => format!("%{byte:02X}"),
+    };
+    subject.bytes().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_registry_that_does_not_answer_is_no_fault_of_the_record() {
+        let nowhere = Registered::avro("http://127.0.0.1:1", "a/b", r#""int""#);
+        let error = nowhere.write("1", &mut Vec::new()).expect_err("nobody is there");
+        assert!(error.is_passing() && error.to_string().contains("127.0.0.1:1"), "{error}");
+        assert!(nowhere.read(&[0, 0, 0, 0, 1, 2]).expect_err("nobody is there").is_passing());
+        assert!(!nowhere.read(b"text").expect_err("no id").is_passing());
+        let broken = Registered::avro("http://127.0.0.1:1", "a/b", "no schema");
+        let error = broken.write("1", &mut Vec::new()).expect_err("it is no schema");
+        assert!(error.to_string().contains("the schema of a/b"), "{error}");
+    }
+
+    #[test]
+    fn subjects_may_have_any_name() {
+        assert_eq!(escaped("a/b c.Ü-1"), "a%2Fb%20c.%C3%9C-1");
+    }
+}

@@ -1,0 +1,280 @@
+//! Joins of tables by a key that stands in the rows of one of them.
+//!
+//! ```text
+//! left row changes --question, by the foreign key--> right: who asks for which row
+//!        ^                                             |  that row, now and whenever it changes
+//!        +------------------answer, by the left key----+
+//! ```
+//!
+//! A question has a sum of the row that it is about, and so has its answer. One that comes when the row is
+//! another already is of no interest: the answer to the newer question is on its way. What comes out, and
+//! when a deletion is told, is as in Kafka Streams.
+
+use super::stream::Stream;
+use super::table::Table;
+use crate::data::{BadData, Data, encode};
+use crate::flow::{Change, Done, Outlet, Record, Step};
+use crate::plan::Log;
+use crate::state::State;
+use crate::store::{Kind, Shape};
+use std::sync::Arc;
+use twox_hash::XxHash3_64;
+
+/// What is to come of a question.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Wish {
+    /// The row, if there is one.
+    Row,
+    /// The row, or that there is none.
+    Answer,
+    /// Nothing: the row is not asked for any more.
+    Silence,
+    /// Neither, but an answer: what was joined is gone.
+    Farewell,
+}
+
+impl Wish {
+    const ALL: [Self; 4] = [Self::Row, Self::Answer, Self::Silence, Self::Farewell];
+}
+
+/// What a left row wants to know.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Question<K> {
+    wish: Wish,
+    /// Of the left row; none if it is gone.
+    sum: Option<u64>,
+    key: K,
+}
+
+/// A byte for the wish, the sum, the key.
+impl<K: Data> Data for Question<K> {
+    fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
+        bytes.push(self.wish as u8);
+        write_sum(self.sum, bytes);
+        self.key.write(bytes)
+    }
+
+    fn read(bytes: &[u8]) -> Result<Self, BadData> {
+        let cut = || BadData::new("it is no question of a join");
+        let (wish, rest) = bytes.split_first().ok_or_else(cut)?;
+        let wish = *Wish::ALL.get(usize::from(*wish)).ok_or_else(cut)?;
+        let (sum, key) = read_sum(rest).ok_or_else(cut)?;
+        Ok(Self { wish, sum, key: K::read(key)? })
+    }
+}
+
+/// What there is for it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Answer<V> {
+    sum: Option<u64>,
+    row: Option<V>,
+}
+
+/// The sum, and if there is a row, a byte and the row.
+impl<V: Data> Data for Answer<V> {
+    fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
+        write_sum(self.sum, bytes);
+        match &self.row {
+            Some(row) => {
+                bytes.push(1);
+                row.write(bytes)
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn read(bytes: &[u8]) -> Result<Self, BadData> {
+        let (sum, rest) =
+            read_sum(bytes).ok_or_else(|| BadData::new("it is no answer of a join"))?;
+        let row = rest.split_first().map(|(_, row)| V::read(row)).transpose()?;
+        Ok(Self { sum, row })
+    }
+}
+
+fn write_sum(sum: Option<u64>, bytes: &mut Vec<u8>) {
+    bytes.push(u8::from(sum.is_some()));
+    bytes.extend_from_slice(&sum.unwrap_or_default().to_be_bytes());
+}
+
+fn read_sum(bytes: &[u8]) -> Option<(Option<u64>, &[u8])> {
+    let (is_there, rest) = bytes.split_first()?;
+    let (sum, rest) = rest.split_first_chunk::<8>()?;
+    Some(((*is_there == 1).then(|| u64::from_be_bytes(*sum)), rest))
+}
+
+fn sum_of(row: Option<&impl Data>) -> Result<Option<u64>, BadData> {
+    row.map(|row| Ok(XxHash3_64::oneshot(&encode(row)?))).transpose()
+}
+
+impl<'t, K: Data, V: Data> Table<'t, K, V> {
+    /// A row for each row of this table whose foreign key is there in another. The name is that of the state,
+    /// and of topics by which questions and answers go.
+    ///
+    /// ```
+    /// # let topology = keld_streams::Topology::new();
+    /// let orders = topology.table::<u64, (String, i64)>("orders");
+    /// let customers = topology.table::<String, String>("customers");
+    /// let named = orders.join_by("named", |_, (customer, _)| customer.clone(), &customers, |_, order, name| {
+    ///     format!("{name}: {}", order.1)
+    /// });
+    /// # named.to("named");
+    /// ```
+    pub fn join_by<K2: Data, V2: Data, O: Data, F: Into<Option<K2>>>(
+        &self,
+        name: &str,
+        foreign_key: impl Fn(&K, &V) -> F + Send + Sync + 'static,
+        other: &Table<'t, K2, V2>,
+        make: impl Fn(&K, &V, &V2) -> O + Send + Sync + 'static,
+    ) -> Table<'t, K, O> {
+        let make = move |key: &K, row: &V, other: Option<&V2>| other.map(|it| make(key, row, it));
+        self.by_foreign_key(name, false, (foreign_key, make), other)
+    }
+
+    /// As [`join_by`](Self::join_by), also for rows whose foreign key is not there, or that have none.
+    pub fn left_join_by<K2: Data, V2: Data, O: Data, F: Into<Option<K2>>>(
+        &self,
+        name: &str,
+        foreign_key: impl Fn(&K, &V) -> F + Send + Sync + 'static,
+        other: &Table<'t, K2, V2>,
+        make: impl Fn(&K, &V, Option<&V2>) -> O + Send + Sync + 'static,
+    ) -> Table<'t, K, O> {
+        let make = move |key: &K, row: &V, other: Option<&V2>| Some(make(key, row, other));
+        self.by_foreign_key(name, true, (foreign_key, make), other)
+    }
+
+    fn by_foreign_key<K2: Data, V2: Data, O: Data, F: Into<Option<K2>>>(
+        &self,
+        name: &str,
+        is_left: bool,
+        (foreign_key, make): (
+            impl Fn(&K, &V) -> F + Send + Sync + 'static,
+            impl Fn(&K, &V, Option<&V2>) -> Option<O> + Send + Sync + 'static,
+        ),
+        other: &Table<'t, K2, V2>,
+    ) -> Table<'t, K, O> {
+        let topology = self.topology;
+        let node = topology.step(&format!("ask {name}"), &[self.node]);
+        let asking: Arc<Outlet<Step<K2, Question<K>>>> = Outlet::of(node.0);
+        let questions = Stream::new(topology, node, Arc::clone(&asking));
+        let answers = answered(name, &questions.repartition(&format!("{name}-question")), other);
+        let answers = answers.repartition(&format!("{name}-answer"));
+
+        let node = topology.step(&format!("join {name}"), &[answers.node, self.node]);
+        let joined: Arc<Outlet<Step<K, Option<O>>>> = Outlet::of(node.0);
+        let rows = Stream::new(topology, node, Arc::clone(&joined));
+        let table = Table::of_stream(&rows, name, Log::Changelog);
+        let view = self.view();
+        let join = Arc::new(move |state: &mut State, record: Record<'_, K, Answer<V2>>| -> Done {
+            let Record { key, value: Answer { sum, row }, timestamp } = record;
+            let now = view(state, key)?.map(|(_, now)| now);
+            if sum_of(now.as_ref())? != *sum {
+                return Ok(());
+            }
+            let made = now.and_then(|now| make(key, &now, row.as_ref()));
+            joined.send(state, Record { key, value: &made, timestamp })
+        });
+        let settle = Arc::clone(&join);
+        answers.attach(move |state, record| settle(state, record));
+
+        self.attach(move |state, key, Change { old, new, timestamp }| {
+            let foreign = |row: Option<&V>| row.and_then(|row| foreign_key(key, row).into());
+            let (old_key, new_key) = (foreign(old), foreign(new));
+            let sum = sum_of(new)?;
+            let ask = |state: &mut State, to: &K2, wish: Wish| {
+                let value = &Question { wish, sum, key: key.clone() };
+                asking.send(state, Record { key: to, value, timestamp })
+            };
+            let has_moved = match (&old_key, &new_key) {
+                (Some(old), Some(new)) => encode(old)? != encode(new)?,
+                (Some(_), None) => true,
+                (None, _) => false,
+            };
+            match (&old_key, &new_key) {
+                (Some(old_key), _) if has_moved && (is_left || new_key.is_some()) => {
+                    ask(state, old_key, Wish::Silence)?;
+                }
+                (Some(old_key), None) => return ask(state, old_key, Wish::Farewell),
+                _ => {}
+            }
+            match new_key {
+                Some(new_key) if is_left || has_moved => ask(state, &new_key, Wish::Answer),
+                Some(new_key) => ask(state, &new_key, Wish::Row),
+                // Nobody else knows more of a row that has no foreign key.
+                None if is_left && (old.is_some() || new.is_some()) => {
+                    join(state, Record { key, value: &Answer { sum, row: None }, timestamp })
+                }
+                None => Ok(()),
+            }
+        });
+        table
+    }
+}
+
+/// The answers of a table to the questions that come to it, which it keeps.
+fn answered<'t, K: Data, K2: Data, V2: Data>(
+    name: &str,
+    questions: &Stream<'t, K2, Question<K>>,
+    other: &Table<'t, K2, V2>,
+) -> Stream<'t, K, Answer<V2>> {
+    let topology = questions.topology;
+    let node = topology.step(&format!("answer {name}"), &[questions.node, other.node]);
+    // By the foreign key and the left one.
+    let shape = Shape::new(Kind::Keys { kept: None }).sorted();
+    let store = topology.store::<(K2, K), Question<()>>(&format!("{name}-questions"), shape, node);
+    let outlet: Arc<Outlet<Step<K, Answer<V2>>>> = Outlet::of(node.0);
+    let (out, view) = (Arc::clone(&outlet), other.view());
+    questions.attach(move |state, Record { key, value: question, timestamp }| {
+        let Question { wish, sum, key: asks } = question;
+        let at = state.raw(&(key.clone(), asks.clone()))?;
+        match wish {
+            Wish::Silence | Wish::Farewell => state.store_mut(store).remove(&at),
+            Wish::Row | Wish::Answer => {
+                state.put(store, &at, timestamp, &Question { wish: *wish, sum: *sum, key: () })?;
+            }
+        }
+        let (time, row) = view(state, key)?.unzip();
+        let row = match wish {
+            Wish::Silence => return Ok(()),
+            Wish::Row if row.is_none() => return Ok(()),
+            Wish::Farewell => None,
+            Wish::Row | Wish::Answer => row,
+        };
+        let timestamp = time.map_or(timestamp, |time| timestamp.max(time));
+        out.send(state, Record { key: asks, value: &Answer { sum: *sum, row }, timestamp })
+    });
+    let out = Arc::clone(&outlet);
+    other.attach(move |state, key, Change { new, timestamp, .. }| {
+        // All pairs that begin with this key: its length, it, whatever else.
+        let first = state.raw(&(key.clone(), ()))?;
+        let mut last = first.clone();
+        last.extend_from_slice(&[u8::MAX; 64]);
+        for (at, entry) in state.range(store, &first, &last)? {
+            let (_, asks): (K2, K) = state.read(store, &at)?;
+            let question: Question<()> = state.read(store, &entry.value)?;
+            let answer = Answer { sum: question.sum, row: new.cloned() };
+            out.send(state, Record { key: &asks, value: &answer, timestamp })?;
+        }
+        Ok(())
+    });
+    Stream::new(topology, node, outlet)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_and_answers_are_read_as_they_were_written() {
+        for wish in Wish::ALL {
+            let question = Question { wish, sum: Some(7), key: "a".to_owned() };
+            let bytes = encode(&question).expect("written");
+            assert_eq!(Question::read(&bytes), Ok(question));
+            assert!(Question::<String>::read(&bytes[..5]).is_err());
+        }
+        for row in [None, Some(String::new()), Some("b".to_owned())] {
+            let answer = Answer { sum: None, row };
+            assert_eq!(Answer::read(&encode(&answer).expect("written")), Ok(answer));
+        }
+        assert!(Question::<String>::read(&[9; 20]).is_err());
+    }
+}

@@ -1,0 +1,98 @@
+//! Tables that every process has as a whole, so that any record can look into them by any key.
+
+use super::Topology;
+use super::stream::Stream;
+use crate::data::Data;
+use crate::flow::Record;
+use crate::plan::{GlobalPlan, Types};
+use crate::state::{Failure, GlobalId, State, StateError};
+use std::marker::PhantomData;
+
+/// A topic as a table, with all of its partitions in each process: for what is small, and looked up by other
+/// keys than those that records have.
+#[derive(Debug)]
+pub struct GlobalTable<'t, K, V> {
+    topology: &'t Topology,
+    id: GlobalId,
+    topic: String,
+    types: PhantomData<fn(K, V)>,
+}
+
+impl Topology {
+    /// A topic as a table that every process has as a whole.
+    pub fn global_table<K: Data, V: Data>(&self, topic: &str) -> GlobalTable<'_, K, V> {
+        let types = Types::of::<K, V>();
+        let id = self.plan().global(GlobalPlan { topic: topic.to_owned(), types });
+        GlobalTable { topology: self, id, topic: topic.to_owned(), types: PhantomData }
+    }
+}
+
+impl<K: Data, V: Data> GlobalTable<'_, K, V> {
+    fn get(
+        &self,
+    ) -> impl Fn(&mut State, &K) -> Result<Option<V>, Failure> + Send + Sync + use<K, V> {
+        let (id, topic) = (self.id, self.topic.clone());
+        move |state, key| {
+            let key = state.raw(key)?;
+            let mut rows = state.globals.lock(id);
+            let found = match rows.get(&key) {
+                Ok(None) => return Ok(None),
+                Ok(Some(entry)) => {
+                    V::read(&entry.value).map_err(|reason| StateError::unreadable(&topic, reason))
+                }
+                Err(error) => Err(StateError::Disk { store: topic.clone(), error }),
+            };
+            Ok(Some(found?))
+        }
+    }
+}
+
+impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
+    /// Looks a key up in a global table, which `key_of` takes from each record, and makes a record of both;
+    /// of none where the key is not there.
+    ///
+    /// ```
+    /// # let topology = keld_streams::Topology::new();
+    /// let prices = topology.global_table::<String, i64>("prices");
+    /// let orders = topology.stream::<String, String>("orders");
+    /// orders.join_global(&prices, |_, product| product.clone(), |_, _, cents| *cents).to("paid");
+    /// ```
+    pub fn join_global<K2: Data, V2: Data, O: 'static>(
+        &self,
+        table: &GlobalTable<'t, K2, V2>,
+        key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
+        make: impl Fn(&K, &V, &V2) -> O + Send + Sync + 'static,
+    ) -> Stream<'t, K, O> {
+        let make = move |key: &K, value: &V, row: Option<&V2>| row.map(|row| make(key, value, row));
+        self.look_up_global(table, key_of, make)
+    }
+
+    /// As [`join_global`](Self::join_global), also where the key is not there.
+    pub fn left_join_global<K2: Data, V2: Data, O: 'static>(
+        &self,
+        table: &GlobalTable<'t, K2, V2>,
+        key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
+        make: impl Fn(&K, &V, Option<&V2>) -> O + Send + Sync + 'static,
+    ) -> Stream<'t, K, O> {
+        self.look_up_global(table, key_of, move |key, value, row| Some(make(key, value, row)))
+    }
+
+    fn look_up_global<K2: Data, V2: Data, O: 'static>(
+        &self,
+        table: &GlobalTable<'t, K2, V2>,
+        key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
+        make: impl Fn(&K, &V, Option<&V2>) -> Option<O> + Send + Sync + 'static,
+    ) -> Stream<'t, K, O> {
+        debug_assert!(std::ptr::eq(self.topology, table.topology), "both are of one topology");
+        let (next, out) = self.next(&format!("join global table {}", table.topic));
+        let get = table.get();
+        self.attach(move |state, Record { key, value, timestamp }| {
+            let row = get(state, &key_of(key, value))?;
+            match make(key, value, row.as_ref()) {
+                Some(made) => out.send(state, Record { key, value: &made, timestamp }),
+                None => Ok(()),
+            }
+        });
+        next
+    }
+}

@@ -1,0 +1,217 @@
+//! Windows that last for as long as records of a key keep coming.
+
+use super::super::Topology;
+use super::super::stream::Stream;
+use super::super::table::{Row, Table};
+use super::Results;
+use crate::data::Data;
+use crate::flow::{Change, Done, Record};
+use crate::plan::{NodeId, StorePlan, Types};
+use crate::state::{State, StateError, StoreId};
+use crate::store::{Kind, Raw, Shape, session_key, session_of};
+use crate::window::{Sessions, Window, Windowed, millis};
+use std::sync::Arc;
+
+/// The records of each key, divided where none came for a while.
+#[derive(Clone, Debug)]
+pub struct GroupedSessions<'t, K, V> {
+    stream: Stream<'t, K, V>,
+    sessions: Sessions,
+    is_final: bool,
+}
+
+impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
+    pub(in crate::dsl) fn new(stream: Stream<'t, K, V>, sessions: Sessions) -> Self {
+        Self { stream, sessions, is_final: false }
+    }
+
+    /// Tells each session's result once, when the session closes, instead of at every record.
+    #[must_use]
+    pub fn on_close(self) -> Self {
+        Self { is_final: true, ..self }
+    }
+
+    /// How many records each session has had. The name is that of the state.
+    pub fn count(&self, name: &str) -> Table<'t, Windowed<K>, u64> {
+        self.aggregate(name, || 0, |_, _, count| *count += 1, |_, count, other| *count += other)
+    }
+
+    /// Makes one value of each session's, beginning with the first: `add` takes the next one in. The name
+    /// is that of the state.
+    pub fn reduce(
+        &self,
+        name: &str,
+        add: impl Fn(&mut V, &V) + Send + Sync + 'static,
+    ) -> Table<'t, Windowed<K>, V> {
+        let add = Arc::new(add);
+        let merge = Arc::clone(&add);
+        let take = move |_: &K, value: &V, sum: &mut Option<V>| match sum {
+            Some(sum) => add(sum, value),
+            None => *sum = Some(value.clone()),
+        };
+        self.fold(name, take, move |_, sum, other| match sum {
+            Some(sum) => merge(sum, &other),
+            None => *sum = Some(other),
+        })
+    }
+
+    /// Makes one value of each session's, beginning with `start`: `add` takes the next record in, and
+    /// `merge` another session's value, when a record has joined them. The name is that of the state.
+    pub fn aggregate<A: Data>(
+        &self,
+        name: &str,
+        start: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+        merge: impl Fn(&K, &mut A, A) + Send + Sync + 'static,
+    ) -> Table<'t, Windowed<K>, A> {
+        let start = Arc::new(start);
+        let begin = Arc::clone(&start);
+        self.fold(
+            name,
+            move |key, value, sum| add(key, value, sum.get_or_insert_with(|| start())),
+            move |key, sum, other| merge(key, sum.get_or_insert_with(|| begin()), other),
+        )
+    }
+
+    fn fold<A: Data>(
+        &self,
+        name: &str,
+        add: impl Fn(&K, &V, &mut Option<A>) + Send + Sync + 'static,
+        merge: impl Fn(&K, &mut Option<A>, A) + Send + Sync + 'static,
+    ) -> Table<'t, Windowed<K>, A> {
+        let stream = self.stream.by_key(name);
+        let topology = stream.topology;
+        let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
+        let sessions = (self.sessions, self.is_final);
+        let (table, place) = Place::new(topology, node, name, sessions, Arc::new(merge));
+        place.feed(&stream, add);
+        table
+    }
+}
+
+/// Takes what another session has into that of a key.
+type Merge<K, A> = dyn Fn(&K, &mut Option<A>, A) + Send + Sync;
+
+/// Where the sessions of a step are kept, and their results go.
+pub(in crate::dsl) struct Place<K, A> {
+    store: StoreId,
+    out: Arc<Results<K, A>>,
+    merge: Arc<Merge<K, A>>,
+    is_final: bool,
+    gap: i64,
+    retention: i64,
+}
+
+impl<K: Data, A: Data> Place<K, A> {
+    pub(in crate::dsl) fn new<'t>(
+        topology: &'t Topology,
+        node: NodeId,
+        name: &str,
+        (sessions, is_final): (Sessions, bool),
+        merge: Arc<Merge<K, A>>,
+    ) -> (Table<'t, Windowed<K>, A>, Self) {
+        let gap = millis(sessions.gap);
+        let retention = gap + millis(sessions.grace);
+        let shape = Shape::new(Kind::Sessions { retention }).sorted().timed(is_final);
+        let types = Types::of_sessions::<K, A>();
+        let store = topology.plan().store(StorePlan::new(name, shape, types, node));
+        let view = move |state: &mut State, key: &Windowed<K>| -> Row<A> {
+            let at = session_key(&state.raw(&key.key)?, key.window.start, key.window.end);
+            Ok(state.get(store, &at)?)
+        };
+        let (mut table, out) = Table::new(topology, node, Arc::new(view));
+        table.closes_after = Some(retention);
+        (table, Self { store, out, merge, is_final, gap, retention })
+    }
+
+    /// Has a stream's records added.
+    pub(in crate::dsl) fn feed<V: Data>(
+        &self,
+        stream: &Stream<'_, K, V>,
+        add: impl Fn(&K, &V, &mut Option<A>) + Send + Sync + 'static,
+    ) {
+        let Self { store, is_final, gap, retention, .. } = *self;
+        let (out, merge) = (Arc::clone(&self.out), Arc::clone(&self.merge));
+        stream.attach(move |state, record| {
+            let Record { key, value, timestamp } = record;
+            let bytes = state.raw(key)?;
+            let (before, now) = state.store_mut(store).see(timestamp);
+            let closed = now - retention;
+            let mut window = Window { start: timestamp, end: timestamp };
+            let mut sum = None;
+            let mut merged = Vec::new();
+            for (end, start, entry) in joined(state, store, &bytes, timestamp, gap)? {
+                window = Window { start: window.start.min(start), end: window.end.max(end) };
+                let old: A = state.read(store, &entry)?;
+                merge(key, &mut sum, old.clone());
+                merged.push((Window { start, end }, old));
+            }
+            if window.end < closed {
+                state.leave_out();
+            } else {
+                let is_wider = window.start != window.end;
+                for (window, old) in merged.into_iter().filter(|_| is_wider) {
+                    state.store_mut(store).remove(&session_key(&bytes, window.start, window.end));
+                    if !is_final {
+                        let change = Change { old: Some(&old), new: None, timestamp: window.end };
+                        out.send(state, &Windowed { key: key.clone(), window }, change)?;
+                    }
+                }
+                add(key, value, &mut sum);
+                let Some(sum) = sum else { return Ok(()) };
+                let at = session_key(&bytes, window.start, window.end);
+                state.put(store, &at, window.end, &sum)?;
+                if !is_final {
+                    let change = Change { old: None, new: Some(&sum), timestamp: window.end };
+                    out.send(state, &Windowed { key: key.clone(), window }, change)?;
+                }
+            }
+            if is_final {
+                let first = if before < 0 { 0 } else { before - retention };
+                tell_closed(state, store, &out, first.max(0), closed - 1)?;
+            }
+            Ok(())
+        });
+    }
+}
+
+/// The sessions of a key that a record joins, by their ends: end, start, value.
+fn joined(
+    state: &State,
+    id: StoreId,
+    key: &[u8],
+    timestamp: i64,
+    gap: i64,
+) -> Result<Vec<(i64, i64, Raw)>, StateError> {
+    let from = (timestamp - gap).max(state.stores[id.0].horizon()).max(0);
+    let (first, last) = (session_key(key, 0, from), session_key(key, i64::MAX, i64::MAX));
+    let found = state.range(id, &first, &last)?.into_iter().filter_map(|(found, entry)| {
+        let (of, start, end) = session_of(&found)?;
+        (of == key && start <= timestamp + gap).then_some((end, start, entry.value))
+    });
+    Ok(found.collect())
+}
+
+/// Tells the results of the sessions that ended between two times, both included.
+fn tell_closed<K: Data, A: Data>(
+    state: &mut State,
+    store: StoreId,
+    out: &Results<K, A>,
+    first: i64,
+    last: i64,
+) -> Done {
+    let closed = state.store_mut(store).between(first, last).into_iter();
+    let mut closed: Vec<(i64, i64, Raw, Raw)> = closed
+        .filter_map(|(at, entry)| {
+            let (key, start, end) = session_of(&at)?;
+            Some((end, start, Raw::from_slice(key), entry.value))
+        })
+        .collect();
+    closed.sort_unstable();
+    for (end, start, key, value) in closed {
+        let key = Windowed { key: state.read(store, &key)?, window: Window { start, end } };
+        let new: A = state.read(store, &value)?;
+        out.send(state, &key, Change { old: None, new: Some(&new), timestamp: end })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,314 @@
+//! The part of a process's state that is on disk: a snapshot of each store, and what memory has no room
+//! for.
+//!
+//! One embedded store (an LSM tree) serves all stores of the process. Each has a drawer in it, which is
+//! written as a whole: everything that has changed since, sorted, with the place in the changelog up to
+//! which it goes. Either all of that is there after a crash, or what was there before.
+//!
+//! | key in a drawer | value |
+//! |---|---|
+//! | 0 | the [`Snapshot`] |
+//! | 1, the entry's key | the entry's time (8 bytes), its value |
+//!
+//! Nothing here has to last: the changelog has all of it. What cannot be read is thrown away, and restored.
+
+use super::entry::{Entry, Kind};
+use super::keys::Raw;
+use fjall::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
+use fjall::{Database, KeyspaceCreateOptions};
+use keld_env::Disk;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+const SNAPSHOT: &[u8] = &[0];
+const ENTRY: u8 = 1;
+/// Changes with what is written in a drawer: others are thrown away.
+const FORMAT: u8 = 1;
+
+/// The state on disk cannot be read or written.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the state on disk {what}: {reason}")]
+pub(crate) struct DiskError {
+    what: &'static str,
+    reason: String,
+}
+
+impl DiskError {
+    /// Whoever wrote did not come back.
+    pub(crate) fn panicked() -> Self {
+        unwritable("writing panicked")
+    }
+}
+
+fn unreadable(reason: impl fmt::Debug) -> DiskError {
+    DiskError { what: "cannot be read", reason: format!("{reason:?}") }
+}
+
+fn unwritable(reason: impl fmt::Debug) -> DiskError {
+    DiskError { what: "cannot be written", reason: format!("{reason:?}") }
+}
+
+/// Up to where a drawer has a store's state, and what was counted beside it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Snapshot {
+    /// The id of the topic with the changes: one that was made anew has other ones.
+    pub(crate) topic: [u8; 16],
+    /// The first change that is not in it.
+    pub(crate) offset: i64,
+    /// When it was made, by the clock on the wall.
+    pub(crate) wall_ms: i64,
+    pub(crate) counters: [i64; 3],
+}
+
+impl Snapshot {
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![FORMAT];
+        bytes.extend_from_slice(&self.topic);
+        let [latest, seen, number] = self.counters;
+        for value in [self.offset, self.wall_ms, latest, seen, number] {
+            bytes.extend_from_slice(&value.to_be_bytes());
+        }
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let rest = bytes.strip_prefix(&[FORMAT])?;
+        let (topic, rest) = rest.split_first_chunk::<16>()?;
+        let (values, rest) = rest.as_chunks::<8>();
+        let values: Vec<i64> = values.iter().map(|value| i64::from_be_bytes(*value)).collect();
+        let [offset, wall_ms, latest, seen, number] = values[..] else { return None };
+        let counters = [latest, seen, number];
+        rest.is_empty().then_some(Self { topic: *topic, offset, wall_ms, counters })
+    }
+}
+
+/// The first time of each store that is not too old: what is older goes when files are merged.
+#[derive(Debug, Default)]
+struct Horizons(Mutex<BTreeMap<String, (Kind, Arc<AtomicI64>)>>);
+
+impl Horizons {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Kind, Arc<AtomicI64>)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// See the module's documentation.
+pub(crate) struct Shelf {
+    database: Database,
+    horizons: Arc<Horizons>,
+    path: PathBuf,
+}
+
+impl fmt::Debug for Shelf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shelf").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// How a shelf could not be opened.
+#[derive(Debug)]
+pub(crate) enum OpenError {
+    /// Another process has it.
+    Taken,
+    Disk(DiskError),
+}
+
+impl Shelf {
+    /// Opens a folder, made if it is missing; what cannot be read is thrown away. Blocks.
+    pub(crate) fn open(disk: &dyn Disk, path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
+        match Self::try_open(path, cache_bytes) {
+            Err(OpenError::Disk(error)) => {
+                tracing::warn!(%error, path = %path.display(), "the state is restored from the cluster");
+                disk.remove_dir_all(path).map_err(|error| OpenError::Disk(unwritable(error)))?;
+                Self::try_open(path, cache_bytes)
+            }
+            opened => opened,
+        }
+    }
+
+    fn try_open(path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
+        let horizons: Arc<Horizons> = Arc::default();
+        let of_filters = Arc::clone(&horizons);
+        let open = || {
+            let filters = move |name: &str| -> Option<Arc<dyn Factory>> {
+                let (name, horizons) = (name.to_owned(), Arc::clone(&of_filters));
+                Some(Arc::new(Sieve { name, horizons }))
+            };
+            Database::builder(path)
+                .cache_size(cache_bytes)
+                .worker_threads(1)
+                .with_compaction_filter_factories(Arc::new(filters))
+                .open()
+        };
+        // Damage in some places makes it panic.
+        let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
+        match opened {
+            Ok(Ok(database)) => Ok(Self { database, horizons, path: path.to_owned() }),
+            Ok(Err(fjall::Error::Locked)) => Err(OpenError::Taken),
+            Ok(Err(error)) => Err(OpenError::Disk(unreadable(error))),
+            Err(_) => Err(OpenError::Disk(unreadable("it is damaged"))),
+        }
+    }
+
+    /// A store's drawer, made if it is missing.
+    pub(crate) fn drawer(&self, name: &str, kind: Kind) -> Result<Drawer, DiskError> {
+        let horizon = {
+            let mut horizons = self.horizons.lock();
+            let new = || (kind, Arc::new(AtomicI64::new(i64::MIN)));
+            Arc::clone(&horizons.entry(name.to_owned()).or_insert_with(new).1)
+        };
+        let keyspace = self.database.keyspace(name, KeyspaceCreateOptions::default);
+        Ok(Drawer { keyspace: keyspace.map_err(unwritable)?, kind, horizon })
+    }
+
+    /// The same without anything in it; nobody else may have it.
+    pub(crate) fn empty_drawer(&self, name: &str, kind: Kind) -> Result<Drawer, DiskError> {
+        let drawer = self.drawer(name, kind)?;
+        if drawer.keyspace.first_key_value().is_none() {
+            return Ok(drawer);
+        }
+        // Were it only cleared, that would be done again at each opening, to what is written after this.
+        self.database.delete_keyspace(drawer.keyspace).map_err(unwritable)?;
+        self.drawer(name, kind)
+    }
+}
+
+/// The place of one store on a [`Shelf`]. Whoever opens it twice shares it.
+#[derive(Clone)]
+pub(crate) struct Drawer {
+    keyspace: fjall::Keyspace,
+    kind: Kind,
+    horizon: Arc<AtomicI64>,
+}
+
+impl fmt::Debug for Drawer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Drawer").field("kind", &self.kind).finish_non_exhaustive()
+    }
+}
+
+impl Drawer {
+    /// Up to where it goes; none where it was never written.
+    pub(crate) fn snapshot(&self) -> Result<Option<Snapshot>, DiskError> {
+        let found = self.keyspace.get(SNAPSHOT).map_err(unreadable)?;
+        Ok(found.and_then(|bytes| Snapshot::decode(&bytes)))
+    }
+
+    /// Leaves out what is older from now on.
+    pub(crate) fn set_horizon(&self, horizon: i64) {
+        self.horizon.store(horizon, Ordering::Relaxed);
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Entry>, DiskError> {
+        let found = self.keyspace.get(entry_key(key)).map_err(unreadable)?;
+        let entry = found.map(|bytes| entry_of(&bytes)).transpose()?;
+        Ok(entry.filter(|entry| self.is_young(key, entry)))
+    }
+
+    /// Entries from one key to another, both included, in order.
+    pub(super) fn range(
+        &self,
+        from: &[u8],
+        to: &[u8],
+    ) -> impl Iterator<Item = Result<(Raw, Entry), DiskError>> {
+        let found = (from <= to).then(|| self.keyspace.range(entry_key(from)..=entry_key(to)));
+        found.into_iter().flatten().filter_map(|found| {
+            let read = found.into_inner().map_err(unreadable).and_then(|(key, value)| {
+                let key = key.get(1..).ok_or_else(|| unreadable("a key is empty"))?;
+                let entry = entry_of(&value)?;
+                Ok(self.is_young(key, &entry).then(|| (Raw::from_slice(key), entry)))
+            });
+            read.transpose()
+        })
+    }
+
+    fn is_young(&self, key: &[u8], entry: &Entry) -> bool {
+        let time = self.kind.time_of(key, entry.time);
+        time.is_none_or(|time| time >= self.horizon.load(Ordering::Relaxed))
+    }
+
+    /// Writes changes, sorted by key, none where an entry is gone. Blocks.
+    pub(crate) fn write(
+        &self,
+        changes: &[(Raw, Option<Entry>)],
+        snapshot: &Snapshot,
+    ) -> Result<(), DiskError> {
+        let mut writing = self.keyspace.start_ingestion().map_err(unwritable)?;
+        writing.write(SNAPSHOT, snapshot.encode()).map_err(unwritable)?;
+        let mut bytes = Vec::new();
+        for (key, entry) in changes {
+            let written = match entry {
+                Some(entry) => {
+                    bytes.clear();
+                    bytes.extend_from_slice(&entry.time.to_be_bytes());
+                    bytes.extend_from_slice(&entry.value);
+                    writing.write(entry_key(key), &bytes)
+                }
+                None => writing.write_tombstone(entry_key(key)),
+            };
+            written.map_err(unwritable)?;
+        }
+        writing.finish().map_err(unwritable)
+    }
+}
+
+fn entry_key(key: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(key.len() + 1);
+    bytes.push(ENTRY);
+    bytes.extend_from_slice(key);
+    bytes
+}
+
+fn entry_of(bytes: &[u8]) -> Result<Entry, DiskError> {
+    let (time, value) =
+        bytes.split_first_chunk::<8>().ok_or_else(|| unreadable("an entry is too short"))?;
+    Ok(Entry { time: i64::from_be_bytes(*time), value: Raw::from_slice(value) })
+}
+
+/// Drops what is too old when files are merged.
+#[derive(Debug)]
+struct Sieve {
+    name: String,
+    horizons: Arc<Horizons>,
+}
+
+impl Factory for Sieve {
+    fn name(&self) -> &str {
+        "horizon"
+    }
+
+    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
+        let known = self
+            .horizons
+            .lock()
+            .get(&self.name)
+            .map(|(kind, horizon)| (*kind, horizon.load(Ordering::Relaxed)));
+        Box::new(Pass(known))
+    }
+}
+
+/// The kind of a store and its horizon, as far as they are known.
+struct Pass(Option<(Kind, i64)>);
+
+impl CompactionFilter for Pass {
+    fn filter_item(
+        &mut self,
+        item: ItemAccessor<'_>,
+        _: &Context,
+    ) -> Result<Verdict, fjall::LsmError> {
+        let Some((kind, horizon)) = self.0 else { return Ok(Verdict::Keep) };
+        let Some(key) = item.key().strip_prefix(&[ENTRY]) else { return Ok(Verdict::Keep) };
+        let time = match kind {
+            Kind::Keys { kept: None } | Kind::Buffer => None,
+            Kind::Windows { .. } | Kind::Sessions { .. } => kind.time_of(key, 0),
+            Kind::Keys { kept: Some(_) } => {
+                item.value()?.first_chunk::<8>().map(|time| i64::from_be_bytes(*time))
+            }
+        };
+        let is_old = time.is_some_and(|time| time < horizon);
+        Ok(if is_old { Verdict::Remove } else { Verdict::Keep })
+    }
+}

@@ -1,0 +1,106 @@
+//! What a store has in memory, by key.
+
+use super::entry::Entry;
+use super::keys::Raw;
+use indexmap::IndexMap;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// What is known of a key.
+#[derive(Debug)]
+pub(super) struct Slot {
+    /// None where the key has nothing.
+    pub(super) entry: Option<Entry>,
+    /// What there was at the last commit, if the key has changed since.
+    pub(super) before: Option<Box<Before>>,
+    /// Whether the disk has what was committed last.
+    pub(super) is_saved: bool,
+    /// Whether somebody has asked for it since memory was last looked through.
+    pub(super) is_used: bool,
+}
+
+/// What a key had at the last commit.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Before {
+    Known(Option<Entry>),
+    /// What the disk has.
+    Stored,
+}
+
+/// See the module's documentation. Keys that are only asked for one by one are hashed, and stand in the
+/// order in which they came, so that whatever goes through them is the same in each run.
+#[derive(Debug)]
+pub(super) enum Slots {
+    Hashed(IndexMap<Raw, Slot>),
+    Sorted(BTreeMap<Raw, Slot>),
+}
+
+impl Slots {
+    pub(super) fn new(is_sorted: bool) -> Self {
+        if is_sorted { Self::Sorted(BTreeMap::new()) } else { Self::Hashed(IndexMap::new()) }
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Slot> {
+        match self {
+            Self::Hashed(slots) => slots.get(key),
+            Self::Sorted(slots) => slots.get(key),
+        }
+    }
+
+    pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut Slot> {
+        match self {
+            Self::Hashed(slots) => slots.get_mut(key),
+            Self::Sorted(slots) => slots.get_mut(key),
+        }
+    }
+
+    pub(super) fn insert(&mut self, key: Raw, slot: Slot) {
+        match self {
+            Self::Hashed(slots) => drop(slots.insert(key, slot)),
+            Self::Sorted(slots) => drop(slots.insert(key, slot)),
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<Slot> {
+        match self {
+            Self::Hashed(slots) => slots.swap_remove(key),
+            Self::Sorted(slots) => slots.remove(key),
+        }
+    }
+
+    /// Keys from one to another, both included, in order.
+    pub(super) fn range(&self, from: &[u8], to: &[u8]) -> Vec<(&Raw, &Slot)> {
+        if to < from {
+            return Vec::new();
+        }
+        match self {
+            Self::Hashed(slots) => {
+                let within = |(key, _): &(&Raw, &Slot)| (from..=to).contains(&&***key);
+                let mut found: Vec<_> = slots.iter().filter(within).collect();
+                found.sort_unstable_by_key(|(key, _)| *key);
+                found
+            }
+            Self::Sorted(slots) => {
+                slots.range::<[u8], _>((Bound::Included(from), Bound::Included(to))).collect()
+            }
+        }
+    }
+
+    /// Everything, in an order that is the same in each run.
+    pub(super) fn for_each(&mut self, mut call: impl FnMut(&Raw, &mut Slot)) {
+        match self {
+            Self::Hashed(slots) => slots.iter_mut().for_each(|(key, slot)| call(key, slot)),
+            Self::Sorted(slots) => slots.iter_mut().for_each(|(key, slot)| call(key, slot)),
+        }
+    }
+
+    pub(super) fn retain(&mut self, keep: impl FnMut(&Raw, &mut Slot) -> bool) {
+        match self {
+            Self::Hashed(slots) => {
+                slots.retain(keep);
+                slots.shrink_to_fit();
+            }
+            Self::Sorted(slots) => slots.retain(keep),
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! What can be taken back, what grows old, and what the disk does for a store.
+
+use super::*;
+use keld_env::os::OsDisk;
+
+fn value(time: i64) -> Vec<u8> {
+    time.to_string().into_bytes()
+}
+
+fn put(store: &mut Store, key: &[u8], time: i64) {
+    store.put(key, time, &value(time));
+}
+
+fn entry(time: i64) -> Entry {
+    Entry { time, value: Raw::from_vec(value(time)) }
+}
+
+fn all(store: &Store) -> Vec<(Vec<u8>, i64)> {
+    let all = store.range(&[], &[u8::MAX; 40], usize::MAX).expect("readable");
+    all.into_iter().map(|(key, entry)| (key.to_vec(), entry.time)).collect()
+}
+
+fn keys(store: &Store) -> Vec<Vec<u8>> {
+    all(store).into_iter().map(|(key, _)| key).collect()
+}
+
+fn raw(bytes: &[u8]) -> Raw {
+    Raw::from_slice(bytes)
+}
+
+#[test]
+fn what_was_not_committed_can_be_taken_back() {
+    let mut store = Store::new(Shape::new(Kind::Buffer));
+    put(&mut store, b"a", 1);
+    put(&mut store, b"b", 2);
+    assert_eq!(store.changes().expect("in memory").len(), 2);
+    store.commit();
+    store.see(9);
+    put(&mut store, b"a", 5);
+    put(&mut store, b"a", 6);
+    store.remove(b"b");
+    put(&mut store, b"c", 7);
+    assert_eq!(store.between(0, 9), [(raw(b"a"), entry(6)), (raw(b"c"), entry(7))]);
+    assert_eq!(store.committed(b"a"), Ok(Some(entry(1))));
+    store.roll_back();
+    assert_eq!(store.see(0), (-1, 0));
+    assert_eq!(store.between(0, 9), [(raw(b"a"), entry(1)), (raw(b"b"), entry(2))]);
+    assert_eq!(keys(&store), [b"a", b"b"]);
+    assert_eq!(store.changes(), Ok(Vec::new()));
+}
+
+#[test]
+fn a_commit_gives_each_changed_key_once_and_drops_old_windows() {
+    let shape = Shape::new(Kind::Windows { retention: 10 });
+    let mut store = Store::new(shape);
+    for start in [0, 5, 11] {
+        put(&mut store, &window_key(b"a", start, 0), start);
+        put(&mut store, &window_key(b"a", start, 0), start + 1);
+    }
+    let changes = store.changes().expect("in memory");
+    store.commit();
+    assert_eq!(changes.len(), 3);
+    assert_eq!(changes[0].now, Some(entry(1)));
+    assert_eq!(keys(&store), [5, 11].map(|start| window_key(b"a", start, 0).to_vec()));
+    let mut other = Store::new(shape.sorted());
+    for Changed { key, now, .. } in changes {
+        other.restore(&key, now.as_ref().map(|now| (now.time, &now.value[..])));
+    }
+    assert_eq!(other.see(0), (12, 12));
+    other.roll_back();
+    let windows = other.windows(b"a", 0, 100).expect("in memory");
+    assert!(windows.into_iter().map(|(start, _)| start).eq([5, 11]));
+}
+
+#[test]
+fn windows_of_a_key_are_not_those_of_a_longer_one() {
+    let mut store = Store::new(Shape::new(Kind::Windows { retention: 100 }).sorted());
+    for key in [&b"a"[..], b"a\0\0\0\0\0\0\0\x05", b"", b"b"] {
+        put(&mut store, &window_key(key, 5, 1), 5);
+        put(&mut store, &window_key(key, 5, 2), 5);
+        put(&mut store, &window_key(key, 7, 3), 7);
+    }
+    let starts = |from, to| -> Vec<i64> {
+        let windows = store.windows(b"a", from, to).expect("in memory");
+        windows.into_iter().map(|(start, _)| start).collect()
+    };
+    assert_eq!(starts(0, 9), [5, 5, 7]);
+    assert_eq!(starts(6, 7), [7]);
+    assert_eq!(starts(8, 7), [0; 0]);
+    assert_eq!(store.range(b"b", b"a", 9), Ok(Vec::new()));
+}
+
+#[test]
+fn a_key_that_has_not_changed_for_long_is_forgotten() {
+    let mut store = Store::new(Shape::new(Kind::Keys { kept: Some(10) }));
+    put(&mut store, b"a", 1);
+    put(&mut store, b"b", 1);
+    put(&mut store, b"a", 9);
+    store.commit();
+    put(&mut store, b"c", 15);
+    assert_eq!(store.get(b"b"), Ok(None), "also before it is swept out");
+    store.commit();
+    assert_eq!(keys(&store), [b"a", b"c"]);
+    put(&mut store, b"c", 40);
+    store.commit();
+    assert_eq!(keys(&store), [b"c"]);
+}
+
+/// A store that is on disk, in memory, or both; and what it should have.
+struct Compared {
+    store: Store,
+    model: BTreeMap<Vec<u8>, i64>,
+    committed: BTreeMap<Vec<u8>, i64>,
+}
+
+impl Compared {
+    fn check(&mut self, key: &[u8]) {
+        let found = self.store.get(key).expect("readable").map(|entry| entry.time);
+        assert_eq!(found, self.model.get(key).copied(), "{key:?}");
+        let found = self.store.committed(key).expect("readable").map(|entry| entry.time);
+        assert_eq!(found, self.committed.get(key).copied(), "committed {key:?}");
+    }
+
+    fn save(&mut self, offset: i64) {
+        let (drawer, changes, counters) = self.store.unsaved().expect("it has a drawer");
+        let snapshot = Snapshot { offset, counters, ..Snapshot::default() };
+        drawer.write(&changes, &snapshot).expect("written");
+    }
+}
+
+#[test]
+fn a_store_is_the_same_wherever_its_entries_are() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut seed = 7_u64;
+    let mut below = |bound: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (seed >> 33) % bound
+    };
+    for (name, is_sorted) in [("hashed-0", false), ("sorted-0", true)] {
+        let kind = Kind::Keys { kept: None };
+        let shape = if is_sorted { Shape::new(kind).sorted() } else { Shape::new(kind) };
+        let shelf = Shelf::open(&OsDisk, folder.path(), 1 << 20)
+            .unwrap_or_else(|error| panic!("{error:?}"));
+        let mut it = Compared {
+            store: Store::new(shape),
+            model: BTreeMap::new(),
+            committed: BTreeMap::new(),
+        };
+        it.store.open(shelf.drawer(name, kind).expect("a drawer"), None, 0).expect("opens");
+        for round in 0..400 {
+            for _ in 0..below(8) {
+                let key = format!("key-{}", below(60)).into_bytes();
+                if below(3) == 0 {
+                    it.store.remove(&key);
+                    it.model.remove(&key);
+                } else {
+                    put(&mut it.store, &key, round);
+                    it.model.insert(key.clone(), round);
+                }
+                it.check(&key);
+            }
+            if below(4) == 0 {
+                it.store.roll_back();
+                it.model = it.committed.clone();
+            } else {
+                it.store.commit();
+                it.committed = it.model.clone();
+                if below(6) == 0 {
+                    it.save(round);
+                }
+                if below(3) == 0 {
+                    it.store.shrink();
+                }
+            }
+            it.check(format!("key-{}", below(60)).as_bytes());
+            let expected: Vec<_> =
+                it.model.iter().map(|(key, time)| (key.clone(), *time)).collect();
+            assert_eq!(all(&it.store), expected, "round {round}");
+        }
+        it.save(400);
+        drop(it.store);
+        drop(shelf);
+
+        // Another process finds all of it, whether it has room or not.
+        let shelf = Shelf::open(&OsDisk, folder.path(), 1 << 20)
+            .unwrap_or_else(|error| panic!("{error:?}"));
+        for bytes_max in [0, usize::MAX] {
+            let drawer = shelf.drawer(name, kind).expect("a drawer");
+            let snapshot = drawer.snapshot().expect("readable").expect("written");
+            assert_eq!(snapshot.offset, 400);
+            let mut store = Store::new(shape);
+            store.open(drawer, Some(&snapshot), bytes_max).expect("opens");
+            assert_eq!(store.is_partly_out, bytes_max == 0);
+            let expected: Vec<_> = it.committed.clone().into_iter().collect();
+            assert_eq!(all(&store), expected);
+            assert_eq!(store.range(&[], b"key-2", 2).expect("readable").len(), 2);
+        }
+    }
+}
+
+#[test]
+fn damaged_files_are_an_error_or_thrown_away() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let kind = Kind::Keys { kept: None };
+    let open =
+        || Shelf::open(&OsDisk, folder.path(), 0).unwrap_or_else(|error| panic!("{error:?}"));
+    let shelf = open();
+    assert!(matches!(Shelf::open(&OsDisk, folder.path(), 0), Err(OpenError::Taken)));
+    let drawer = shelf.drawer("a-0", kind).expect("a drawer");
+    let changes: Changes = (0..3_000_i64)
+        .map(|number| (Raw::from_vec(number.to_be_bytes().to_vec()), Some(entry(number))))
+        .collect();
+    drawer.write(&changes, &Snapshot::default()).expect("written");
+    drop((drawer, shelf));
+
+    let mut files = vec![folder.path().to_owned()];
+    let mut damaged = 0;
+    while let Some(path) = files.pop() {
+        if path.is_dir() {
+            let found = std::fs::read_dir(&path).expect("readable");
+            files.extend(found.map(|file| file.expect("readable").path()));
+        } else if path.components().any(|part| part.as_os_str() == "tables") {
+            let mut bytes = std::fs::read(&path).expect("readable");
+            let middle = bytes.len() / 4;
+            bytes[middle..middle + 64].fill(0xaa);
+            std::fs::write(&path, bytes).expect("written");
+            damaged += 1;
+        }
+    }
+    assert!(damaged > 0, "no tables were found");
+    let shelf = open();
+    let drawer = shelf.drawer("a-0", kind).expect("a drawer");
+    let mut store = Store::new(Shape::new(kind));
+    let read = match drawer.snapshot() {
+        Ok(Some(snapshot)) => store.open(drawer.clone(), Some(&snapshot), usize::MAX),
+        Ok(None) => Ok(()),
+        Err(error) => Err(error),
+    };
+    assert!(read.is_err() || store.bytes() == 0, "damage went unseen");
+    drop((drawer, store));
+
+    // What is written after it was emptied is there for the next process.
+    let drawer = shelf.empty_drawer("a-0", kind).expect("emptied");
+    assert_eq!(drawer.snapshot(), Ok(None));
+    drawer.write(&changes, &Snapshot::default()).expect("written");
+    drop((drawer, shelf));
+    let drawer = open().drawer("a-0", kind).expect("a drawer");
+    assert_eq!(drawer.snapshot(), Ok(Some(Snapshot::default())));
+}

@@ -1,0 +1,100 @@
+//! Types that are written by schemas of a registry, with a stock serializer on the other side.
+
+use bytes::Bytes;
+use keld_streams::{Json, Registered, TestDriver, Topology};
+use keld_testkit::{Broker, NodeOptions, Serializer, TestNode, eventually, from_hex, to_hex};
+use serde::{Deserialize, Deserializer, Serialize, Serializer as To};
+use serde_json::{Value, json};
+use std::sync::{LazyLock, OnceLock};
+
+const AVRO: &str = r#"{"type":"record","name":"Order","namespace":"shop","fields":[
+    {"name":"id","type":"long"},{"name":"note","type":"string"}]}"#;
+const JSON: &str = r#"{"type":"object","title":"Order","properties":{
+    "id":{"type":"integer"},"note":{"type":"string"}}}"#;
+const PROTOBUF: &str =
+    r#"syntax = "proto3"; package shop; message Order { int64 id = 1; string note = 2; }"#;
+
+static REGISTRY: OnceLock<String> = OnceLock::new();
+static SCHEMAS: LazyLock<[Registered; 3]> = LazyLock::new(|| {
+    let registry = REGISTRY.get().expect("it is known");
+    [
+        Registered::avro(registry, "avro-next-value", AVRO),
+        Registered::json(registry, "json-next-value", JSON),
+        Registered::protobuf(registry, "protobuf-next-value", PROTOBUF),
+    ]
+});
+
+/// An order by one of the schemas.
+#[derive(Clone)]
+struct Order<const SCHEMA: usize>(Value);
+
+impl<const SCHEMA: usize> Serialize for Order<SCHEMA> {
+    fn serialize<S: To>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(to)
+    }
+}
+
+impl<'d, const SCHEMA: usize> Deserialize<'d> for Order<SCHEMA> {
+    fn deserialize<D: Deserializer<'d>>(from: D) -> Result<Self, D::Error> {
+        Value::deserialize(from).map(Self)
+    }
+}
+
+impl<const SCHEMA: usize> Json for Order<SCHEMA> {
+    fn schema() -> Option<&'static Registered> {
+        Some(&SCHEMAS[SCHEMA])
+    }
+}
+
+/// Adds up the orders of a note.
+fn orders<const SCHEMA: usize>() -> TestDriver {
+    let topology = Topology::new();
+    topology
+        .stream::<(), Order<SCHEMA>>("orders")
+        .group_by(|(), order| order.0["note"].to_string())
+        .reduce("next", |sum, order| {
+            sum.0["id"] =
+                json!(sum.0["id"].as_i64().zip(order.0["id"].as_i64()).map(|it| it.0 + it.1));
+        })
+        .to("next");
+    TestDriver::new(topology).expect("a good topology")
+}
+
+#[test]
+fn stock_serializers_write_what_is_read_and_read_what_is_written() {
+    let options = NodeOptions::default().with("keld.registry.listeners", "http://127.0.0.1:0");
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    let address = eventually("the node says where its registry is", || {
+        let output = node.output();
+        let address = output.rsplit_once("schemas=[").and_then(|(_, rest)| rest.split_once(']'));
+        address.map(|(address, _)| address.to_owned()).ok_or("not yet")
+    });
+    let registry = REGISTRY.get_or_init(|| format!("http://{address}"));
+    let mut python = Serializer::ConfluentPython.start(registry).expect("the driver starts");
+    let cases = [
+        ("avro", AVRO, orders::<0>()),
+        ("json", JSON, orders::<1>()),
+        ("protobuf", PROTOBUF, orders::<2>()),
+    ];
+    for (format, schema, mut driver) in cases {
+        for id in [7, 8] {
+            let value = json!({ "id": id, "note": "zażółć" });
+            let asked = json!({ "topic": format!("{format}-orders"), "format": format, "schema": schema, "value": value });
+            let bytes = python.call("write", asked);
+            let bytes = from_hex(bytes.as_str().expect("bytes")).expect("hexadecimal");
+            driver.topic("orders").send((), Bytes::from(bytes), 0);
+        }
+        driver.topic("orders").send((), "no schema".to_owned(), 0);
+        driver.topic("orders").send((), Bytes::from_static(&[0, 0, 9, 9, 9, 1]), 0);
+        let letters = driver.dead_letters();
+        assert!(letters[0].contains("does not begin with a 0"), "{letters:?}");
+        assert!(letters[1].contains("has no schema 592137"), "{letters:?}");
+        let written: Vec<(String, Bytes, i64)> = driver.topic("next").read();
+        assert_eq!(written.len(), 2, "{format}: {letters:?}");
+        let asked = json!({ "topic": format!("{format}-next"), "format": format, "bytes": to_hex(&written[1].1) });
+        let read = python.call("read", asked);
+        // In Protobuf's JSON 64 bits are a text.
+        assert_eq!(read["id"].to_string().trim_matches('"'), "15", "{format}");
+        assert_eq!(read["note"], "zażółć", "{format}");
+    }
+}

@@ -1,0 +1,186 @@
+//! State on disk, and questions about it: what a process finds of an earlier one, what memory has no room
+//! for, and who answers.
+
+use crate::support::{connect, read_on, reader, start_node, topics, write_lines};
+use keld_client::{Admin, Client, ConfigOperation, ConfigResource, ConfigResourceType};
+use keld_env::{Address, Env, os::OsRuntime};
+use keld_streams::{Application, QuestionError, Settings, Topology, Windows};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::time::Duration;
+
+const PARTITIONS: i32 = 2;
+
+fn words() -> Topology {
+    let topology = Topology::new();
+    let lines = topology.stream::<(), String>("lines");
+    let words =
+        lines.flat_map_values(|(), line| line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    let words = words.group_by(|(), word| word.clone());
+    words.count("words").to("counts");
+    let century = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+    let windows = Windows::Tumbling { size: century, grace: Duration::ZERO };
+    words.windowed(windows).count("by-century").to_stream().filter(|_, _| false).to("none");
+    topology
+}
+
+/// Starts a process with little memory.
+async fn start(env: &Env, bootstrap: &str, directory: &Path) -> Application {
+    let mut settings = Settings::new("state", bootstrap).expect("an address");
+    settings.directory = Some(directory.to_owned());
+    settings.memory_bytes = 400_000;
+    settings.serve_at = Some(Address { host: "127.0.0.1".to_owned(), port: 0 });
+    let start = move || Application::start(words(), settings);
+    env.block("start", start).await.expect("no panic").unwrap_or_else(|error| panic!("{error}"))
+}
+
+async fn stop(env: &Env, application: Application) {
+    let stopped = env.block("stop", move || application.stop()).await;
+    stopped.expect("no panic").unwrap_or_else(|error| panic!("{error}"));
+}
+
+/// Overwrites the middle of every file that has state.
+fn damage(folder: &Path) -> usize {
+    let mut count = 0;
+    for file in std::fs::read_dir(folder).expect("readable") {
+        let path = file.expect("readable").path();
+        if path.is_dir() {
+            count += damage(&path);
+        } else if folder.ends_with("tables") {
+            let mut bytes = std::fs::read(&path).expect("readable");
+            let middle = bytes.len() / 4;
+            bytes[middle..middle + 40].fill(0x5a);
+            std::fs::write(&path, bytes).expect("written");
+            count += 1;
+        }
+    }
+    count
+}
+
+/// Deletes what the changelog of the words has.
+async fn forget_changes(client: &Client) {
+    let partition = |index| {
+        let topic = TopicName::new("state-words-changelog");
+        (TopicPartition::new(topic, PartitionIndex::new(index)), Offset::new(-1))
+    };
+    let admin = Admin::new(client.clone());
+    // What is only compacted nobody may delete.
+    let topic = ConfigResource::new(ConfigResourceType::Topic, "state-words-changelog");
+    let both = ConfigOperation::Append("delete".to_owned());
+    let change = [(topic, vec![("cleanup.policy".to_owned(), both)])].into();
+    let changed = admin.alter_configs(&change, false).await.expect("an answer");
+    assert!(changed.values().all(Result::is_ok), "{changed:?}");
+    let all = (0..PARTITIONS).map(partition).collect();
+    let deleted = admin.delete_records(&all).await.expect("an answer");
+    assert!(deleted.values().all(|low| low.as_ref().is_ok_and(|low| *low > Offset::ZERO)));
+}
+
+/// The status and the body of an answer.
+fn get(address: &str, path: &str) -> (String, String) {
+    let mut stream = TcpStream::connect(address).expect("it listens");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).expect("asked");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("text");
+    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    (head.split(' ').nth(1).expect("a status").to_owned(), body.to_owned())
+}
+
+/// Asks until the state is there.
+fn until_there<T>(ask: impl Fn() -> Result<T, QuestionError>) -> T {
+    keld_testkit::eventually("the state is there", || ask().map_err(|error| error.to_string()))
+}
+
+#[test]
+fn state_is_on_disk_and_answers_whoever_asks() {
+    let node = start_node();
+    let folder = tempfile::tempdir().expect("a folder");
+    let runtime = OsRuntime::start(1, 2).expect("threads");
+    let (env, bootstrap) = (runtime.env(), node.bootstrap());
+    let directory = folder.path().to_owned();
+    let done = runtime.block_on(async move {
+        let client = connect(env.clone(), bootstrap.clone()).await;
+        topics(&client, &[("lines", PARTITIONS), ("counts", 1), ("none", 1)]).await;
+        let mut consumer = reader(&client, "counts");
+        let (mut written, mut counted) = (BTreeMap::new(), BTreeMap::new());
+
+        // More words than memory has room for, twice.
+        let first = start(&env, &bootstrap, &directory).await;
+        for round in 0..2 {
+            let words: Vec<String> = (0..6_000).map(|number| format!("rare-{number:04}")).collect();
+            words.iter().for_each(|word| *written.entry(word.clone()).or_default() += 1);
+            let lines: Vec<(&str, Vec<u8>)> =
+                words.chunks(10).map(|line| ("", line.join(" ").into_bytes())).collect();
+            let lines: Vec<(&str, &[u8])> =
+                lines.iter().map(|(key, line)| (*key, &**line)).collect();
+            crate::support::write(&client, "lines", &lines).await;
+            write_lines(&client, "lines", (round, 500), &mut written).await;
+            read_on(&mut consumer, &mut counted, written.values().sum()).await;
+            assert_eq!(counted, written, "round {round}");
+        }
+        stop(&env, first).await;
+
+        // The next process finds all of it on the disk, without the cluster's help.
+        forget_changes(&client).await;
+        let second = start(&env, &bootstrap, &directory).await;
+        write_lines(&client, "lines", (2, 500), &mut written).await;
+        read_on(&mut consumer, &mut counted, written.values().sum()).await;
+        assert_eq!(counted, written, "after a restart");
+
+        // Another process has a part of it; each answers for both.
+        let third = start(&env, &bootstrap, &directory).await;
+        let expected = written.clone();
+        let asked = env.block("ask", move || {
+            for (word, count) in expected.iter().take(40).chain(expected.iter().rev().take(40)) {
+                for process in [&second, &third] {
+                    let found = until_there(|| process.get::<String, u64>("words", word));
+                    assert_eq!(found, Some(*count), "{word}");
+                }
+            }
+            let (from, to) = ("rare-0100".to_owned(), "rare-0105".to_owned());
+            let found = until_there(|| third.range::<String, u64>("words", (&from, &to), 5));
+            let keys: Vec<&str> = found.iter().map(|(key, _)| &**key).collect();
+            assert_eq!(keys, ["rare-0100", "rare-0101", "rare-0102", "rare-0103", "rare-0104"]);
+            let windows = until_there(|| third.windows("by-century", &"word-3".to_owned()));
+            assert_eq!(windows, [(0, expected["word-3"])]);
+            assert!(matches!(third.get::<String, u64>("x", &from), Err(QuestionError::Unknown(_))));
+
+            let address = second.address().expect("it listens");
+            let ask = |path: &str| get(&address, path);
+            let ok = |body: &str| ("200".to_owned(), body.to_owned());
+            assert_eq!(ask("/state/words/word-3"), ok(&expected["word-3"].to_string()));
+            assert_eq!(ask("/state/words/no%20word").0, "404");
+            assert_eq!(ask("/state/nothing/a").0, "404");
+            assert_eq!(
+                ask("/state/words?from=rare-0007&count=1"),
+                ok(r#"[{"key":"rare-0007","value":2}]"#)
+            );
+            assert_eq!(ask("/state"), ok(r#"["words","by-century"]"#));
+            assert!(ask("/").1.contains("keeps words"));
+            assert!(ask("/metrics").1.contains("keld_streams_lag_records{topic=\"lines\""));
+            for bad in ["/state/words?count=x", "/tasks/0/0?key=zz", "/tasks/99/0?key=00"] {
+                assert!(["400", "404"].contains(&&*ask(bad).0), "{bad}");
+            }
+            (second, third)
+        });
+        let (second, third) = asked.await.expect("no panic");
+        stop(&env, third).await;
+        write_lines(&client, "lines", (3, 500), &mut written).await;
+        read_on(&mut consumer, &mut counted, written.values().sum()).await;
+        assert_eq!(counted, written, "after a process has left");
+        stop(&env, second).await;
+
+        // Files that are damaged are restored from what has changed since the changelog was emptied, which
+        // is every word that lines have.
+        assert!(damage(&directory) > 0, "there are no files");
+        let last = start(&env, &bootstrap, &directory).await;
+        write_lines(&client, "lines", (4, 500), &mut written).await;
+        read_on(&mut consumer, &mut counted, written.values().sum()).await;
+        assert_eq!(counted, written, "after the files were damaged");
+        stop(&env, last).await;
+    });
+    assert!(done.is_some(), "it panicked");
+}

@@ -1,0 +1,134 @@
+//! Avro's files of records (object container files), as JSON.
+//!
+//! `Obj`, 1, a map with the schema, 16 bytes of a mark; then blocks: how many records, how many bytes,
+//! the records, the mark.
+
+use std::io::Read as _;
+
+use flate2::read::DeflateDecoder;
+use keld_schemas::avro::AvroSchema;
+use keld_schemas::json::Json;
+use serde_json::Value;
+
+use crate::thrift::{Writer, varint};
+
+const BEGINNING: &[u8] = b"Obj\x01";
+
+/// Nobody has to find a place in the middle of these files, so the mark need not be rare.
+const MARK: &[u8; 16] = b"keld keld keld  ";
+
+/// No file is longer when it is unpacked.
+const BYTES_MAX: u64 = 256 << 20;
+
+fn unreadable() -> String {
+    "a file of Iceberg's metadata cannot be read".to_owned()
+}
+
+/// A file of records, with texts about them.
+pub(crate) fn file(
+    schema: &str,
+    about: &[(&str, &str)],
+    records: &[Value],
+) -> Result<Vec<u8>, String> {
+    let parsed = AvroSchema::parse(schema, &[], false).map_err(|error| error.to_string())?;
+    let mut data = Vec::new();
+    for record in records {
+        let record = Json::parse(&record.to_string()).map_err(|error| error.to_string())?;
+        data.extend(parsed.write(&record).map_err(|error| error.to_string())?);
+    }
+    let mut out = Writer::after(BEGINNING);
+    let number = |length: usize| i64::try_from(length).unwrap_or(i64::MAX);
+    out.number(number(about.len() + 2));
+    let always = [("avro.schema", schema), ("avro.codec", "null")];
+    for (name, text) in always.iter().chain(about) {
+        for text in [name, text] {
+            out.number(number(text.len()));
+            out.bytes.extend_from_slice(text.as_bytes());
+        }
+    }
+    out.number(0);
+    out.bytes.extend_from_slice(MARK);
+    out.number(number(records.len()));
+    out.number(number(data.len()));
+    out.bytes.extend(data);
+    out.bytes.extend_from_slice(MARK);
+    Ok(out.bytes)
+}
+
+/// Bytes that are read from the start.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn number(&mut self) -> Option<i64> {
+        let (value, rest) = varint(self.0)?;
+        self.0 = rest;
+        Some((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
+    }
+
+    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(length)?;
+        self.0 = rest;
+        Some(taken)
+    }
+
+    fn text(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.number()?).ok()?;
+        self.take(length)
+    }
+}
+
+/// The records of a file, whoever wrote it.
+pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
+    let mut reader = Reader(bytes.strip_prefix(BEGINNING).ok_or_else(unreadable)?);
+    let (schema, is_packed) = head(&mut reader).ok_or_else(unreadable)?;
+    // All records of a block at once.
+    let list = format!("{{\"type\":\"array\",\"items\":{schema}}}");
+    let schema = AvroSchema::parse(&list, &[], false).map_err(|error| error.to_string())?;
+    let mut found = Vec::new();
+    while !reader.0.is_empty() {
+        let mut block = Writer::default();
+        block.number(reader.number().ok_or_else(unreadable)?);
+        let data = reader.text().ok_or_else(unreadable)?;
+        reader.take(MARK.len()).ok_or_else(unreadable)?;
+        if is_packed {
+            let mut unpacked = DeflateDecoder::new(data).take(BYTES_MAX);
+            unpacked.read_to_end(&mut block.bytes).map_err(|error| error.to_string())?;
+        } else {
+            block.bytes.extend_from_slice(data);
+        }
+        block.number(0);
+        let read = schema.read(&block.bytes).map_err(|error| error.to_string())?;
+        match serde_json::from_str(&read.to_text()) {
+            Ok(Value::Array(records)) => found.extend(records),
+            _ => return Err(unreadable()),
+        }
+    }
+    Ok(found)
+}
+
+/// The schema, and whether blocks are packed.
+fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
+    let (mut schema, mut is_packed) = (None, false);
+    loop {
+        let mut count = reader.number()?;
+        if count == 0 {
+            break;
+        }
+        if count < 0 {
+            // Those who skip know the size, too.
+            reader.number()?;
+            count = count.checked_neg()?;
+        }
+        for _ in 0..count {
+            match (reader.text()?, reader.text()?) {
+                (b"avro.schema", text) => schema = std::str::from_utf8(text).ok(),
+                (b"avro.codec", b"null") => {}
+                (b"avro.codec", b"deflate") => is_packed = true,
+                (b"avro.codec", _) => return None,
+                _ => {}
+            }
+        }
+    }
+    reader.take(MARK.len())?;
+    Some((schema?, is_packed))
+}

@@ -1,0 +1,213 @@
+//! The values of one column of a file: Parquet's plain encoding, with the least and the greatest value.
+
+use keld_pipes::time;
+use serde_json::Value;
+
+use crate::column::Kind;
+
+/// Letters of a text that are kept as its bound.
+const BOUND_CHARS_MAX: usize = 16;
+
+/// See the module's documentation.
+#[derive(Clone, Debug)]
+pub(crate) struct Cells {
+    kind: Kind,
+    /// Which rows have a value.
+    pub(crate) present: Vec<bool>,
+    /// Those values; booleans are still a byte each.
+    values: Vec<u8>,
+    bounds: Option<(Bound, Bound)>,
+}
+
+/// A value, as far as it is needed to compare it.
+#[derive(Clone, PartialEq, PartialOrd, Debug)]
+enum Bound {
+    Long(i64),
+    Double(f64),
+    Text(String),
+}
+
+impl Cells {
+    pub(crate) fn new(kind: Kind) -> Self {
+        Self { kind, present: Vec::new(), values: Vec::new(), bounds: None }
+    }
+
+    /// Goes on to a row; those without a value have none.
+    pub(crate) fn skip_to(&mut self, row: usize) {
+        self.present.resize(row.max(self.present.len()), false);
+    }
+
+    pub(crate) fn nulls(&self) -> usize {
+        self.present.iter().filter(|is_there| !**is_there).count()
+    }
+
+    fn put(&mut self, bytes: &[u8], bound: Option<Bound>) {
+        self.present.push(true);
+        self.values.extend_from_slice(bytes);
+        let Some(bound) = bound else { return };
+        match &mut self.bounds {
+            None => self.bounds = Some((bound.clone(), bound)),
+            Some((least, most)) => {
+                if bound < *least {
+                    *least = bound;
+                } else if bound > *most {
+                    *most = bound;
+                }
+            }
+        }
+    }
+
+    /// A whole number; for [`Kind::Time`] microseconds since 1970.
+    pub(crate) fn put_long(&mut self, value: i64) {
+        self.put(&value.to_le_bytes(), Some(Bound::Long(value)));
+    }
+
+    pub(crate) fn put_text(&mut self, text: &str) {
+        self.present.push(true);
+        self.values.extend_from_slice(&length(text.len()));
+        self.values.extend_from_slice(text.as_bytes());
+        // Only what is new at either end is copied.
+        match &mut self.bounds {
+            None => {
+                self.bounds = Some((Bound::Text(text.to_owned()), Bound::Text(text.to_owned())))
+            }
+            Some((Bound::Text(least), _)) if text < least.as_str() => text.clone_into(least),
+            Some((_, Bound::Text(most))) if text > most.as_str() => text.clone_into(most),
+            Some(_) => {}
+        }
+    }
+
+    /// Takes a value if it fits; null is none.
+    pub(crate) fn put_json(&mut self, value: &Value) -> bool {
+        match (self.kind, value) {
+            (_, Value::Null) => self.present.push(false),
+            (Kind::Boolean, Value::Bool(value)) => self.put(&[u8::from(*value)], None),
+            (Kind::Long, value) => match value.as_i64() {
+                Some(value) => self.put_long(value),
+                None => return false,
+            },
+            (Kind::Double, Value::Number(number)) => {
+                // JSON knows no others.
+                let value = number.as_f64().unwrap_or_default();
+                self.put(&value.to_le_bytes(), Some(Bound::Double(value)));
+            }
+            (Kind::Time, value) => match microseconds(value) {
+                Some(value) => self.put_long(value),
+                None => return false,
+            },
+            (Kind::Text, Value::String(text)) => self.put_text(text),
+            (Kind::Text, other) => self.put_text(&other.to_string()),
+            (Kind::Boolean | Kind::Double, _) => return false,
+        }
+        true
+    }
+
+    /// The values as a page has them.
+    pub(crate) fn plain(&self) -> Vec<u8> {
+        match self.kind {
+            Kind::Boolean => bits(self.values.iter().map(|value| *value == 1)),
+            _ => self.values.clone(),
+        }
+    }
+
+    /// The least and the greatest value as Iceberg keeps them; texts may be cut.
+    pub(crate) fn bounds(&self) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
+        let Some((least, most)) = &self.bounds else { return (None, None) };
+        (Some(least.bytes()), most.bytes_above())
+    }
+}
+
+impl Bound {
+    fn bytes(&self) -> Vec<u8> {
+        match self {
+            Self::Long(value) => value.to_le_bytes().into(),
+            Self::Double(value) => value.to_le_bytes().into(),
+            Self::Text(text) => text.chars().take(BOUND_CHARS_MAX).collect::<String>().into_bytes(),
+        }
+    }
+
+    /// The same, but not less: of a text that is cut the last letter is the next one.
+    fn bytes_above(&self) -> Option<Vec<u8>> {
+        let Self::Text(text) = self else { return Some(self.bytes()) };
+        let mut letters: Vec<char> = text.chars().take(BOUND_CHARS_MAX + 1).collect();
+        if letters.len() <= BOUND_CHARS_MAX {
+            return Some(text.clone().into_bytes());
+        }
+        letters.truncate(BOUND_CHARS_MAX);
+        while let Some(last) = letters.pop() {
+            let next = (u32::from(last) + 1..=u32::from(char::MAX)).find_map(char::from_u32);
+            if let Some(next) = next {
+                letters.push(next);
+                return Some(letters.into_iter().collect::<String>().into_bytes());
+            }
+        }
+        None
+    }
+}
+
+/// A point in time as senders write it: a text, or a number whose size tells its unit.
+pub(crate) fn microseconds(value: &Value) -> Option<i64> {
+    let ns = match value {
+        Value::String(text) => time::leading(text.trim()).filter(|(_, rest)| rest.is_empty())?.0,
+        Value::Number(number) => match number.as_i64() {
+            Some(number) => time::of_whole(number),
+            None => time::of_real(number.as_f64()?)?,
+        },
+        _ => return None,
+    };
+    Some(ns.div_euclid(1000))
+}
+
+/// A length as Parquet has it before texts.
+pub(crate) fn length(length: usize) -> [u8; 4] {
+    u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes()
+}
+
+/// A bit each, the lowest of a byte first.
+pub(crate) fn bits(values: impl ExactSizeIterator<Item = bool>) -> Vec<u8> {
+    let mut bytes = vec![0; values.len().div_ceil(8)];
+    for (at, _) in values.enumerate().filter(|(_, is_set)| *is_set) {
+        if let Some(byte) = bytes.get_mut(at / 8) {
+            *byte |= 1 << (at % 8);
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_fits_is_taken_and_bounds_hold_what_was() {
+        let mut cells = Cells::new(Kind::Long);
+        assert!(cells.put_json(&json!(7)) && cells.put_json(&json!(null)));
+        assert!(!cells.put_json(&json!(1.5)) && !cells.put_json(&json!("7")));
+        cells.skip_to(4);
+        assert!(cells.put_json(&json!(-3)));
+        assert_eq!(cells.present, [true, false, false, false, true]);
+        let bound = |value: i64| Some(value.to_le_bytes().to_vec());
+        assert_eq!((cells.bounds(), cells.nulls()), ((bound(-3), bound(7)), 3));
+
+        let mut cells = Cells::new(Kind::Text);
+        for value in [json!("b"), json!({ "a": 1 }), json!("a".repeat(40)), json!("ż".repeat(17))]
+        {
+            assert!(cells.put_json(&value));
+        }
+        let (least, most) = cells.bounds();
+        assert_eq!(least, Some("a".repeat(16).into_bytes()));
+        assert_eq!(most, Some(format!("{}\u{17d}", "ż".repeat(15)).into_bytes()));
+
+        let mut cells = Cells::new(Kind::Time);
+        assert!(cells.put_json(&json!("2025-06-24T12:00:00Z")));
+        assert!(cells.put_json(&json!(1_750_766_400_000_i64)));
+        assert!(!cells.put_json(&json!("soon")));
+        assert_eq!(cells.bounds(), (bound(1_750_766_400_000_000), bound(1_750_766_400_000_000)));
+        assert_eq!(
+            bits([true, false, true, false, false, false, false, false, true].into_iter()),
+            [5, 1]
+        );
+    }
+}

@@ -1,0 +1,89 @@
+//! Names of data files, made of offsets, and which files are merged into one.
+
+use crate::file::File;
+
+/// What a data file has: the records of a partition from one offset to before another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Span {
+    /// The partition.
+    pub partition: i32,
+    /// The first offset.
+    pub first: i64,
+    /// The offset behind the last.
+    pub next: i64,
+}
+
+/// So many files that are small and follow each other become one.
+const FILES_MIN: usize = 8;
+
+/// What counts as small, as parts of the greatest size: merged files are merged again with their like.
+const SMALL: [i64; 4] = [4096, 512, 64, 8];
+
+impl Span {
+    /// The path of its file below the table.
+    pub fn path(self, token: &str) -> String {
+        let Self { partition, first, next } = self;
+        format!("data/{partition:05}-{first:020}-{next:020}-{token}.parquet")
+    }
+
+    /// Reads a path; other programs name their files in other ways.
+    pub fn of_path(path: &str) -> Option<Self> {
+        let name = path.strip_prefix("data/")?.strip_suffix(".parquet")?;
+        let mut parts = name.splitn(4, '-');
+        let mut number = || parts.next()?.parse::<i64>().ok();
+        let (partition, first, next) = (number()?, number()?, number()?);
+        Some(Self { partition: i32::try_from(partition).ok()?, first, next })
+    }
+}
+
+/// The newest files of a partition that should be one, oldest first; none if there is nothing to do.
+pub(crate) fn due<'a>(
+    files: impl Iterator<Item = &'a File>,
+    partition: i32,
+    bytes_max: i64,
+) -> Vec<&'a File> {
+    let mut own: Vec<(Span, &File)> = files
+        .filter_map(|file| Some((Span::of_path(&file.path)?, file)))
+        .filter(|(span, _)| span.partition == partition)
+        .collect();
+    own.sort_unstable_by_key(|(span, _)| std::cmp::Reverse(*span));
+    for part in SMALL {
+        let mut sum = 0;
+        let small = own.iter().map(|(_, file)| *file).take_while(|file| {
+            sum += file.bytes;
+            file.bytes < bytes_max / part && sum <= bytes_max
+        });
+        let mut small: Vec<&File> = small.collect();
+        if small.len() >= FILES_MIN {
+            small.reverse();
+            return small;
+        }
+    }
+    Vec::new()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_files_are_merged_with_their_like_and_large_ones_stay() {
+        let file = |first: i64, bytes: i64| {
+            let span = Span { partition: 3, first, next: first + 1 };
+            assert_eq!(Span::of_path(&span.path("a-b")), Some(span));
+            File { path: span.path("a"), rows: 1, bytes, columns: Vec::new() }
+        };
+        let due = |sizes: &[i64]| {
+            let files: Vec<File> =
+                sizes.iter().enumerate().map(|(at, size)| file(at as i64, *size)).collect();
+            due(files.iter(), 3, 4096).iter().map(|file| file.bytes).collect::<Vec<_>>()
+        };
+        assert!(due(&[7; 7]).is_empty());
+        assert_eq!(due(&[7; 9]), [7; 9]);
+        assert_eq!(due(&[600, 7, 7, 7, 7, 7, 7, 7, 7]), [7; 8]);
+        assert!(due(&[600, 7, 7, 7, 7]).is_empty());
+        assert_eq!(due(&[500; 8]), [500; 8]);
+        assert!(due(&[600; 20]).is_empty());
+        assert_eq!(Span::of_path("data/00000-0-4c2.parquet"), None);
+    }
+}

@@ -1,0 +1,313 @@
+//! Parquet files of one row group, and one file made of several without looking at a value.
+//!
+//! | part | what it is |
+//! |---|---|
+//! | `PAR1` | |
+//! | columns, by growing numbers | pages: a header, then which rows have a value and the values, packed together |
+//! | footer | the schema, and where each column begins |
+//! | u32, `PAR1` | the footer's length |
+//!
+//! Pages have no dictionary and no memory of each other, so those of several files stand behind each
+//! other in a merged one as they are.
+
+use crate::cells::{Cells, bits, length};
+use crate::column::{Column, Columns, Kind};
+use crate::file::{File, Stats};
+use crate::thrift::{Items, Writer, varint};
+
+const MARK: &[u8; 4] = b"PAR1";
+
+/// Zstandard's own default; files are written once and read often.
+const LEVEL: i32 = 3;
+
+const PLAIN: i32 = 0;
+const RLE: i32 = 3;
+const ZSTD: i32 = 6;
+
+/// A column of a file with its pages.
+pub(crate) struct Chunk {
+    pub(crate) id: i32,
+    pages: Vec<u8>,
+    /// What the pages come to when they are unpacked, with their headers.
+    unpacked: i64,
+    nulls: i64,
+    lower: Option<Vec<u8>>,
+    upper: Option<Vec<u8>>,
+}
+
+fn signed(length: usize) -> i64 {
+    i64::try_from(length).unwrap_or(i64::MAX)
+}
+
+impl Chunk {
+    pub(crate) fn new(id: i32, cells: &Cells) -> Result<Self, String> {
+        let (lower, upper) = cells.bounds();
+        let mut chunk =
+            Self { id, pages: Vec::new(), unpacked: 0, nulls: signed(cells.nulls()), lower, upper };
+        chunk.add_page(&cells.present, &cells.plain())?;
+        Ok(chunk)
+    }
+
+    /// A page: which rows have a value, as one run of bits, and those values.
+    fn add_page(&mut self, present: &[bool], values: &[u8]) -> Result<(), String> {
+        let mut run = Writer::default();
+        run.varint((present.len().div_ceil(8) as u64) << 1 | 1);
+        run.bytes.extend(bits(present.iter().copied()));
+        let content = [&length(run.bytes.len())[..], &run.bytes, values].concat();
+        let packed = zstd::bulk::compress(&content, LEVEL).map_err(|error| error.to_string())?;
+        let size = |bytes: &[u8]| {
+            i32::try_from(bytes.len()).map_err(|_| "a column has over 2 GiB in a file".to_owned())
+        };
+        let mut header = Writer::default();
+        header.begin();
+        header.int(1, 0);
+        header.int(2, size(&content)?);
+        header.int(3, size(&packed)?);
+        header.structure(5);
+        header.int(1, i32::try_from(present.len()).map_err(|error| error.to_string())?);
+        header.int(2, PLAIN);
+        header.int(3, RLE);
+        header.int(4, RLE);
+        header.end();
+        header.end();
+        self.unpacked += signed(header.bytes.len() + content.len());
+        self.pages.extend(header.bytes);
+        self.pages.extend(packed);
+        Ok(())
+    }
+
+    /// Pages of another file, which have to be whole.
+    fn add_pages(&mut self, mut pages: &[u8]) -> Option<()> {
+        self.pages.extend_from_slice(pages);
+        while !pages.is_empty() {
+            // The header as it is written above: numbers behind one byte each.
+            let number = |bytes: &mut &[u8], field: u8| {
+                let (value, rest) = varint(bytes.strip_prefix(&[field])?)?;
+                *bytes = rest;
+                usize::try_from(value / 2).ok()
+            };
+            let whole = pages.len();
+            let mut rest = pages;
+            number(&mut rest, 0x15)?;
+            let (unpacked, packed) = (number(&mut rest, 0x15)?, number(&mut rest, 0x15)?);
+            rest = rest.strip_prefix(&[0x2c])?;
+            for _ in 0..4 {
+                number(&mut rest, 0x15)?;
+            }
+            rest = rest.strip_prefix(&[0, 0])?;
+            self.unpacked += signed(whole - rest.len() + unpacked);
+            pages = rest.get(packed..)?;
+        }
+        Some(())
+    }
+
+    fn stats(&self) -> Stats {
+        Stats {
+            id: self.id,
+            bytes: signed(self.pages.len()),
+            nulls: self.nulls,
+            lower: self.lower.clone(),
+            upper: self.upper.clone(),
+        }
+    }
+}
+
+/// A file of columns, by growing numbers, that all have as many rows.
+pub(crate) fn file(
+    path: String,
+    columns: &Columns,
+    chunks: &[Chunk],
+    rows: i64,
+) -> (File, Vec<u8>) {
+    let mut bytes = MARK.to_vec();
+    let mut places = Vec::new();
+    for chunk in chunks {
+        places.push(signed(bytes.len()));
+        bytes.extend_from_slice(&chunk.pages);
+    }
+    let known = |chunk: &Chunk| columns.get(chunk.id).cloned();
+    let columns: Vec<Column> = chunks.iter().filter_map(known).collect();
+    let footer = footer(&columns, chunks, &places, rows);
+    bytes.extend_from_slice(&footer);
+    bytes.extend(length(footer.len()));
+    bytes.extend_from_slice(MARK);
+    let columns = chunks.iter().map(Chunk::stats).collect();
+    (File { path, rows, bytes: signed(bytes.len()), columns }, bytes)
+}
+
+fn footer(columns: &[Column], chunks: &[Chunk], places: &[i64], rows: i64) -> Vec<u8> {
+    let mut out = Writer::default();
+    out.begin();
+    out.int(1, 1);
+    out.list(2, Items::Structs, columns.len() + 1);
+    out.begin();
+    out.bytes_of(4, b"table");
+    out.int(5, i32::try_from(columns.len()).unwrap_or(i32::MAX));
+    out.end();
+    for column in columns {
+        schema_element(&mut out, column);
+    }
+    out.long(3, rows);
+    out.list(4, Items::Structs, 1);
+    out.begin();
+    out.list(1, Items::Structs, columns.len());
+    for ((column, chunk), place) in columns.iter().zip(chunks).zip(places) {
+        column_chunk(&mut out, column, chunk, *place, rows);
+    }
+    out.long(2, chunks.iter().map(|chunk| chunk.unpacked).sum());
+    out.long(3, rows);
+    out.end();
+    out.bytes_of(6, concat!("keld version ", env!("CARGO_PKG_VERSION")).as_bytes());
+    out.list(7, Items::Structs, columns.len());
+    for _ in columns {
+        // Values are in the order of their type.
+        out.begin();
+        out.empty(1);
+        out.end();
+    }
+    out.end();
+    out.bytes
+}
+
+/// How Parquet stores a kind.
+fn physical(kind: Option<Kind>) -> i32 {
+    match kind {
+        Some(Kind::Boolean) => 0,
+        Some(Kind::Long | Kind::Time) => 2,
+        Some(Kind::Double) => 5,
+        Some(Kind::Text) | None => 6,
+    }
+}
+
+fn schema_element(out: &mut Writer, column: &Column) {
+    out.begin();
+    out.int(1, physical(column.kind));
+    // Optional.
+    out.int(3, 1);
+    out.bytes_of(4, column.name.as_bytes());
+    match column.kind {
+        Some(Kind::Text) => {
+            out.int(6, 0);
+            out.int(9, column.id);
+            out.structure(10);
+            out.empty(1);
+            out.end();
+        }
+        Some(Kind::Time) => {
+            out.int(6, 10);
+            out.int(9, column.id);
+            out.structure(10);
+            out.structure(8);
+            // In UTC, by microseconds.
+            out.yes(1);
+            out.structure(2);
+            out.empty(2);
+            out.end();
+            out.end();
+            out.end();
+        }
+        _ => out.int(9, column.id),
+    }
+    out.end();
+}
+
+fn column_chunk(out: &mut Writer, column: &Column, chunk: &Chunk, place: i64, rows: i64) {
+    out.begin();
+    out.long(2, place);
+    out.structure(3);
+    out.int(1, physical(column.kind));
+    out.list(2, Items::Numbers, 2);
+    out.number(PLAIN.into());
+    out.number(RLE.into());
+    out.list(3, Items::Texts, 1);
+    out.text(column.name.as_bytes());
+    out.int(4, ZSTD);
+    out.long(5, rows);
+    out.long(6, chunk.unpacked);
+    out.long(7, signed(chunk.pages.len()));
+    out.long(9, place);
+    out.structure(12);
+    out.long(3, chunk.nulls);
+    // Bounds of texts may be cut, which not every reader expects here.
+    if column.kind != Some(Kind::Text)
+        && let (Some(lower), Some(upper)) = (&chunk.lower, &chunk.upper)
+    {
+        out.bytes_of(5, upper);
+        out.bytes_of(6, lower);
+    }
+    out.end();
+    out.end();
+    out.end();
+}
+
+/// One file with the rows of several, in their order, each with its bytes. `None` if one is not what it is
+/// said to be.
+pub fn merged(
+    path: String,
+    columns: &Columns,
+    parts: &[(File, Vec<u8>)],
+) -> Option<(File, Vec<u8>)> {
+    let mut ids: Vec<i32> =
+        parts.iter().flat_map(|(file, _)| &file.columns).map(|column| column.id).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    let mut chunks = Vec::with_capacity(ids.len());
+    for id in ids {
+        let kind = columns.kind(id)?;
+        let mut chunk =
+            Chunk { id, pages: Vec::new(), unpacked: 0, nulls: 0, lower: None, upper: None };
+        let mut is_open = false;
+        for (file, bytes) in parts {
+            let mut place = MARK.len();
+            let mut found = None;
+            for column in &file.columns {
+                let length = usize::try_from(column.bytes).ok()?;
+                if column.id == id {
+                    found = Some((column, bytes.get(place..place.checked_add(length)?)?));
+                    break;
+                }
+                place = place.checked_add(length)?;
+            }
+            match found {
+                Some((column, pages)) => {
+                    chunk.add_pages(pages)?;
+                    chunk.nulls += column.nulls;
+                    chunk.lower = least(kind, chunk.lower.take(), column.lower.as_ref(), true);
+                    chunk.upper = least(kind, chunk.upper.take(), column.upper.as_ref(), false);
+                    // There are values, and nobody knows the greatest.
+                    is_open |= column.lower.is_some() && column.upper.is_none();
+                }
+                None => {
+                    // The file is older than the column.
+                    let rows = usize::try_from(file.rows).ok()?;
+                    chunk.add_page(&vec![false; rows], &[]).ok()?;
+                    chunk.nulls += file.rows;
+                }
+            }
+        }
+        if is_open {
+            chunk.upper = None;
+        }
+        chunks.push(chunk);
+    }
+    Some(file(path, columns, &chunks, parts.iter().map(|(file, _)| file.rows).sum()))
+}
+
+/// The lesser of two bounds, or the greater.
+fn least(
+    kind: Kind,
+    one: Option<Vec<u8>>,
+    other: Option<&Vec<u8>>,
+    is_least: bool,
+) -> Option<Vec<u8>> {
+    let (Some(one), Some(other)) = (&one, other) else { return one.or_else(|| other.cloned()) };
+    let number = |bytes: &[u8]| -> [u8; 8] { bytes.try_into().unwrap_or_default() };
+    let is_less = match kind {
+        Kind::Long | Kind::Time => {
+            i64::from_le_bytes(number(other)) < i64::from_le_bytes(number(one))
+        }
+        Kind::Double => f64::from_le_bytes(number(other)) < f64::from_le_bytes(number(one)),
+        Kind::Text | Kind::Boolean => other < one,
+    };
+    Some(if is_less == is_least { other.clone() } else { one.clone() })
+}

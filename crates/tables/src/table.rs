@@ -1,0 +1,434 @@
+//! A table: Iceberg's metadata, version by version.
+//!
+//! | file | what it is |
+//! |---|---|
+//! | `metadata/version-hint.text` | a version that is there; newer ones may be, too |
+//! | `metadata/vN.metadata.json` | schemas, properties and snapshots; whoever makes it first has committed |
+//! | `metadata/ID-list.avro` | the manifests of a snapshot |
+//! | `metadata/keld-ID.avro` | a manifest: data files with the bounds of their columns |
+//! | `data/PARTITION-FIRST-NEXT-TOKEN.parquet` | the records of a partition between two offsets |
+//!
+//! How far each partition is in the table stands in its properties, so it changes with the files or not at
+//! all: a record is never there twice, and none is passed over.
+//!
+//! What a snapshot has replaced is named in its summary, and deleted when the snapshot has expired:
+//! whoever reads an older one finds all of it until then.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value, json};
+
+use crate::column::Columns;
+use crate::due::due;
+use crate::file::File;
+use crate::manifest::{self, Entry, Manifest, Status};
+
+/// A manifest that has fewer files gets the next ones, too.
+const FILES_MAX: usize = 500;
+
+/// Manifests whose files are known, the newest ones: older files are large.
+const READ_MAX: usize = 10;
+
+/// In a snapshot's summary: what it has replaced.
+const REPLACED: &str = "keld.replaced";
+
+/// How the manifests begin that are written here.
+const OWN: &str = "keld-";
+
+/// See the module's documentation.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Table {
+    /// Where it is, as other programs name the place.
+    location: String,
+    version: u64,
+    document: Value,
+    manifests: Vec<Manifest>,
+}
+
+/// A change of a table.
+#[derive(Clone, Debug)]
+pub struct Change<'a> {
+    /// Files that are new.
+    pub added: &'a [File],
+    /// Paths of files whose rows are in the new ones.
+    pub merged: &'a BTreeSet<String>,
+    /// All columns, with new ones.
+    pub columns: &'a Columns,
+    /// Properties that get another value.
+    pub properties: BTreeMap<String, String>,
+}
+
+/// What tells a commit from others.
+#[derive(Clone, Copy, Debug)]
+pub struct Stamp {
+    /// The time.
+    pub now_ms: i64,
+    /// Bits that nobody else has.
+    pub random: u128,
+    /// Snapshots that are older expire.
+    pub history_ms: i64,
+}
+
+/// The next version of a table: first its files are written, then the metadata, if nobody else has.
+#[derive(Debug)]
+pub struct Commit {
+    /// New files and their bytes.
+    pub files: Vec<(String, Vec<u8>)>,
+    /// The file that commits them, which must not be there yet, and its bytes.
+    pub metadata: (String, Vec<u8>),
+    /// Files that nobody needs after it.
+    pub expired: Vec<String>,
+    /// The table as it is then.
+    pub table: Table,
+}
+
+/// Why a change has no place in a table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Refused {
+    /// Somebody else has changed what it builds on: it has to be made anew.
+    Moved,
+    /// The metadata cannot be written; the text says why.
+    Failed(String),
+}
+
+/// The manifests of the next snapshot.
+struct Manifests {
+    all: Vec<Manifest>,
+    /// The one that is new, as a file.
+    new: Option<(String, Vec<u8>)>,
+    /// Paths of those that are not there any more.
+    replaced: Vec<String>,
+}
+
+impl From<String> for Refused {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
+
+impl Table {
+    /// Where the newest version is told, as good as it is known.
+    pub const HINT: &'static str = "metadata/version-hint.text";
+
+    /// The file of a version.
+    pub fn path_of(version: u64) -> String {
+        format!("metadata/v{version}.metadata.json")
+    }
+
+    /// One that nobody has written to.
+    pub fn new(location: &str) -> Self {
+        let location = location.to_owned();
+        Self { location, version: 0, document: Value::Null, manifests: Vec::new() }
+    }
+
+    /// Reads a version.
+    pub fn read(location: &str, version: u64, bytes: &[u8]) -> Result<Self, String> {
+        let wrong = |reason: &str| format!("{location}/{}: {reason}", Self::path_of(version));
+        let document: Value =
+            serde_json::from_slice(bytes).map_err(|error| wrong(&error.to_string()))?;
+        if document["format-version"] != 2 {
+            return Err(wrong("only version 2 of Iceberg's format is written"));
+        }
+        let told = document["location"].as_str().unwrap_or_default();
+        if told.trim_end_matches('/') != location {
+            return Err(wrong(&format!("the table says that it is at {told}: move it back")));
+        }
+        let specs = document["partition-specs"].as_array().into_iter().flatten();
+        let mut specs = specs.filter(|spec| spec["spec-id"] == document["default-spec-id"]);
+        if specs.any(|spec| spec["fields"].as_array().is_some_and(|fields| !fields.is_empty())) {
+            return Err(wrong("the table is partitioned, which is not written here"));
+        }
+        let location = location.to_owned();
+        Ok(Self { location, version, document, manifests: Vec::new() })
+    }
+
+    /// The version.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// The file of the version behind this one.
+    pub fn next_path(&self) -> String {
+        Self::path_of(self.version + 1)
+    }
+
+    fn below<'a>(&self, path: &'a str) -> Option<&'a str> {
+        path.strip_prefix(&*self.location)?.strip_prefix('/')
+    }
+
+    fn snapshot(&self) -> Option<&Value> {
+        let current = &self.document["current-snapshot-id"];
+        let mut snapshots = self.document["snapshots"].as_array()?.iter();
+        snapshots.find(|snapshot| snapshot["snapshot-id"] == *current)
+    }
+
+    /// The list of its manifests, where there is one.
+    pub fn list_path(&self) -> Result<Option<&str>, String> {
+        let Some(snapshot) = self.snapshot() else { return Ok(None) };
+        let path = snapshot["manifest-list"].as_str().unwrap_or_default();
+        let below = self.below(path);
+        below.map(Some).ok_or_else(|| format!("{path} is not below {}", self.location))
+    }
+
+    /// Takes that list, and says which manifests it has to see.
+    pub fn take_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, String> {
+        self.manifests = manifest::listed(bytes)?;
+        let paths = self.manifests.iter().filter_map(|manifest| self.below(manifest.path()));
+        let own = paths.filter(|path| path.starts_with(&format!("metadata/{OWN}")));
+        let own: Vec<&str> = own.collect();
+        let newest = own.len().saturating_sub(READ_MAX);
+        Ok(own.into_iter().skip(newest).map(str::to_owned).collect())
+    }
+
+    /// Takes a manifest.
+    pub fn take_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), String> {
+        let full = format!("{}/{path}", self.location);
+        let found = self.manifests.iter_mut().find(|manifest| manifest.path() == full);
+        found.map_or(Ok(()), |manifest| manifest.read(bytes, &self.location))
+    }
+
+    /// A property.
+    pub fn property(&self, name: &str) -> Option<&str> {
+        self.document["properties"][name].as_str()
+    }
+
+    /// The columns that it has.
+    pub fn columns(&self) -> Columns {
+        let fields = schema_of(&self.document).map_or(&Value::Null, |schema| &schema["fields"]);
+        Columns::of_fields(fields, self.document["last-column-id"].as_i64().unwrap_or_default())
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.manifests.iter().filter_map(|manifest| manifest.entries.as_ref()).flatten()
+    }
+
+    /// The newest files of a partition that should be one, oldest first.
+    pub fn due(&self, partition: i32, bytes_max: i64) -> Vec<File> {
+        // What another engine says of rows in a file would be wrong in a merged one.
+        if self.manifests.iter().any(Manifest::has_deletes) {
+            return Vec::new();
+        }
+        let files = self.entries().map(|entry| &entry.file);
+        due(files, partition, bytes_max).into_iter().cloned().collect()
+    }
+
+    /// Makes the next version.
+    pub fn next(&self, change: &Change<'_>, stamp: Stamp) -> Result<Commit, Refused> {
+        let new = change.columns.since(&self.columns()).ok_or(Refused::Moved)?;
+        let known: BTreeSet<&str> = self.entries().map(|entry| &*entry.file.path).collect();
+        if change.merged.iter().any(|path| !known.contains(&**path)) {
+            return Err(Refused::Moved);
+        }
+        let now_ms =
+            stamp.now_ms.max(self.document["last-updated-ms"].as_i64().unwrap_or_default());
+        let mut document = self.document.clone();
+        if document.is_null() {
+            document = first(&self.location, stamp.random);
+        }
+        if !new.is_empty() {
+            Self::add_schema(&mut document, new, change.columns);
+        }
+        let sequence = document["last-sequence-number"].as_i64().unwrap_or_default() + 1;
+        // Positive, and never 0.
+        let id = i64::try_from(stamp.random >> 66).unwrap_or_default() + 1;
+        let schema = schema_of(&document).cloned().unwrap_or_default();
+        let Manifests { all: manifests, new: manifest, mut replaced } =
+            self.manifests(change, &schema, (id, sequence))?;
+        replaced.extend(change.merged.iter().cloned());
+        let list_path = format!("metadata/{id}-list.avro");
+        let list = manifest::list(&manifests, id, sequence)?;
+        let snapshot = self.summarized(change, &replaced, &schema, (id, sequence, now_ms));
+
+        for (name, value) in &change.properties {
+            document["properties"][name] = value.as_str().into();
+        }
+        document["last-sequence-number"] = sequence.into();
+        document["last-updated-ms"] = now_ms.into();
+        document["current-snapshot-id"] = id.into();
+        document["refs"]["main"] = json!({ "snapshot-id": id, "type": "branch" });
+        push(&mut document["snapshots"], snapshot);
+        push(&mut document["snapshot-log"], json!({ "timestamp-ms": now_ms, "snapshot-id": id }));
+        if self.version > 0 {
+            let path = format!("{}/{}", self.location, Self::path_of(self.version));
+            let since = &self.document["last-updated-ms"];
+            push(
+                &mut document["metadata-log"],
+                json!({ "timestamp-ms": since, "metadata-file": path }),
+            );
+        }
+        let expired = self.expire(&mut document, now_ms.saturating_sub(stamp.history_ms));
+        let metadata = (self.next_path(), document.to_string().into_bytes());
+        let location = self.location.clone();
+        let table = Self { location, version: self.version + 1, document, manifests };
+        let files = manifest.into_iter().chain([(list_path, list)]).collect();
+        Ok(Commit { files, metadata, expired, table })
+    }
+
+    fn add_schema(document: &mut Value, new: Vec<Value>, columns: &Columns) {
+        let ids = document["schemas"].as_array().into_iter().flatten();
+        let id = ids.filter_map(|schema| schema["schema-id"].as_i64()).max().map_or(0, |id| id + 1);
+        let mut schema = schema_of(document)
+            .cloned()
+            .unwrap_or_else(|| json!({ "type": "struct", "fields": [] }));
+        schema["schema-id"] = id.into();
+        new.into_iter().for_each(|field| push(&mut schema["fields"], field));
+        push(&mut document["schemas"], schema);
+        document["current-schema-id"] = id.into();
+        document["last-column-id"] = columns.last_id().into();
+    }
+
+    fn manifests(
+        &self,
+        change: &Change<'_>,
+        schema: &Value,
+        (id, sequence): (i64, i64),
+    ) -> Result<Manifests, Refused> {
+        let is_merged = |entry: &Entry| change.merged.contains(&entry.file.path);
+        let last = self.manifests.iter().rposition(|manifest| manifest.entries.is_some());
+        let (mut stay, mut replaced, mut entries) = (Vec::new(), Vec::new(), Vec::new());
+        for (place, manifest) in self.manifests.iter().enumerate() {
+            let known = manifest.entries.as_deref().unwrap_or_default();
+            let is_open = Some(place) == last && known.len() < FILES_MAX;
+            if is_open || known.iter().any(is_merged) {
+                replaced.extend(self.below(manifest.path()).map(str::to_owned));
+                entries.extend(known.iter().cloned());
+            } else {
+                stay.push(manifest.clone());
+            }
+        }
+        for entry in entries.iter_mut().filter(|entry| is_merged(entry)) {
+            (entry.status, entry.snapshot) = (Status::Deleted, id);
+        }
+        let added = change.added.iter().map(|file| Entry {
+            file: file.clone(),
+            snapshot: id,
+            sequence,
+            status: Status::Added,
+        });
+        entries.extend(added);
+        if entries.is_empty() {
+            return Ok(Manifests { all: stay, new: None, replaced });
+        }
+        let path = format!("metadata/{OWN}{id}.avro");
+        let (manifest, bytes) =
+            Manifest::write(&path, &self.location, schema, entries, (id, sequence))?;
+        stay.push(manifest);
+        Ok(Manifests { all: stay, new: Some((path, bytes)), replaced })
+    }
+
+    fn summarized(
+        &self,
+        change: &Change<'_>,
+        replaced: &[String],
+        schema: &Value,
+        (id, sequence, now_ms): (i64, i64, i64),
+    ) -> Value {
+        let parent = self.snapshot();
+        let before = |name: &str| -> i64 {
+            let told = parent.and_then(|parent| parent["summary"][name].as_str());
+            told.and_then(|told| told.parse().ok()).unwrap_or_default()
+        };
+        let count = |length: usize| i64::try_from(length).unwrap_or(i64::MAX);
+        let (added, merged) = (count(change.added.len()), count(change.merged.len()));
+        let rows: i64 = change.added.iter().map(|file| file.rows).sum();
+        let more = if merged == 0 { rows } else { 0 };
+        let mut summary = Map::new();
+        let operation = if merged == 0 { "append" } else { "replace" };
+        summary.insert("operation".to_owned(), operation.into());
+        for (name, number) in [
+            ("added-data-files", added),
+            ("deleted-data-files", merged),
+            ("added-records", rows),
+            ("total-data-files", before("total-data-files") + added - merged),
+            ("total-records", before("total-records") + more),
+        ] {
+            summary.insert(name.to_owned(), number.to_string().into());
+        }
+        summary.insert(REPLACED.to_owned(), json!(replaced).to_string().into());
+        let mut snapshot = json!({
+            "snapshot-id": id,
+            "sequence-number": sequence,
+            "timestamp-ms": now_ms,
+            "summary": summary,
+            "manifest-list": format!("{}/metadata/{id}-list.avro", self.location),
+            "schema-id": schema["schema-id"],
+        });
+        if let Some(parent) = parent {
+            snapshot["parent-snapshot-id"] = parent["snapshot-id"].clone();
+        }
+        snapshot
+    }
+
+    /// Forgets what is older, and gives the files that only that had.
+    fn expire(&self, document: &mut Value, before_ms: i64) -> Vec<String> {
+        // Somebody has given names to snapshots, and decides himself how long they stay.
+        if document["refs"].as_object().is_some_and(|refs| refs.len() > 1) {
+            return Vec::new();
+        }
+        // One that was replaced only now may be as old as it likes: somebody may just have begun with it.
+        let is_old = |next: &Value| next["timestamp-ms"].as_i64().unwrap_or_default() < before_ms;
+        let mut take = |name: &str| {
+            let Some(entries) = document[name].as_array_mut() else { return Vec::new() };
+            let nexts = entries.iter().skip(1);
+            let length = nexts.take_while(|next| is_old(next)).count();
+            entries.drain(..length).collect::<Vec<Value>>()
+        };
+        let mut paths = Vec::new();
+        for snapshot in take("snapshots") {
+            let list = snapshot["manifest-list"].as_str().and_then(|path| self.below(path));
+            paths.extend(list.map(str::to_owned));
+            let replaced = snapshot["summary"][REPLACED].as_str().unwrap_or_default();
+            paths.extend(serde_json::from_str::<Vec<String>>(replaced).unwrap_or_default());
+        }
+        take("snapshot-log");
+        for old in take("metadata-log") {
+            let path = old["metadata-file"].as_str().and_then(|path| self.below(path));
+            paths.extend(path.map(str::to_owned));
+        }
+        paths
+    }
+}
+
+/// The schema that counts.
+fn schema_of(document: &Value) -> Option<&Value> {
+    let current = &document["current-schema-id"];
+    document["schemas"].as_array()?.iter().find(|schema| schema["schema-id"] == *current)
+}
+
+fn push(list: &mut Value, value: Value) {
+    match list {
+        Value::Array(values) => values.push(value),
+        other => *other = vec![value].into(),
+    }
+}
+
+/// A document without a snapshot.
+fn first(location: &str, random: u128) -> Value {
+    let digits = format!("{random:032x}");
+    let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
+    let uuid = [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-");
+    json!({
+        "format-version": 2,
+        "table-uuid": uuid,
+        "location": location,
+        "last-sequence-number": 0,
+        "last-updated-ms": 0,
+        "last-column-id": 0,
+        "schemas": [],
+        "current-schema-id": 0,
+        "partition-specs": [{ "spec-id": 0, "fields": [] }],
+        "default-spec-id": 0,
+        "last-partition-id": 999,
+        "properties": {},
+        "current-snapshot-id": null,
+        "snapshots": [],
+        "snapshot-log": [],
+        "metadata-log": [],
+        "sort-orders": [{ "order-id": 0, "fields": [] }],
+        "default-sort-order-id": 0,
+        "refs": {},
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,129 @@
+//! Tables in a world of files in memory: whatever is read of them has every row once.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::due::Span;
+use crate::parquet::merged;
+use crate::rows::{Row, written};
+
+const PLACE: &str = "/tables/a";
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+fn load(files: &Files, version: u64) -> Table {
+    if version == 0 {
+        return Table::new(PLACE);
+    }
+    let mut table = Table::read(PLACE, version, &files[&Table::path_of(version)]).expect("read");
+    let list = table.list_path().expect("below").expect("a snapshot").to_owned();
+    for path in table.take_list(&files[&list]).expect("a list") {
+        table.take_manifest(&path, &files[&path]).expect("a manifest");
+    }
+    table
+}
+
+fn keep(files: &mut Files, commit: Commit) -> Table {
+    files.extend(commit.files);
+    assert!(files.insert(commit.metadata.0, commit.metadata.1).is_none(), "a version is made once");
+    for path in commit.expired {
+        assert!(files.remove(&path).is_some(), "{path} was not there");
+    }
+    commit.table
+}
+
+fn row(offset: i64, value: &str) -> Row {
+    Row {
+        offset,
+        time_ms: offset,
+        key: None,
+        value: Some(Bytes::copy_from_slice(value.as_bytes())),
+    }
+}
+
+fn stamp(random: u128) -> Stamp {
+    let now_ms = i64::try_from(random).expect("small") * 1000;
+    Stamp { now_ms, random: random << 66, history_ms: 5000 }
+}
+
+/// Writes rows as one commit.
+fn append(files: &mut Files, table: &Table, rows: &[Row], random: u128) -> Table {
+    let mut columns = table.columns();
+    let span = Span { partition: 0, first: rows[0].offset, next: rows[rows.len() - 1].offset + 1 };
+    let (file, bytes) = written(span, rows, &mut columns, &|_| None, "t").expect("a file");
+    files.insert(file.path.clone(), bytes);
+    let properties = [("next".to_owned(), span.next.to_string())].into();
+    let merged = BTreeSet::new();
+    let change = Change { added: &[file], merged: &merged, columns: &columns, properties };
+    keep(files, table.next(&change, stamp(random)).expect("a commit"))
+}
+
+#[test]
+fn files_are_merged_and_forgotten_and_no_row_is() {
+    let (mut files, mut table) = (Files::new(), Table::new(PLACE));
+    for number in 1..=40 {
+        let value = if number < 20 { "{\"a\":1}" } else { "{\"a\":1,\"b\":\"x\"}" };
+        let rows = [row(number * 2, value), row(number * 2 + 1, "{\"a\":\"one\"}")];
+        let random = u128::try_from(number).expect("positive") * 2;
+        table = append(&mut files, &table, &rows, random);
+        assert_eq!(load(&files, table.version()), table, "what was written is what is read");
+        let due = table.due(0, 1 << 20);
+        if due.is_empty() {
+            continue;
+        }
+        let parts: Vec<(File, Vec<u8>)> =
+            due.iter().map(|file| (file.clone(), files[&file.path].clone())).collect();
+        let columns = table.columns();
+        let (file, bytes) = merged(format!("data/m{number}"), &columns, &parts).expect("whole");
+        assert_eq!(file.rows, due.iter().map(|file| file.rows).sum::<i64>());
+        files.insert(file.path.clone(), bytes);
+        let merged = due.into_iter().map(|file| file.path).collect();
+        let properties = BTreeMap::new();
+        let change = Change { added: &[file], merged: &merged, columns: &columns, properties };
+        let commit = table.next(&change, stamp(random + 1)).expect("a commit");
+        assert_eq!(table.next(&change, stamp(99)).err(), None, "as long as nobody else has");
+        table = keep(&mut files, commit);
+        assert_eq!(table.next(&change, stamp(99)).err(), Some(Refused::Moved));
+    }
+    assert_eq!(table.entries().map(|entry| entry.file.rows).sum::<i64>(), 80);
+    assert_eq!(table.property("next"), Some("82"));
+    assert!(table.entries().count() < 10, "small files stayed");
+    let names: Vec<String> = table.columns().iter().map(|column| column.name.clone()).collect();
+    assert_eq!(names[5..], ["a", "b"]);
+    assert!(files.len() < 60, "{:?}", files.keys());
+}
+
+#[test]
+fn two_cannot_give_one_number_to_different_columns() {
+    let mut files = Files::new();
+    let base = append(&mut files, &Table::new(PLACE), &[row(1, "{\"a\":1}")], 1);
+    let later = append(&mut files, &base, &[row(2, "{\"b\":true}")], 2);
+    let mut columns = base.columns();
+    columns.add("c", crate::Kind::Text).expect("a place");
+    let merged = BTreeSet::new();
+    let properties = BTreeMap::new();
+    let change = Change { added: &[], merged: &merged, columns: &columns, properties };
+    assert!(base.next(&change, stamp(3)).is_ok());
+    assert_eq!(later.next(&change, stamp(3)).err(), Some(Refused::Moved));
+}
+
+#[test]
+fn what_is_no_table_of_ours_is_refused_with_the_reason() {
+    for (document, reason) in [
+        ("{", "EOF"),
+        ("{\"format-version\":3}", "only version 2"),
+        ("{\"format-version\":2,\"location\":\"/b\"}", "the table says that it is at /b"),
+        (
+            "{\"format-version\":2,\"location\":\"/tables/a\",\"default-spec-id\":1,\
+             \"partition-specs\":[{\"spec-id\":1,\"fields\":[{}]}]}",
+            "is partitioned",
+        ),
+    ] {
+        let refused = Table::read(PLACE, 7, document.as_bytes()).expect_err(document);
+        assert!(refused.contains(reason) && refused.contains("v7.metadata.json"), "{refused}");
+    }
+    let mut table = Table::new(PLACE);
+    for bytes in [&b""[..], b"Obj\x01", b"Obj\x01\x02\x02a\xff\xff\xff\xff\xff"] {
+        assert!(table.take_list(bytes).is_err());
+    }
+}

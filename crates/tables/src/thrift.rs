@@ -1,0 +1,132 @@
+//! Thrift's compact form, as far as Parquet's headers need it.
+//!
+//! | bytes | what they are |
+//! |---|---|
+//! | 4 bits, 4 bits | how far the number of a field is from the last one's, and its type |
+//! | varint | a number, in zigzag |
+//! | varint, bytes | a text |
+//! | 4 bits (15: a varint follows), 4 bits | how many items a list has, and their type |
+//! | 0 | the end of a structure |
+
+const TRUE: u8 = 1;
+const I32: u8 = 5;
+const I64: u8 = 6;
+const TEXT: u8 = 8;
+const LIST: u8 = 9;
+const STRUCT: u8 = 12;
+
+/// What stands in a list.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Items {
+    Numbers,
+    Texts,
+    Structs,
+}
+
+/// Writes structures; fields have to come by growing numbers.
+#[derive(Debug, Default)]
+pub(crate) struct Writer {
+    pub(crate) bytes: Vec<u8>,
+    /// The last field of each structure that is open.
+    last: Vec<u8>,
+}
+
+impl Writer {
+    /// Goes on behind bytes that are there.
+    pub(crate) fn after(bytes: &[u8]) -> Self {
+        Self { bytes: bytes.to_vec(), last: Vec::new() }
+    }
+
+    pub(crate) fn begin(&mut self) {
+        self.last.push(0);
+    }
+
+    pub(crate) fn end(&mut self) {
+        self.last.pop();
+        self.bytes.push(0);
+    }
+
+    fn field(&mut self, number: u8, kind: u8) {
+        if let Some(last) = self.last.last_mut() {
+            self.bytes.push((number - *last) << 4 | kind);
+            *last = number;
+        }
+    }
+
+    pub(crate) fn varint(&mut self, mut value: u64) {
+        while value >= 128 {
+            self.bytes.push((value & 127) as u8 | 128);
+            value >>= 7;
+        }
+        self.bytes.push(value as u8);
+    }
+
+    pub(crate) fn number(&mut self, value: i64) {
+        self.varint(((value << 1) ^ (value >> 63)).cast_unsigned());
+    }
+
+    pub(crate) fn text(&mut self, text: &[u8]) {
+        self.varint(text.len() as u64);
+        self.bytes.extend_from_slice(text);
+    }
+
+    pub(crate) fn int(&mut self, number: u8, value: i32) {
+        self.field(number, I32);
+        self.number(value.into());
+    }
+
+    pub(crate) fn long(&mut self, number: u8, value: i64) {
+        self.field(number, I64);
+        self.number(value);
+    }
+
+    pub(crate) fn yes(&mut self, number: u8) {
+        self.field(number, TRUE);
+    }
+
+    pub(crate) fn bytes_of(&mut self, number: u8, text: &[u8]) {
+        self.field(number, TEXT);
+        self.text(text);
+    }
+
+    /// A structure as a field; [`Self::end`] ends it.
+    pub(crate) fn structure(&mut self, number: u8) {
+        self.field(number, STRUCT);
+        self.begin();
+    }
+
+    /// A structure without anything in it, as unions have them.
+    pub(crate) fn empty(&mut self, number: u8) {
+        self.structure(number);
+        self.end();
+    }
+
+    /// So many items follow.
+    pub(crate) fn list(&mut self, number: u8, items: Items, length: usize) {
+        self.field(number, LIST);
+        let kind = match items {
+            Items::Numbers => I32,
+            Items::Texts => TEXT,
+            Items::Structs => STRUCT,
+        };
+        match u8::try_from(length) {
+            Ok(length @ ..15) => self.bytes.push(length << 4 | kind),
+            _ => {
+                self.bytes.push(0xf0 | kind);
+                self.varint(length as u64);
+            }
+        }
+    }
+}
+
+/// A varint at the start of bytes, and what follows.
+pub(crate) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let mut value = 0;
+    for (at, byte) in bytes.iter().enumerate().take(10) {
+        value |= u64::from(byte & 127) << (7 * at);
+        if byte & 128 == 0 {
+            return Some((value, bytes.get(at + 1..)?));
+        }
+    }
+    None
+}

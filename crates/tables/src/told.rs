@@ -1,0 +1,87 @@
+//! What a schema says of columns before any value has come.
+
+use std::collections::BTreeMap;
+
+use keld_schemas::Schema;
+use keld_schemas::avro::{AvroSchema, Kind as Avro, TypeId};
+use keld_schemas::json::Json;
+
+use crate::column::Kind;
+
+/// The kinds of a record's members, as far as its schema tells them.
+pub fn kinds(schema: &Schema) -> BTreeMap<String, Kind> {
+    match schema {
+        Schema::Avro(schema) => of_avro(schema),
+        Schema::Json(schema) => of_json(&schema.canonical()),
+        // Its values have the right forms in JSON.
+        Schema::Protobuf(_) => BTreeMap::new(),
+    }
+}
+
+fn of_avro(schema: &AvroSchema) -> BTreeMap<String, Kind> {
+    let Avro::Record(_, record) = &schema.get(schema.root()).kind else { return BTreeMap::new() };
+    let fields = record.fields.iter();
+    fields.filter_map(|field| Some((field.name.clone(), avro_kind(schema, field.of)?))).collect()
+}
+
+fn avro_kind(schema: &AvroSchema, of: TypeId) -> Option<Kind> {
+    let found = schema.get(of);
+    let logical = found.properties.get("logicalType").and_then(Json::as_str).unwrap_or_default();
+    match &found.kind {
+        Avro::Null => None,
+        Avro::Boolean => Some(Kind::Boolean),
+        Avro::Long if logical.starts_with("timestamp-") => Some(Kind::Time),
+        Avro::Int | Avro::Long => Some(Kind::Long),
+        Avro::Float | Avro::Double => Some(Kind::Double),
+        Avro::Union(branches) => {
+            let is_null = |id: &&TypeId| matches!(schema.get(**id).kind, Avro::Null);
+            let mut others = branches.iter().filter(|id| !is_null(id));
+            match (others.next(), others.next()) {
+                (Some(only), None) => avro_kind(schema, *only),
+                _ => Some(Kind::Text),
+            }
+        }
+        _ => Some(Kind::Text),
+    }
+}
+
+fn of_json(text: &str) -> BTreeMap<String, Kind> {
+    let Ok(schema) = Json::parse(text) else { return BTreeMap::new() };
+    let kind = |of: &Json| {
+        let text = |name: &str| of.get(name).and_then(Json::as_str).unwrap_or_default();
+        match text("type") {
+            "boolean" => Some(Kind::Boolean),
+            "integer" => Some(Kind::Long),
+            "number" => Some(Kind::Double),
+            "string" if text("format") == "date-time" => Some(Kind::Time),
+            "string" => Some(Kind::Text),
+            _ => None,
+        }
+    };
+    let properties = schema.get("properties").and_then(Json::as_object).into_iter().flatten();
+    properties.filter_map(|(name, of)| Some((name.clone(), kind(of)?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_schemas::Format;
+
+    use super::*;
+
+    #[test]
+    fn schemas_tell_what_first_values_would_not() {
+        let avro = r#"{"type":"record","name":"a","fields":[
+            {"name":"total","type":["null","double"]}, {"name":"n","type":"int"},
+            {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
+            {"name":"tags","type":{"type":"array","items":"string"}}]}"#;
+        let json = r#"{"type":"object","properties":{"total":{"type":"number"},"n":{"type":"integer"},
+            "at":{"type":"string","format":"date-time"},"tags":{"type":"string"}}}"#;
+        let expected =
+            [("at", Kind::Time), ("n", Kind::Long), ("tags", Kind::Text), ("total", Kind::Double)];
+        let expected = expected.map(|(name, kind)| (name.to_owned(), kind));
+        for (format, text) in [(Format::Avro, avro), (Format::Json, json)] {
+            let schema = Schema::parse(format, text, &[]).expect("a schema");
+            assert_eq!(kinds(&schema), expected.clone().into(), "{format}");
+        }
+    }
+}

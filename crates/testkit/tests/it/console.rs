@@ -1,0 +1,499 @@
+//! The console in Debian's Chromium: every page with data, each action, strange data, and a cluster whose
+//! nodes die. Pictures of all pages are in `target/console`, of two widths and both schemes of colours.
+
+use crate::registry::{call, registry};
+use crate::support::unique;
+use keld_testkit::{
+    Broker, ClusterPlan, Driver, NodeOptions, TestCluster, TestNode, eventually, free_port, setup,
+    start_browser,
+};
+use serde_json::{Value, json};
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// Where a node serves HTTP, as it said when it had started.
+pub(crate) fn http(node: &TestNode) -> String {
+    eventually("the node says where its console is", || {
+        let output = node.output();
+        let address = output.rsplit_once("http=[").and_then(|(_, rest)| rest.split_once(']'));
+        address.map(|(address, _)| address.to_owned()).ok_or("not yet")
+    })
+}
+
+pub(crate) fn console(node: &TestNode) -> String {
+    format!("http://{}/console/", http(node))
+}
+
+/// Runs a command of `keld` on a cluster; its standard output.
+#[track_caller]
+pub(crate) fn keld(bootstrap: &str, words: &[&str], input: &str) -> String {
+    let mut child = Command::new(setup::keld_binary().expect("the binary"))
+        .args(words)
+        .env("KELD_BOOTSTRAP_SERVERS", bootstrap)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("keld runs");
+    child.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("written");
+    let output = child.wait_with_output().expect("it ends");
+    assert!(output.status.success(), "{words:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Somebody who looks at the console.
+pub(crate) struct Visitor(Driver);
+
+impl Visitor {
+    pub(crate) fn at(url: &str) -> Self {
+        Self(start_browser(url).unwrap_or_else(|error| panic!("{error:#}")))
+    }
+
+    #[track_caller]
+    pub(crate) fn act(&mut self, op: &str, given: Value) -> Value {
+        self.0.call(op, given)
+    }
+
+    #[track_caller]
+    pub(crate) fn go(&mut self, place: &str) {
+        self.act(
+            "evaluate",
+            json!({ "script": format!("location.hash = {}", json!(format!("#/{place}"))) }),
+        );
+    }
+
+    #[track_caller]
+    pub(crate) fn see(&mut self, text: &str) {
+        self.act("see", json!({ "text": text, "within": "#main, dialog, #toasts, #notice" }));
+    }
+
+    #[track_caller]
+    pub(crate) fn press(&mut self, name: &str) {
+        self.act("press", json!({ "name": name, "within": "#main" }));
+    }
+
+    /// Presses something in the open dialog.
+    #[track_caller]
+    fn answer(&mut self, name: &str) {
+        self.act("press", json!({ "name": name, "within": "dialog" }));
+    }
+
+    #[track_caller]
+    pub(crate) fn fill(&mut self, label: &str, text: &str) {
+        self.act("fill", json!({ "label": label, "text": text }));
+    }
+
+    /// Looks at the page on a wide and a narrow screen, light and dark: nothing may keep people from
+    /// reading it.
+    #[track_caller]
+    fn picture(&mut self, name: &str) {
+        let folder = pictures();
+        for (width, height) in [(390, 844), (1280, 800)] {
+            for dark in [true, false] {
+                self.act("look", json!({ "width": width, "height": height, "dark": dark }));
+                let flaws = self.act("flaws", json!({}));
+                assert_eq!(flaws, json!([]), "{name}, {width} pixels, dark: {dark}");
+                let scheme = if dark { "dark" } else { "light" };
+                let path = folder.join(format!("{name}-{width}-{scheme}.png"));
+                self.act("shot", json!({ "path": path }));
+            }
+        }
+    }
+
+    /// Nothing was asked of other hosts, nothing failed, and no text became a part of a page.
+    #[track_caller]
+    fn is_content(&mut self) {
+        assert_eq!(self.act("troubles", json!({})), json!([]));
+        assert_eq!(self.act("evaluate", json!({ "script": "window.hacked ?? null" })), Value::Null);
+    }
+}
+
+fn pictures() -> PathBuf {
+    let folder = setup::tests_directory().join("../target/console");
+    fs::create_dir_all(&folder).expect("a folder");
+    folder
+}
+
+/// Records that are markup, orders to a terminal, bytes, or name a schema that is not there.
+fn strange() -> String {
+    let markup = "<script>window.hacked = 1</script><img src=x onerror='window.hacked = 1'>";
+    let lines = [
+        json!({ "key": markup, "value": markup, "headers": [{ "key": markup, "value": markup }] }),
+        json!({ "value": "\u{1b}[31mred\u{1b}[0m \u{202e}backwards" }),
+        json!({ "key_hex": "0000000000000005", "value_hex": "ff00fe" }),
+        json!({ "key": "deleted", "value": null }),
+        json!({ "value_hex": "000000270f0a" }),
+        json!({ "key": "exact", "value": "{\"id\":9223372036854775807}" }),
+        json!({ "key": "long", "value": "x".repeat(900_000) }),
+    ];
+    lines.map(|line| format!("{line}\n")).concat()
+}
+
+/// Topics, groups and schemas for every page.
+fn fill(bootstrap: &str, registry: &str) {
+    keld(bootstrap, &["topic", "create", "orders", "-p", "3"], "");
+    keld(bootstrap, &["topic", "create", "strange", "decoded"], "");
+    let orders: String = (0..400)
+        .map(|number| {
+            let value =
+                json!({ "id": number, "customer": { "name": format!("customer {}", number % 7) } });
+            format!("{}\n", json!({ "key": number.to_string(), "value": value.to_string() }))
+        })
+        .collect();
+    keld(bootstrap, &["produce", "orders", "-J"], &orders);
+    keld(bootstrap, &["produce", "strange", "-J"], &strange());
+    let schema = |fields: Value| {
+        let schema = json!({ "type": "record", "name": "Order", "fields": fields });
+        json!({ "schema": schema.to_string() })
+    };
+    let first = schema(json!([{ "name": "id", "type": "long" }]));
+    let second = schema(
+        json!([{ "name": "id", "type": "long" }, { "name": "note", "type": "string", "default": "" }]),
+    );
+    for body in [first, second] {
+        let (status, answer) =
+            call(registry, "POST", "/subjects/decoded-value/versions", &body).expect("an answer");
+        assert_eq!(status, 200, "{answer}");
+    }
+    let value = r#"{"id":9223372036854775807,"note":"by its schema"}"#;
+    keld(bootstrap, &["produce", "decoded", "--value-format", "avro"], value);
+    // A queue with a letter of a record that it gave up.
+    keld(bootstrap, &["topic", "create", "jobs"], "");
+    let allowed = "errors.deadletterqueue.group.enable=true";
+    keld(bootstrap, &["topic", "create", "dlq.jobs", "-c", allowed], "");
+    let settings =
+        ["share.auto.offset.reset=earliest", "errors.deadletterqueue.topic.name=dlq.jobs"];
+    keld(bootstrap, &[&["config", "set", "group:workers"][..], &settings].concat(), "");
+    keld(bootstrap, &["produce", "jobs"], "first");
+    keld(bootstrap, &["consume", "jobs", "--share", "workers", "-c", "1"], "");
+    let about = [("topic", "jobs"), ("partition", "0"), ("offset", "0"), ("group", "workers")];
+    let headers =
+        about.map(|(name, value)| json!({ "key": format!("__dlq.errors.{name}"), "value": value }));
+    let letter = json!({ "value": "failed", "headers": headers });
+    keld(bootstrap, &["produce", "dlq.jobs", "-J"], &letter.to_string());
+    keld(
+        bootstrap,
+        &["consume", "orders", "-g", "billing/eu #1 ☃", "-o", "beginning", "-c", "100"],
+        "",
+    );
+}
+
+#[test]
+fn every_page_shows_data_and_does_what_it_offers() {
+    let options = NodeOptions::default()
+        .with("keld.registry.listeners", "http://127.0.0.1:0")
+        .with("keld.audit.topic.enable", "true")
+        .with("keld.pipes.enable", "true");
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    let bootstrap = node.bootstrap();
+    fill(&bootstrap, &registry(&node));
+    // `/` leads there.
+    let mut visitor = Visitor::at(&format!("http://{}/", http(&node)));
+    for (name, place, texts) in [
+        ("overview", "", &["all there", "keld cluster health", "Busiest topics"][..]),
+        ("topics", "topics", &["orders", "in sync", "keld topic list"]),
+        ("records", "topics/orders", &["50 records shown", "customer", "--last 50"]),
+        ("partitions", "topics/orders/partitions", &["Broker 1", "Next offset"]),
+        ("readers", "topics/orders/readers", &["billing/eu #1 ☃"]),
+        ("settings", "topics/orders/settings", &["min.insync.replicas"]),
+        ("why", "topics/orders/why", &["Nothing holds it up", "Last 24 hours", "keld why orders"]),
+        ("groups", "groups", &["billing/eu #1 ☃", "300", "keld group list"]),
+        (
+            "group",
+            "groups/billing%2Feu%20%231%20%E2%98%83",
+            &["300 records to read", "has no members, and 300 records wait", "records not read"],
+        ),
+        ("letters", "letters", &["dlq.jobs", "keld group letters"]),
+        ("pipes", "pipes", &["There are none"]),
+        ("brokers", "brokers", &["alive", "free", "Quorum"]),
+        ("moves", "moves", &["Nothing is being moved", "there is nothing to move"]),
+        ("schemas", "schemas", &["decoded-value", "AVRO"]),
+        ("schema", "schemas/decoded-value", &["Each reads what the other writes", "\"note\""]),
+        ("access", "access", &["is open to every program of this machine"]),
+        ("rights", "access/rights", &["no authorizer is set"]),
+        ("quotas", "access/quotas", &["Nobody has a quota"]),
+        ("links", "links", &["keld link create"]),
+        ("audit", "audit", &["CreateTopics"]),
+    ] {
+        visitor.go(place);
+        texts.iter().for_each(|text| visitor.see(text));
+        visitor.picture(name);
+    }
+    choose_colours(&mut visitor);
+
+    // Strange data stay text, and are exact.
+    visitor.go("topics/strange");
+    visitor.see("7 records shown");
+    for place in 0..7 {
+        let script = format!("document.querySelectorAll('.record > button')[{place}].click()");
+        visitor.act("evaluate", json!({ "script": script }));
+    }
+    for text in [
+        "<script>window.hacked = 1</script>",
+        r"\x1b[31mred",
+        "⟨U+202E⟩backwards",
+        "As a number: 5",
+        "Not decoded: schema 9999 is not known",
+        "9223372036854775807",
+        "The first part of 879 KiB",
+    ] {
+        visitor.see(text);
+    }
+    visitor.picture("strange");
+    visitor.go("topics/decoded");
+    visitor.see(r#"{"id":9223372036854775807,"note":"by its schema"}"#);
+
+    // What is sought is found wherever it is, by a pattern and by a condition; the address says which.
+    visitor.go("topics/orders?find=customer 3&where=.id > 390");
+    visitor.see("1 record shown, 400 looked at");
+    visitor.see("--where='.id > 390'");
+
+    // As they come.
+    visitor.go("topics/orders?from=live");
+    visitor.see("0 records shown");
+    let text = unique("just now");
+    eventually("the record is shown", || {
+        keld(&bootstrap, &["produce", "orders"], &text);
+        let shown = visitor.act("count", json!({ "selector": ".record > button" }));
+        if shown.as_i64() > Some(0) { Ok(()) } else { Err("not yet") }
+    });
+    visitor.see(&text);
+
+    write_things(&mut visitor, &bootstrap);
+    bring_things(&mut visitor, &bootstrap);
+    visitor.is_content();
+    refuses_others(&http(&node));
+}
+
+/// The colours that somebody has chosen are there whatever the system has.
+fn choose_colours(visitor: &mut Visitor) {
+    let ground = |visitor: &mut Visitor, dark: bool| {
+        visitor.act("look", json!({ "width": 1280, "height": 800, "dark": dark }));
+        let script = "getComputedStyle(document.documentElement).backgroundColor";
+        visitor.act("evaluate", json!({ "script": script }))
+    };
+    let (light, dark) = (ground(visitor, false), ground(visitor, true));
+    assert_ne!(light, dark);
+    let own = [[&light, &light], [&dark, &dark], [&light, &dark]];
+    for (now, [in_light, in_dark]) in ["auto", "light", "dark"].into_iter().zip(own) {
+        let button = format!("Colours: {now}");
+        visitor.act("press", json!({ "name": button, "within": "#side" }));
+        assert_eq!(&ground(visitor, true), in_dark, "after {button}");
+        assert_eq!(&ground(visitor, false), in_light, "after {button}");
+    }
+}
+
+/// Each action, as somebody does it who has no keyboard but this.
+fn write_things(visitor: &mut Visitor, bootstrap: &str) {
+    visitor.act("evaluate", json!({ "script": "document.activeElement.blur()" }));
+    visitor.act("key", json!({ "key": "g" }));
+    visitor.act("key", json!({ "key": "t" }));
+    visitor.see("New topic");
+    visitor.press("New topic");
+    visitor.fill("Name", "from-here");
+    visitor.fill("Partitions", "2");
+    visitor.picture("new-topic");
+    visitor.answer("Create it");
+    visitor.see("No records are there");
+    visitor.press("Write a record");
+    visitor.fill("Key", "k");
+    visitor.fill("Value", "{\"n\": 9007199254740993}");
+    visitor.answer("Write it");
+    visitor.see("It is record 0 of partition");
+    assert_eq!(
+        keld(bootstrap, &["consume", "from-here", "-o", "beginning", "-e", "-f", "%k %s"], ""),
+        "k {\"n\": 9007199254740993}"
+    );
+
+    visitor.go("topics/from-here/settings?match=retention.ms");
+    visitor.press("Change retention.ms");
+    visitor.fill("Value", "86400000");
+    visitor.answer("Set it");
+    visitor.see("changed: topic:from-here retention.ms");
+    let settings = keld(bootstrap, &["config", "get", "topic:from-here", "-o", "json"], "");
+    assert!(settings.contains("86400000"), "{settings}");
+
+    visitor.go("groups/billing%2Feu%20%231%20%E2%98%83");
+    visitor.press("Go on elsewhere");
+    visitor.act("choose", json!({ "label": "Go on at", "value": "latest" }));
+    visitor.answer("Show what would change");
+    visitor.see("It would change like this");
+    let lag = |bootstrap: &str| {
+        let lag = keld(bootstrap, &["group", "lag", "billing/eu #1 ☃", "-o", "json"], "");
+        let rows: Value = serde_json::from_str(&lag).expect("rows");
+        rows.as_array().expect("rows").iter().filter_map(|row| row["lag"].as_i64()).sum::<i64>()
+    };
+    assert!(lag(bootstrap) >= 300, "a preview changes nothing");
+    visitor.picture("reset");
+    // Somebody else was faster.
+    keld(bootstrap, &["group", "reset", "billing/eu #1 ☃", "--to", "earliest", "--execute"], "");
+    visitor.answer("Set these offsets");
+    visitor.see("The group has moved meanwhile");
+    visitor.answer("Set these offsets");
+    visitor.see("goes on elsewhere");
+    assert_eq!(lag(bootstrap), 0);
+
+    visitor.go("schemas/decoded-value");
+    visitor.press("New version");
+    let wrong = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"string"}]}"#;
+    visitor.fill("Schema", wrong);
+    visitor.answer("Check and register");
+    visitor.see("It may not follow the earlier ones");
+    visitor.answer("Cancel");
+
+    visitor.go("access/quotas");
+    visitor.press("New quota");
+    visitor.fill("Client id", "loader");
+    visitor.fill("At most", "1048576");
+    visitor.answer("Set it");
+    visitor.see("1 MiB/s");
+
+    visitor.go("topics/from-here");
+    visitor.press("Delete");
+    visitor.fill("Type its name", "from-there");
+    visitor.answer("Delete it");
+    visitor.see("That is not from-here");
+    visitor.fill("Type its name", "from-here");
+    visitor.answer("Delete it");
+    visitor.see("Deleted from-here");
+    let topics = keld(bootstrap, &["topic", "list"], "");
+    assert!(!topics.contains("from-here"), "{topics}");
+}
+
+/// Dead letters go back, and a pipe brings events.
+fn bring_things(visitor: &mut Visitor, bootstrap: &str) {
+    visitor.go("letters");
+    visitor.see("1");
+    visitor.press("Write those of workers again");
+    visitor.answer("Write them again");
+    visitor.see("1 record written again");
+    let jobs = keld(bootstrap, &["consume", "jobs", "-o", "beginning", "-e"], "");
+    assert_eq!(jobs, "first\nfailed\n");
+
+    visitor.go("pipes");
+    visitor.press("New pipe");
+    visitor.fill("Name", "made-up");
+    visitor.fill("Settings", "source=generate\nto=made-up");
+    visitor.answer("Begin it");
+    visitor.see("running");
+    visitor.picture("pipe");
+    visitor.press("Pause");
+    visitor.see("paused");
+    visitor.press("Delete");
+    visitor.answer("Delete it");
+    visitor.see("There are none");
+}
+
+/// One request as it stands; the answer's first line and its end.
+pub(crate) fn ask(address: &str, head: &str, body: &str) -> (String, String) {
+    let mut stream = TcpStream::connect(address).expect("connected");
+    stream.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
+    let length = body.len();
+    write!(stream, "{head}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}")
+        .expect("asked");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("an answer");
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
+    (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
+}
+
+/// Pages of other sites, names that were made to mean this machine, and whoever has no token.
+fn refuses_others(address: &str) {
+    let session = "GET /console/api/session HTTP/1.1";
+    let (status, told) = ask(address, &format!("{session}\r\nHost: {address}"), "");
+    assert!(status.contains("200"), "{status} {told}");
+    let told: Value = serde_json::from_str(&told).expect("JSON");
+    let token = format!("x-keld-token: {}", told["token"].as_str().expect("a token"));
+    let delete = format!("POST /console/api/topics/delete HTTP/1.1\r\nHost: {address}\r\n{token}");
+    let topic = r#"{"topic":"orders"}"#;
+    for (head, body, reason) in [
+        (format!("{session}\r\nHost: evil.example"), "", "not known as evil.example"),
+        (format!("{session}\r\nHost: {address}\r\nSec-Fetch-Site: cross-site"), "", "another site"),
+        (format!("{delete}\r\nOrigin: http://evil.example"), topic, "another site"),
+        (format!("{delete}x"), topic, "x-keld-token"),
+        (format!("GET /console/api/topics HTTP/1.1\r\nHost: {address}"), "", "x-keld-token"),
+    ] {
+        let (status, told) = ask(address, &head, body);
+        assert!(status.contains("403") && told.contains(reason), "{head}: {status} {told}");
+    }
+    // The same as itself is answered, also below a prefix that a proxy leaves there.
+    let topics =
+        format!("GET /some/where/console/api/topics HTTP/1.1\r\nHost: {address}\r\n{token}");
+    let (status, told) = ask(address, &topics, "");
+    assert!(status.contains("200") && told.contains("orders"), "{status} {told}");
+}
+
+/// What is all on one broker is moved, stopped, and moved again.
+fn move_things(visitor: &mut Visitor, bootstrap: &str) {
+    let create =
+        ["kafka-topics", "--bootstrap-server", bootstrap, "--create", "--topic", "lopsided"];
+    keld(bootstrap, &[&create[..], &["--replica-assignment", "1,1,1,1,1,1"]].concat(), "");
+    for partition in 0..6 {
+        let records = format!("{}\n", "x".repeat(900_000)).repeat(5);
+        keld(bootstrap, &["produce", "lopsided", "-p", &partition.to_string()], &records);
+    }
+    visitor.go("moves");
+    visitor.see("to copy");
+    visitor.press("Begin");
+    visitor.fill("At most", "1000");
+    visitor.answer("Begin");
+    visitor.see("begun at");
+    visitor.picture("moves-under-way");
+    visitor.press("Stop");
+    visitor.answer("Stop it");
+    visitor.see("It was stopped");
+    visitor.press("Begin");
+    visitor.answer("Begin");
+    visitor.see("copied.");
+    visitor.see("there is nothing to move");
+}
+
+#[test]
+fn a_page_tells_of_nodes_that_die_and_outlives_its_own() {
+    let ports: Vec<u16> = (0..3).map(|_| free_port().expect("a port")).collect();
+    let mut plan = ClusterPlan::keld(3);
+    for (node, port) in (1..).zip(&ports) {
+        plan = plan.with_own(node, "keld.http.listeners", &format!("127.0.0.1:{port}"));
+    }
+    let mut cluster = TestCluster::start(plan).expect("a cluster");
+    let bootstrap = cluster.bootstrap();
+    keld(&bootstrap, &["topic", "create", "orders", "-p", "3", "-r", "3"], "");
+    cluster.await_whole("orders");
+    let leader = cluster.await_leader("orders", 0, None);
+    let own = (1..=3).find(|id| *id != leader).expect("another node");
+    let mut visitor = Visitor::at(&console(cluster.node(own)));
+    visitor.see("all there");
+    visitor.go("topics/orders?from=live");
+    visitor.see("0 records shown");
+
+    cluster.kill(leader);
+    cluster.await_leader("orders", 0, Some(leader));
+    eventually("records come from the next leader", || {
+        keld(&bootstrap, &["produce", "orders", "-p", "0"], "after its leader");
+        let shown = visitor.act("count", json!({ "selector": ".record > button" }));
+        if shown.as_i64() > Some(0) { Ok(()) } else { Err("not yet") }
+    });
+    visitor.go("topics/orders/partitions");
+    visitor.see("✕");
+    visitor.picture("partitions-of-three");
+    visitor.go("");
+    visitor.see(&format!("broker {leader} is fenced"));
+    visitor.see("Do:");
+    visitor.picture("overview-of-three");
+
+    // The node that serves the page.
+    cluster.restart(leader);
+    cluster.await_whole("orders");
+    visitor.see("all there");
+    move_things(&mut visitor, &bootstrap);
+    visitor.go("");
+    visitor.see("all there");
+    cluster.kill(own);
+    visitor.see("This node does not answer");
+    cluster.restart(own);
+    visitor.act("miss", json!({ "text": "This node does not answer", "within": "#notice" }));
+    visitor.see("all there");
+}

@@ -1,0 +1,128 @@
+//! `/metrics/kafka` and `/metrics` give what dashboards ask for.
+
+use crate::console::{ask, http, keld};
+use keld_testkit::{TestNode, setup};
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+
+/// What Strimzi's dashboards of brokers and of the quorum show, and those of Confluent's monitoring
+/// stacks (cluster, topics, quorum), and a node tells.
+const GIVEN: &str = "
+    jvm_gc_collection_seconds_count jvm_gc_collection_seconds_sum jvm_memory_used_bytes
+    jvm_threads_current process_cpu_seconds_total process_open_fds
+    kafka_cluster_partition_atminisr kafka_cluster_partition_replicascount
+    kafka_cluster_partition_underminisr
+    kafka_controller_controllerstats_uncleanleaderelections_total
+    kafka_controller_controllerstats_uncleanleaderelectionspersec
+    kafka_controller_kafkacontroller_activebrokercount
+    kafka_controller_kafkacontroller_activecontrollercount
+    kafka_controller_kafkacontroller_fencedbrokercount
+    kafka_controller_kafkacontroller_globalpartitioncount
+    kafka_controller_kafkacontroller_globaltopiccount
+    kafka_controller_kafkacontroller_offlinepartitionscount
+    kafka_controller_kafkacontroller_preferredreplicaimbalancecount
+    kafka_coordinator_group_groupmetadatamanager_numgroups
+    kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance
+    kafka_coordinator_group_groupmetadatamanager_numgroupsdead
+    kafka_coordinator_group_groupmetadatamanager_numgroupsempty
+    kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance
+    kafka_coordinator_group_groupmetadatamanager_numgroupsstable
+    kafka_log_log_logendoffset kafka_log_log_logstartoffset kafka_log_log_size
+    kafka_network_requestmetrics_localtimems kafka_network_requestmetrics_remotetimems
+    kafka_network_requestmetrics_requestspersec kafka_network_requestmetrics_totaltimems
+    kafka_server_brokertopicmetrics_bytesin_total kafka_server_brokertopicmetrics_bytesinpersec
+    kafka_server_brokertopicmetrics_messagesin_total
+    kafka_server_brokertopicmetrics_messagesinpersec
+    kafka_server_kafkaserver_brokerstate
+    kafka_server_raft_metrics_current_epoch kafka_server_raft_metrics_current_leader
+    kafka_server_raft_metrics_high_watermark
+    kafka_server_raftmetrics_current_epoch kafka_server_raftmetrics_current_leader
+    kafka_server_raftmetrics_current_state kafka_server_raftmetrics_high_watermark
+    kafka_server_raftmetrics_log_end_offset
+    kafka_server_replicamanager_isrexpandspersec kafka_server_replicamanager_isrshrinkspersec
+    kafka_server_replicamanager_leadercount kafka_server_replicamanager_partitioncount
+    kafka_server_replicamanager_underreplicatedpartitions
+    kafka_server_socket_server_metrics_connection_count
+    kafka_server_socketservermetrics_connection_count";
+
+/// What they show and a node does not count. `docs/operations/monitoring.md` names the panels.
+const LACKING: &str = "
+    kafka_network_requestmetrics_errorspersec kafka_network_requestmetrics_requestqueuetimems
+    kafka_network_requestmetrics_responsequeuetimems kafka_network_requestmetrics_responsesendtimems
+    kafka_network_socketserver_networkprocessoravgidle_percent
+    kafka_server_brokertopicmetrics_bytesout_total kafka_server_brokertopicmetrics_bytesoutpersec
+    kafka_server_brokertopicmetrics_failedfetchrequests_total
+    kafka_server_brokertopicmetrics_failedproducerequests_total
+    kafka_server_brokertopicmetrics_totalfetchrequests_total
+    kafka_server_brokertopicmetrics_totalproducerequests_total
+    kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent
+    kafka_server_kafkaserver_linux_disk_read_bytes kafka_server_kafkaserver_linux_disk_write_bytes
+    kafka_server_raftchannelmetrics_incoming_byte_total
+    kafka_server_raftmetrics_append_records_rate kafka_server_raftmetrics_commit_latency_avg
+    kafka_server_raftmetrics_current_vote kafka_server_raftmetrics_fetch_records_rate
+    kafka_server_replicafetchermanager_maxlag";
+
+pub(crate) fn scrape(address: &str, path: &str) -> String {
+    let (status, text) = ask(address, &format!("GET {path} HTTP/1.0\r\nHost: {address}"), "");
+    assert!(status.contains("200"), "{status}\n{text}");
+    text
+}
+
+fn names(text: &str) -> BTreeSet<&str> {
+    let series = text.lines().filter(|line| !line.starts_with('#'));
+    series.filter_map(|line| line.split(['{', ' ']).next()).collect()
+}
+
+#[test]
+fn the_dashboards_of_kafka_and_our_own_find_their_series() {
+    let node = TestNode::keld().expect("a node");
+    let (bootstrap, address) = (node.bootstrap(), http(&node));
+    keld(&bootstrap, &["topic", "create", "orders", "-p", "2"], "");
+    let group = ["group", "reset", "billing", "orders", "--to", "earliest", "--execute"];
+    keld(&bootstrap, &group, "");
+    scrape(&address, "/metrics/kafka");
+    keld(&bootstrap, &["produce", "orders"], "one\ntwo\nthree\n");
+    let text = scrape(&address, "/metrics/kafka");
+    let given = names(&text);
+    let absent: Vec<_> = GIVEN.split_whitespace().filter(|it| !given.contains(it)).collect();
+    assert!(absent.is_empty(), "{absent:?} not in\n{text}");
+    let there: Vec<_> = LACKING.split_whitespace().filter(|it| given.contains(it)).collect();
+    assert!(there.is_empty(), "{there:?} are there: say so");
+    let came = "kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"} 3";
+    assert!(text.lines().any(|line| line == came), "{text}");
+    let few = scrape(&address, "/metrics/kafka?partitions=false");
+    assert!(!few.contains("partition=\"") && few.contains("_leadercount "), "{few}");
+
+    let own = scrape(&address, "/metrics");
+    let own = names(&own);
+    let path = setup::tests_directory().join("../packaging/grafana/keld.json");
+    let dashboard = fs::read_to_string(path).expect("our dashboard");
+    let words = dashboard.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let asked: BTreeSet<_> = words.filter(|word| word.starts_with("keld_")).collect();
+    // Those of links are there only where a link is.
+    let unknown: Vec<_> = asked.difference(&own).filter(|it| !it.contains("_mirror_")).collect();
+    assert!(asked.len() > 10 && unknown.is_empty(), "{unknown:?} in none of {own:?}");
+
+    let folder = setup::tests_directory().join("../packaging/prometheus");
+    let alerts = fs::read_to_string(folder.join("alerts.yml")).expect("our alerts");
+    let words = alerts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let asked: BTreeSet<_> = words.filter(|word| word.starts_with("keld_")).collect();
+    // The audit log has figures where there is one.
+    let is_always = |name: &&&str| !name.contains("_mirror_") && !name.contains("_audit_");
+    let unknown: Vec<_> = asked.difference(&own).filter(is_always).collect();
+    assert!(asked.len() > 8 && unknown.is_empty(), "{unknown:?} in none of {own:?}");
+}
+
+#[test]
+fn alerts_fire_when_they_should() {
+    let promtool = setup::promtool().expect("promtool");
+    let folder = setup::tests_directory().join("../packaging/prometheus");
+    let output = Command::new(promtool)
+        .current_dir(folder)
+        .args(["test", "rules", "alerts.test.yml"])
+        .output()
+        .expect("promtool runs");
+    let said = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
+}

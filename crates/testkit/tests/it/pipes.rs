@@ -1,0 +1,240 @@
+//! Pipes: programs that others made send events, nodes are killed, sinks refuse, and everything is counted.
+
+mod calls;
+mod databases;
+mod killing;
+mod recipes;
+mod sinks;
+mod tables;
+
+use crate::console::http;
+use crate::dashboards::scrape;
+use crate::registry::call;
+use crate::support::unique;
+use crate::transactions::verbs::keld;
+use keld_testkit::{Broker, NodeOptions, TestNode, free_port, setup};
+use serde_json::{Value, json};
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+
+/// A node that runs pipes, which may use the files of a folder.
+fn node(folder: &Path) -> TestNode {
+    node_with(folder, &[])
+}
+
+/// The same with other options.
+fn node_with(folder: &Path, others: &[(&str, &str)]) -> TestNode {
+    let options = NodeOptions::default()
+        .with("keld.pipes.enable", "true")
+        .with("keld.pipes.folders", &folder.display().to_string());
+    let options = others.iter().fold(options, |options, (name, value)| options.with(name, value));
+    TestNode::started(Broker::Keld, options).unwrap_or_else(|error| panic!("start: {error:#}"))
+}
+
+/// Ends a program that a test has started.
+pub(crate) struct Killed(pub(crate) Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+/// Certificates for this machine, in a folder within another: `ca.pem`, and `node.pem` with its key.
+fn certify(folder: &Path) -> PathBuf {
+    let certs = folder.join("certs");
+    crate::security::certify(&certs.display().to_string(), &[]);
+    certs
+}
+
+/// Speaks TLS for a server that does not, and gives the address.
+fn protect(port: &str, certs: &Path) -> (Killed, String) {
+    let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
+    let mut command = Command::new(python);
+    command.arg(setup::tests_directory().join("python/tls_proxy.py"));
+    command.arg(certs.join("node.pem")).arg(port).stdout(Stdio::piped());
+    let mut child = command.spawn().expect("Python runs");
+    let mut line = String::new();
+    let output = child.stdout.take().expect("piped");
+    BufReader::new(output).read_line(&mut line).expect("a port");
+    (Killed(child), format!("127.0.0.1:{}", line.trim()))
+}
+
+/// Declares a pipe and gives the addresses where it listens.
+#[track_caller]
+fn create(node: &TestNode, name: &str, settings: &[&str]) -> Vec<String> {
+    let mut words = vec!["pipe", "create", name];
+    settings.iter().for_each(|setting| words.extend(["-c", setting]));
+    let said = keld(node, &words, "").unwrap_or_else(|error| panic!("{name}: {error}"));
+    assert!(said.contains(" runs on "), "{said}");
+    let at = said.trim().split_once(" at ").map_or("", |(_, at)| at);
+    at.split(", ").map(str::to_owned).collect()
+}
+
+/// Committed records of a topic, as librdkafka reads them.
+#[track_caller]
+fn read(node: &TestNode, topic: &str, format: &str) -> Vec<String> {
+    try_read(node, topic, format).unwrap_or_else(|error| panic!("{topic}: {error}"))
+}
+
+/// The same, where the topic may not be there yet.
+fn try_read(node: &TestNode, topic: &str, format: &str) -> Result<Vec<String>, String> {
+    let kcat = setup::kcat().unwrap_or_else(|error| panic!("kcat: {error:#}"));
+    // Of a topic that is just being made it may wait for ever.
+    let output = Command::new("timeout")
+        .arg("20")
+        .arg(kcat)
+        .args([
+            "-b",
+            &node.bootstrap(),
+            "-C",
+            "-t",
+            topic,
+            "-o",
+            "beginning",
+            "-e",
+            "-q",
+            "-f",
+            format,
+        ])
+        .output()
+        .expect("kcat runs");
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect())
+}
+
+/// The same as JSON.
+#[track_caller]
+fn values(node: &TestNode, topic: &str) -> Vec<Value> {
+    let lines = read(node, topic, "%s\n");
+    lines.iter().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+}
+
+/// Senders of chatter, and how much each sends.
+const CHATTERERS: usize = 4;
+const BODIES: usize = 30;
+const BODY_EVENTS: usize = 400;
+const CRITICAL: usize = 200;
+
+#[test]
+fn chatter_is_shed_and_counted_while_critical_events_all_come() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path());
+    let to = unique("load");
+    let settings = ["source=http", "source.listen=127.0.0.1:0", "memory.bytes=65536"];
+    let template = format!("to={to}-{{class}}");
+    let at = create(&node, &to, &[&settings[..], &[&template]].concat());
+    let post = |body: &Value| call(&at[0], "POST", "/", body).expect("an answer");
+    let chatter: Vec<Value> = (0..BODY_EVENTS)
+        .map(|number| json!({ "level": "debug", "msg": "x".repeat(100), "n": number }))
+        .collect();
+    let chatter = Value::from(chatter);
+    let told = thread::scope(|scope| {
+        let chatterers: Vec<_> = (0..CHATTERERS)
+            .map(|_| {
+                scope.spawn(|| {
+                    let mut told = [0; 3];
+                    for _ in 0..BODIES {
+                        let (status, answer) = post(&chatter);
+                        assert_eq!(status, 200, "{answer}");
+                        for (sum, name) in told.iter_mut().zip(["written", "sampled", "shed"]) {
+                            *sum += answer[name].as_u64().unwrap_or_default();
+                        }
+                    }
+                    told
+                })
+            })
+            .collect();
+        for number in 0..CRITICAL {
+            let (status, answer) = post(&json!({ "level": "error", "msg": "m", "n": number }));
+            assert_eq!((status, answer), (200, json!({ "written": 1 })), "{number}");
+        }
+        let told = chatterers.into_iter().map(|it| it.join().expect("ends"));
+        told.reduce(|one, other| [0, 1, 2].map(|at| one[at] + other[at])).expect("several")
+    });
+    assert_eq!(told.iter().sum::<u64>(), (CHATTERERS * BODIES * BODY_EVENTS) as u64, "{told:?}");
+    assert!(told[1] > 0 && told[2] > 0, "there was too little of it: {told:?}");
+    let critical = values(&node, &format!("{to}-critical"));
+    let numbers: Vec<u64> =
+        critical.iter().filter_map(|event| event["attrs"]["n"].as_u64()).collect();
+    assert_eq!(numbers, (0..CRITICAL as u64).collect::<Vec<_>>());
+    assert_eq!(read(&node, &format!("{to}-debug"), "%o\n").len() as u64, told[0]);
+
+    // The same in the cluster's own words, changed while it runs.
+    keld_testkit::eventually("the counts are told", || {
+        let said = keld(&node, &["pipe", "explain", &to, "-o", "json"], "").expect("known");
+        let said: Value = serde_json::from_str(&said).expect("JSON");
+        let debug = said["counts"].as_array().into_iter().flatten();
+        let debug = debug.into_iter().find(|row| row["class"] == "debug").cloned();
+        let is_same = debug.is_some_and(|row| {
+            row["written"] == told[0] && row["sampled"] == told[1] && row["shed"] == told[2]
+        });
+        is_same.then_some(()).ok_or(said)
+    });
+    let metrics = scrape(&http(&node), "/metrics");
+    let shed = format!("{{pipe=\"{to}\",class=\"debug\",outcome=\"shed\"}} {}", told[2]);
+    assert!(
+        metrics.contains(&shed) && metrics.contains("keld_pipe_failed"),
+        "no {shed} in {metrics}"
+    );
+    let classes = folder.path().join("classes.properties");
+    std::fs::write(&classes, "critical.levels=fatal,error,audit\n").expect("written");
+    keld(&node, &["pipe", "classes", classes.to_str().expect("text")], "").expect("changed");
+    keld_testkit::eventually("audit is critical", || {
+        post(&json!({ "level": "AUDIT", "msg": "login" }));
+        let last = values(&node, &format!("{to}-critical")).pop().expect("events");
+        (last["level"] == "audit").then_some(()).ok_or(last)
+    });
+}
+
+#[test]
+fn a_folder_declares_pipes_and_what_is_wrong_is_told_at_once() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path());
+    let path = folder.path().to_str().expect("text");
+    let port = free_port().expect("a port");
+    let pipes = folder.path().join("pipes");
+    std::fs::create_dir(&pipes).expect("made");
+    let web = format!("source=http\nsource.listen=127.0.0.1:{port}\nsource.token=very-secret\n");
+    std::fs::write(pipes.join("web.properties"), web).expect("written");
+    let apply = |more: &[&str]| keld(&node, &[&["apply", "-f", path], more].concat(), "");
+    let said = apply(&[]).expect("applied");
+    assert!(said.starts_with("create pipe web: ") && !said.contains("very-secret"), "{said}");
+    assert_eq!(apply(&[]).expect("applied"), "everything is as the folder says\n");
+    let at = format!("127.0.0.1:{port}");
+    let refused = keld_testkit::eventually("it listens", || call(&at, "POST", "/", &json!({})));
+    assert_eq!(refused.0, 401, "without the token");
+
+    let listen = format!("source.listen=127.0.0.1:{port}");
+    for (settings, reason) in [
+        (&["source=http", &listen][..], "Address already in use"),
+        (&["source=file", "source.paths=/etc/passwd"], "keld.pipes.folders"),
+        (&["from=web", "sink=file", "sink.folder=/etc"], "keld.pipes.folders"),
+        (&["source=htp"], "did you mean http?"),
+        (&["source=generate", "step.1=enrich nowhere by .a as .b"], "needs topic nowhere"),
+    ] {
+        let name = unique("wrong");
+        let mut words = vec!["pipe", "create", &name];
+        settings.iter().for_each(|setting| words.extend(["-c", setting]));
+        let told = keld(&node, &words, "").err();
+        // Of several files the others are read: the pipe runs.
+        keld_testkit::eventually("the reason is told", || {
+            let explain = || keld(&node, &["pipe", "explain", &name], "").expect("known");
+            let told = told.clone().unwrap_or_else(explain);
+            told.contains(reason).then_some(()).ok_or(told)
+        });
+    }
+    std::fs::remove_file(pipes.join("web.properties")).expect("removed");
+    std::fs::write(folder.path().join("owned"), "pipe:web\n").expect("written");
+    assert_eq!(apply(&["--prune"]).expect("applied"), "delete pipe web\n");
+    keld_testkit::eventually("nobody listens", || match call(&at, "POST", "/", &json!({})) {
+        Err(_) => Ok(()),
+        Ok(answer) => Err(format!("{answer:?}")),
+    });
+}

@@ -1,0 +1,234 @@
+//! Receivers that fail, refuse some, point elsewhere, and are killed; and pipes as connectors.
+
+use super::{certify, node, protect, read};
+use crate::registry::call;
+use crate::support::unique;
+use crate::transactions::verbs::keld;
+use keld_testkit::{Broker, NodeOptions, Program, TestNode, eventually, free_port, setup};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+/// A request: its head, and its values.
+type Asked = (String, Vec<Value>);
+
+/// Takes one request and answers it.
+fn serve(stream: TcpStream, answer: impl Fn(&[Value]) -> String) -> Option<Asked> {
+    let mut reader = BufReader::new(stream);
+    let (mut head, mut length) = (String::new(), 0);
+    loop {
+        let mut line = String::new();
+        reader.read_line(&mut line).ok()?;
+        if line.trim().is_empty() {
+            break;
+        }
+        if let Some(digits) = line.to_lowercase().strip_prefix("content-length:") {
+            length = digits.trim().parse().ok()?;
+        }
+        head.push_str(&line);
+    }
+    let mut body = vec![0; length];
+    reader.read_exact(&mut body).ok()?;
+    let values: Vec<Value> = serde_json::from_slice(&body).ok()?;
+    let answer = answer(&values);
+    write!(reader.get_mut(), "HTTP/1.1 {answer}\r\nContent-Length: 0\r\n\r\n").ok()?;
+    Some((head, values))
+}
+
+#[test]
+fn a_sink_that_fails_gets_everything_and_what_it_refuses_is_kept() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut node = node(folder.path());
+    let listener = TcpListener::bind("127.0.0.1:0").expect("listens");
+    let elsewhere = TcpListener::bind("127.0.0.1:0").expect("listens");
+    elsewhere.set_nonblocking(true).expect("set");
+    let points = elsewhere.local_addr().expect("an address");
+    let at = listener.local_addr().expect("an address");
+    let (taken, heads) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let is_over = AtomicBool::new(false);
+    let certs = certify(folder.path());
+    let (_proxy, safe) = protect(&at.port().to_string(), &certs);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for (count, stream) in listener.incoming().enumerate() {
+                if is_over.load(Ordering::Relaxed) {
+                    break;
+                }
+                let asked = serve(stream.expect("a connection"), |values| match count {
+                    0 => "500 Not Today".to_owned(),
+                    1 => format!("302 Found\r\nLocation: http://{points}/"),
+                    _ if values.iter().any(|value| value["n"] == 13) => "422 Unlucky".to_owned(),
+                    _ => {
+                        let numbers = values.iter().filter_map(|value| value["n"].as_i64());
+                        taken.lock().expect("whole").extend(numbers);
+                        "204 Taken".to_owned()
+                    }
+                });
+                heads.lock().expect("whole").extend(asked.map(|(head, _)| head));
+            }
+        });
+        let _over = Over { is_over: &is_over, at };
+        let topic = check(&node, &safe, &certs, &taken);
+        // Many are on their way when the node is killed.
+        let lines: String = (40..MANY).map(|n| format!("{}\n", json!({ "n": n }))).collect();
+        keld(&node, &["produce", &topic], &lines).expect("written");
+        node.kill();
+        node.start().unwrap_or_else(|error| panic!("start: {error:#}"));
+        eventually("all of them come", || {
+            let taken: BTreeSet<i64> = taken.lock().expect("whole").iter().copied().collect();
+            (taken.range(40..).count() as i64 == MANY - 40).then_some(()).ok_or(taken.len())
+        });
+    });
+    assert!(elsewhere.accept().is_err(), "nothing is sent where an answer points to");
+    let heads = heads.into_inner().expect("whole");
+    let authorized = |head: &String| head.contains("Authorization: Bearer very-secret");
+    assert!(heads.iter().all(authorized), "{heads:?}");
+    assert!(!node.output().contains("very-secret"));
+}
+
+/// Ends the receiver also where the test fails.
+struct Over<'a> {
+    is_over: &'a AtomicBool,
+    at: SocketAddr,
+}
+
+impl Drop for Over<'_> {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
+        // It looks at that with the next connection.
+        drop(TcpStream::connect(self.at));
+    }
+}
+
+/// Numbers that are sent in all.
+const MANY: i64 = 3000;
+
+/// Sends numbers from 0 to 39, of which a step leaves out 7 and the receiver refuses 13. Gives the topic.
+fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> String {
+    let topic = unique("out");
+    keld(node, &["topic", "create", &topic], "").expect("made");
+    let lines: String = (0..40).map(|n| format!("{}\n", json!({ "n": n }))).collect();
+    keld(node, &["produce", &topic], &lines).expect("written");
+    let words = [
+        "pipe",
+        "create",
+        &topic,
+        "-c",
+        &format!("from={topic}"),
+        "-c",
+        "sink=http",
+        "-c",
+        &format!("sink.url=https://{at}/in"),
+        "-c",
+        &format!("sink.tls.authorities={}/ca.pem", certs.display()),
+        "-c",
+        "sink.header.Authorization=Bearer very-secret",
+        "-c",
+        "step.1=filter .n != 7",
+    ];
+    let told = keld(node, &words, "").unwrap_or_else(|error| error);
+    assert!(told.contains("500") || told.contains("runs on"), "{told}");
+    let errors = format!("{topic}-errors");
+    eventually("all are settled", || {
+        let count = taken.lock().expect("whole").len();
+        (count >= 38).then_some(()).ok_or(count)
+    });
+    let mut numbers = taken.lock().expect("whole").clone();
+    numbers.sort_unstable();
+    assert_eq!(numbers, (0..40).filter(|n| ![7, 13].contains(n)).collect::<Vec<i64>>());
+    eventually("the refused one is kept", || {
+        match keld(node, &["topic", "describe", &errors], "") {
+            Ok(_) => Ok(()),
+            Err(error) => Err(error),
+        }
+    });
+    let letters = eventually("with the reason", || {
+        let letters = read(node, &errors, "%s %h\n");
+        if letters.is_empty() { Err("not yet") } else { Ok(letters) }
+    });
+    assert_eq!(letters.len(), 1, "{letters:?}");
+    for part in [
+        "{\"n\":13}",
+        "__connect.errors.offset=13",
+        "__connect.errors.exception.message=it answers 422",
+    ] {
+        assert!(letters[0].contains(part), "no {part} in {letters:?}");
+    }
+    let shown = keld(node, &["pipe", "explain", &topic], "").expect("known");
+    assert!(!shown.contains("very-secret") && shown.contains("(hidden)"), "{shown}");
+    topic
+}
+
+/// Documents, one of which does not fit.
+const DOCUMENTS: usize = 600;
+
+#[test]
+fn opensearch_has_each_document_once_after_it_was_killed() {
+    let (root, data) =
+        (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let port = free_port().expect("a port").to_string();
+    let at = format!("127.0.0.1:{port}");
+    let folder = data.path().display().to_string();
+    let search = || Program::search(&folder, &port).unwrap_or_else(|error| panic!("{error:#}"));
+    let first = search();
+    let node = node(root.path());
+    let topic = unique("documents");
+    keld(&node, &["topic", "create", &topic], "").expect("made");
+    let produce = |numbers: std::ops::Range<usize>| {
+        let value = |n: usize| if n == 13 { json!({ "n": "many" }) } else { json!({ "n": n }) };
+        let lines: String = numbers.map(|n| format!("{}\n", value(n))).collect();
+        keld(&node, &["produce", &topic], &lines).expect("written");
+    };
+    let count = || {
+        let (_, refreshed) = call(&at, "POST", &format!("/{topic}/_refresh"), &Value::Null)
+            .map_err(|error| error.to_string())?;
+        let (_, told) = call(&at, "GET", &format!("/{topic}/_count"), &Value::Null)
+            .map_err(|error| error.to_string())?;
+        told["count"].as_u64().ok_or(format!("{refreshed} {told}"))
+    };
+    produce(0..DOCUMENTS / 2);
+    let from = format!("from={topic}");
+    let certs = certify(root.path());
+    let (_proxy, safe) = protect(&port, &certs);
+    let url = format!("sink.url=https://{safe}");
+    let trust = format!("sink.tls.authorities={}/ca.pem", certs.display());
+    let words = ["pipe", "create", &topic, "-c", &from, "-c", "sink=opensearch", "-c", &url];
+    let words = [&words[..], &["-c", &trust]].concat();
+    // It may not listen yet.
+    keld(&node, &words, "").ok();
+    eventually("documents are there", || {
+        count().and_then(|it| (it > 0).then_some(()).ok_or(it.to_string()))
+    });
+    first.kill();
+    produce(DOCUMENTS / 2..DOCUMENTS);
+    let _second = search();
+    eventually("all documents are there", || {
+        let found = count()?;
+        assert!(found < DOCUMENTS as u64, "one is there twice");
+        (found == DOCUMENTS as u64 - 1).then_some(()).ok_or(found.to_string())
+    });
+    let letters = read(&node, &format!("{topic}-errors"), "%s %h\n");
+    assert!(letters.len() == 1 && letters[0].contains("mapper_parsing_exception"), "{letters:?}");
+}
+
+#[test]
+fn a_client_of_kafka_connect_manages_pipes() {
+    let at = format!("127.0.0.1:{}", free_port().expect("a port"));
+    let options = NodeOptions::default()
+        .with("keld.pipes.enable", "true")
+        .with("keld.connect.listeners", &format!("http://{at}"));
+    let node = TestNode::started(Broker::Keld, options).unwrap_or_else(|error| panic!("{error:#}"));
+    let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
+    let script = setup::tests_directory().join("python/connectors.py");
+    let output = Command::new(python).arg(script).arg(format!("http://{at}")).output();
+    let output = output.expect("Python runs");
+    let told = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(told, "managed\n", "{}", String::from_utf8_lossy(&output.stderr));
+    drop(node);
+}

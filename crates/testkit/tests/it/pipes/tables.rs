@@ -1,0 +1,143 @@
+//! Tables are read by DuckDB and PyIceberg while they are written and the node that does so is killed.
+
+use super::{certify, create, node, protect};
+use crate::support::unique;
+use crate::transactions::verbs::keld;
+use keld_testkit::{TestNode, eventually, setup};
+use serde_json::{Value, json};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::Path;
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+
+/// A program that reads tables, and is a store that speaks S3.
+struct Reader {
+    child: Child,
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+    /// Where the store is.
+    endpoint: String,
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        self.child.kill().ok();
+        self.child.wait().ok();
+    }
+}
+
+impl Reader {
+    fn start() -> Self {
+        let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
+        let mut command = Command::new(python);
+        command.arg(setup::tests_directory().join("python/tables_reader.py"));
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Python runs");
+        let input = child.stdin.take().expect("piped");
+        let output = BufReader::new(child.stdout.take().expect("piped"));
+        let mut reader = Self { child, input, output, endpoint: String::new() };
+        reader.endpoint = reader.line().as_str().expect("a URL").to_owned();
+        reader
+    }
+
+    fn line(&mut self) -> Value {
+        let mut line = String::new();
+        self.output.read_line(&mut line).expect("a line");
+        serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"))
+    }
+
+    fn ask(&mut self, table: &str, sql: &str) -> Result<Value, String> {
+        writeln!(self.input, "{}", json!({ "table": table, "sql": sql })).expect("written");
+        let told = self.line();
+        if told["error"].is_null() { Ok(told) } else { Err(told["error"].to_string()) }
+    }
+}
+
+/// Records come in so many rounds; in the second half they have one more member.
+const ROUNDS: usize = 10;
+const RECORDS: usize = 400;
+
+#[test]
+fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut reader = Reader::start();
+    let mut node = node(folder.path());
+    let topic = unique("searches");
+    keld(&node, &["topic", "create", &topic, "--partitions", "2"], "").expect("made");
+    let typed = typed(&node, folder.path());
+    let from = format!("from={topic},{typed}");
+    let certs = certify(folder.path());
+    let port = reader.endpoint.rsplit(':').next().expect("a port");
+    let (_proxy, safe) = protect(port, &certs);
+    let endpoint = format!("sink.s3.endpoint=https://{safe}");
+    let trust = format!("sink.tls.authorities={}/ca.pem", certs.display());
+    let folder = folder.path().display().to_string();
+    let common = ["sink=table", "sink.interval.ms=100", &from];
+    let here = format!("sink.location={folder}");
+    create(&node, "folder", &[&common[..], &[&here]].concat());
+    let store = ["sink.location=s3://lake/shop", "sink.s3.key=keld", "sink.s3.secret=very-secret"];
+    create(&node, "store", &[&common[..], &store, &[&endpoint, &trust]].concat());
+    let tables = [format!("{folder}/{topic}"), format!("s3://lake/shop/{topic}")];
+    let mut files = Value::Null;
+    for round in 0..ROUNDS {
+        let value = |n: usize| match round < ROUNDS / 2 {
+            true => json!({ "n": n, "seen": "2026-12-24T12:00:00Z", "to": { "shop": n % 7 } }),
+            false => json!({ "n": n, "seen": "2026-12-24T13:00:00Z", "note": "żółw" }),
+        };
+        let lines =
+            (round * RECORDS..(round + 1) * RECORDS).map(|n| format!("{n}\t{}\n", value(n)));
+        let lines: String = lines.collect();
+        let written = keld(&node, &["produce", &topic, "--key-delimiter", "\t"], &lines);
+        written.unwrap_or_else(|error| panic!("{error}"));
+        if round % 4 == 3 {
+            // Perhaps a file is written, perhaps it is committed, perhaps the offsets are.
+            node.kill();
+            node.start().unwrap_or_else(|error| panic!("start: {error:#}"));
+        }
+        let count = (round + 1) * RECORDS;
+        for table in &tables {
+            let told = eventually("the table has all of it", || {
+                let sql = "select count(*), count(distinct n), min(n), max(n) from events";
+                let told = reader.ask(table, sql)?;
+                let is_whole = told["rows"] == json!([[count, count, 0, count - 1]]);
+                let is_more = told["rows"][0][0].as_u64() > Some(count as u64);
+                assert!(!is_more, "a record is there twice: {told}");
+                if is_whole { Ok(told) } else { Err(told.to_string()) }
+            });
+            files = told["files"].clone();
+        }
+    }
+    // A file each round and partition, had they not been merged.
+    assert!(files.as_u64() < Some(2 * ROUNDS as u64), "{files} files");
+    for table in &tables {
+        let sql = "select count(*), count(note), min(epoch(seen))::bigint, min(\"to\"), \
+                   count(distinct (_partition, _offset)) from events group by note order by note";
+        let half = ROUNDS / 2 * RECORDS;
+        let told = reader.ask(table, sql).expect("a table");
+        let noon = 1_798_113_600;
+        let expected =
+            json!([[half, half, noon + 3600, null, half], [half, 0, noon, "{\"shop\":0}", half]]);
+        assert_eq!(told["rows"], expected, "{table}");
+    }
+    // The schema knows what a first value of 5 would not tell.
+    let sql = "select typeof(total), total, epoch(seen)::bigint from events";
+    let told = reader.ask(&format!("{folder}/{typed}"), sql).expect("a table");
+    assert_eq!(told["rows"], json!([["DOUBLE", 5.0, 1_798_113_600]]));
+    assert!(!node.output().contains("very-secret"));
+}
+
+/// A topic with a record of Avro, whose schema is in the registry.
+fn typed(node: &TestNode, folder: &Path) -> String {
+    let topic = unique("typed");
+    keld(node, &["topic", "create", &topic], "").expect("made");
+    let schema = folder.join("order.avsc");
+    let text = r#"{"type":"record","name":"Order","fields":[{"name":"total","type":["null","double"]},
+        {"name":"seen","type":{"type":"long","logicalType":"timestamp-millis"}}]}"#;
+    std::fs::write(&schema, text).expect("written");
+    let subject = format!("{topic}-value");
+    let register = ["schema", "register", &subject, schema.to_str().expect("text")];
+    keld(node, &register, "").unwrap_or_else(|error| panic!("{error}"));
+    let record = "{\"total\":5,\"seen\":1798113600000}\n";
+    keld(node, &["produce", &topic, "--value-format", "avro"], record).expect("written");
+    topic
+}

@@ -1,0 +1,68 @@
+//! How much of a record of TLS is here while its end is not: a header of five bytes, the last two of
+//! which say how many follow.
+
+const HEADER_BYTES: usize = 5;
+
+/// Follows what is received.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Records {
+    /// Bytes that are here of the record that is not whole.
+    begun: usize,
+    /// How long it is, once its header has said so.
+    length: usize,
+}
+
+impl Records {
+    /// Takes note of what came.
+    pub(super) fn received(&mut self, mut bytes: &[u8]) {
+        while let Some(byte) = bytes.first() {
+            let taken = if self.begun < HEADER_BYTES {
+                if self.begun + 2 >= HEADER_BYTES {
+                    self.length = (self.length << 8) | usize::from(*byte);
+                }
+                1
+            } else {
+                bytes.len().min(HEADER_BYTES + self.length - self.begun)
+            };
+            self.begun += taken;
+            bytes = bytes.get(taken..).unwrap_or_default();
+            if self.begun >= HEADER_BYTES && self.begun == HEADER_BYTES + self.length {
+                *self = Self::default();
+            }
+        }
+    }
+
+    /// Bytes that are here of a record that cannot be decrypted yet.
+    pub(super) fn begun(self) -> usize {
+        self.begun
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_is_begun_until_its_last_byte() {
+        let lengths = [1, 300, 0, 16_000];
+        let mut stream = Vec::new();
+        for length in lengths {
+            stream.extend_from_slice(&[23, 3, 3]);
+            stream.extend_from_slice(&(length as u16).to_be_bytes());
+            stream.resize(stream.len() + length, 255);
+        }
+        for chunk in [1, 4, 7, 1000, 20_000] {
+            let (mut records, mut received) = (Records::default(), 0);
+            for piece in stream.chunks(chunk) {
+                records.received(piece);
+                received += piece.len();
+                let ends = lengths.iter().scan(0, |end, length| {
+                    *end += HEADER_BYTES + length;
+                    Some(*end)
+                });
+                let whole = ends.take_while(|end| *end <= received).last().unwrap_or_default();
+                assert_eq!(records.begun(), received - whole, "chunks of {chunk}");
+            }
+        }
+    }
+}

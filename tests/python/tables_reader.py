@@ -1,0 +1,48 @@
+"""Reads tables as analysts do, and is a store that speaks S3.
+
+First it prints where the store is; then a line of JSON with a table and a query gets a line with the rows.
+"""
+
+import json
+import logging
+import sys
+
+import boto3
+import duckdb
+from moto.server import ThreadedMotoServer
+from pyiceberg.table import StaticTable
+
+logging.getLogger("werkzeug").setLevel(logging.ERROR)
+server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
+server.start()
+endpoint = "http://{}:{}".format(*server.get_host_and_port())
+key, secret = "keld", "very-secret"
+boto3.client(
+    "s3",
+    endpoint_url=endpoint,
+    region_name="us-east-1",
+    aws_access_key_id=key,
+    aws_secret_access_key=secret,
+).create_bucket(Bucket="lake")
+properties = {
+    "s3.endpoint": endpoint,
+    "s3.region": "us-east-1",
+    "s3.access-key-id": key,
+    "s3.secret-access-key": secret,
+}
+print(json.dumps(endpoint), flush=True)
+
+for line in sys.stdin:
+    asked = json.loads(line)
+    try:
+        scan = StaticTable.from_metadata(asked["table"], properties).scan()
+        files = [task.file.file_path for task in scan.plan_files()]
+        # PyIceberg reads the files of a store, DuckDB itself those of a folder.
+        if asked["table"].startswith("s3://"):
+            events = scan.to_arrow()
+        else:
+            events = duckdb.read_parquet(files, union_by_name=True)
+        told = {"rows": duckdb.sql(asked["sql"]).fetchall(), "files": len(files)}
+    except Exception as error:  # The table may not be there yet.
+        told = {"error": repr(error)}
+    print(json.dumps(told, default=str), flush=True)

@@ -1,0 +1,38 @@
+//! Cargo, as every verb calls it: the one that runs this program.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+/// Cargo with arguments still to come.
+pub(crate) fn command() -> Command {
+    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// Runs it to its end.
+pub(crate) fn cargo(arguments: &[&str]) -> Result<()> {
+    finish(command().args(arguments))
+}
+
+/// Runs any command to its end.
+pub(crate) fn finish(command: &mut Command) -> Result<()> {
+    let status = command.status().with_context(|| format!("start {command:?}"))?;
+    if !status.success() {
+        bail!("{command:?} ended with {status}");
+    }
+    Ok(())
+}
+
+/// What it knows of the workspace's packages.
+pub(crate) fn packages(flags: &[&str]) -> Result<Vec<Value>> {
+    let mut command = command();
+    command.args(["metadata", "--format-version", "1"]).args(flags);
+    let output = command.output().with_context(|| format!("start {command:?}"))?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let mut metadata: Value = serde_json::from_slice(&output.stdout)?;
+    match metadata["packages"].take() {
+        Value::Array(packages) => Ok(packages),
+        _ => bail!("cargo metadata names no packages"),
+    }
+}
