@@ -51,7 +51,7 @@ impl Schemas {
     }
 
     /// Reads what was registered since the last time.
-    async fn catch_up(&mut self) -> Result<(), ClientError> {
+    pub async fn catch_up(&mut self) -> Result<(), ClientError> {
         let end = match self.log.end().await {
             Ok(end) => end,
             // Nobody has registered anything.

@@ -42,7 +42,7 @@ pub use store::Store;
 use keld_client::Client;
 use keld_pipes::{Item, Latest, Pipe, Way};
 
-/// What the cluster has now of the topics in which a pipe's steps look keys up.
+/// What the cluster has now of what a pipe's steps look up.
 pub async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
     lookups::latest(client, pipe).await
 }

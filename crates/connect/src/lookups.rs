@@ -1,4 +1,5 @@
-//! Topics in which steps look keys up: read to their ends, then followed. Whoever asks before that waits.
+//! What steps look up, keys of topics and the schema of a subject: read, then followed. Whoever asks before
+//! that waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use keld_client::{Client, ClientError, Consumer, ConsumerConfig, OffsetReset, Schemas, SharedLog};
-use keld_pipes::{Item, Latest, Payload, Pipe};
+use keld_pipes::{Item, Latest, Payload, Pipe, Registered};
 use keld_record::RecordError;
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
@@ -43,11 +44,12 @@ struct Read {
     latest: Latest,
     topics: Topics,
     next: BTreeMap<TopicPartition, Offset>,
+    schemas: Schemas,
 }
 
 impl Lookups {
     pub(crate) fn new(pipe: &Arc<Pipe>) -> Self {
-        let is_asked = pipe.looked_up().next().is_some();
+        let is_asked = pipe.looked_up().next().or(pipe.subject()).is_some();
         Self {
             pipe: Arc::clone(pipe),
             latest: RwLock::new(pipe.latest()),
@@ -70,14 +72,35 @@ impl Lookups {
 
     /// Keeps the topics up to date, until it fails.
     pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, String> {
-        if self.pipe.looked_up().next().is_none() {
+        loop {
+            let Read { latest, topics, next, schemas } = read(client, &self.pipe).await?;
+            *self.latest.write().unwrap_or_else(PoisonError::into_inner) = latest;
+            self.is_read.send_replace(true);
+            tokio::select! {
+                followed = self.follow(client, &topics, next), if !topics.is_empty() => followed?,
+                Err(reason) = self.follow_subject(client, schemas) => return Err(reason),
+            }
+        }
+    }
+
+    /// Takes each new version of the subject, until it has none.
+    async fn follow_subject(
+        &self,
+        client: &Client,
+        mut schemas: Schemas,
+    ) -> Result<Infallible, String> {
+        if self.pipe.subject().is_none() {
             return std::future::pending().await;
         }
         loop {
-            let Read { latest, topics, next } = read(client, &self.pipe).await?;
-            *self.latest.write().unwrap_or_else(PoisonError::into_inner) = latest;
-            self.is_read.send_replace(true);
-            self.follow(client, &topics, next).await?;
+            timer::sleep(&*client.env().clock, POLL).await;
+            match schemas.catch_up().await {
+                Ok(()) => {}
+                Err(error) if error.is_retriable() => continue,
+                Err(error) => return Err(told(error)),
+            }
+            let schema = registered(&mut schemas, &self.pipe).await?;
+            self.latest.write().unwrap_or_else(PoisonError::into_inner).schema = schema;
         }
     }
 
@@ -126,7 +149,7 @@ impl Lookups {
     }
 }
 
-/// What the cluster has now of the topics in which a pipe's steps look keys up.
+/// What the cluster has now of what a pipe's steps look up.
 pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
     read(client, pipe).await.map(|read| read.latest)
 }
@@ -137,6 +160,9 @@ fn told(error: ClientError) -> String {
 
 async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, String> {
     let names: BTreeSet<TopicName> = pipe.looked_up().map(TopicName::new).collect();
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
     let known = client.refresh_topics(names.iter().cloned(), false).await.map_err(told)?;
     let found = names.into_iter().map(|name| {
         let topic = known.topics.get(&name);
@@ -176,7 +202,21 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<Read, String> {
         }
         next.insert(partition.clone(), at);
     }
-    Ok(Read { latest, topics, next })
+    latest.schema = registered(&mut schemas, pipe).await?;
+    Ok(Read { latest, topics, next, schemas })
+}
+
+/// The schema by which a pipe writes values, if it does.
+async fn registered(schemas: &mut Schemas, pipe: &Pipe) -> Result<Option<Registered>, String> {
+    let Some(subject) = pipe.subject() else { return Ok(None) };
+    let id = schemas.latest(subject).await.map_err(|fault| fault.to_string())?;
+    let id = id.and_then(|id| i32::try_from(id).ok()).ok_or_else(|| {
+        format!(
+            "`convert` needs a schema of subject {subject}: keld schema register {subject} FILE"
+        )
+    })?;
+    let schema = schemas.schema(id.into()).await.map_err(|fault| fault.to_string())?;
+    Ok(Some(Registered { id, schema }))
 }
 
 /// A record with its key and value as texts; nothing if they cannot be read.

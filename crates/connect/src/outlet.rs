@@ -151,7 +151,7 @@ impl Outlet {
     pub(crate) async fn ready(&self) -> Result<(), Refused> {
         let clock = &*self.client.env().clock;
         let ready = timer::until(clock, clock.monotonic() + PATIENCE, self.lookups.ready()).await;
-        let reason = "the topics are still being read in which `enrich` looks keys up";
+        let reason = "what `enrich` or `convert` need is still being read";
         ready.map_err(|timer::Elapsed| Refused::Failed(reason.to_owned()))
     }
 

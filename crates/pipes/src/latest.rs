@@ -1,10 +1,11 @@
-//! The last record of each key of some topics, where steps look keys up.
+//! What steps look up: the last record of each key of some topics, and the last schema of a subject.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use crate::postgres::UNCHANGED;
+use crate::registered::Registered;
 
 /// What a record takes beside its bytes.
 const RECORD_BYTES: u64 = 100;
@@ -12,6 +13,8 @@ const RECORD_BYTES: u64 = 100;
 /// See the module's documentation.
 #[derive(Clone, Debug)]
 pub struct Latest {
+    /// What `convert` writes values by.
+    pub schema: Option<Registered>,
     topics: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
     bytes: u64,
     bytes_max: u64,
@@ -21,7 +24,7 @@ impl Latest {
     /// Nothing of these topics yet, and never more than so many bytes.
     pub(crate) fn new<'a>(topics: impl Iterator<Item = &'a str>, bytes_max: u64) -> Self {
         let topics = topics.map(|topic| (topic.to_owned(), BTreeMap::new())).collect();
-        Self { topics, bytes: 0, bytes_max }
+        Self { schema: None, topics, bytes: 0, bytes_max }
     }
 
     /// Takes a record over those before it. The error says that there are too many.

@@ -273,6 +273,11 @@ impl Pipe {
         for topic in steps.iter().filter_map(Step::looked_up) {
             check_topic(topic, "enrich")?;
         }
+        if matches!(way, Way::Out { .. }) && steps.iter().any(|step| step.subject().is_some()) {
+            let text =
+                "`convert` is for pipes with a source: a sink gets values as their schemas say";
+            return Err(text.to_owned());
+        }
         let latest_bytes_max = bytes("enrich.bytes.max", LATEST_BYTES_MAX)?;
         let errors = get("errors.topic").map_or_else(|| format!("{name}-errors"), str::to_owned);
         check_topic(&errors, "errors.topic")?;
@@ -305,6 +310,11 @@ impl Pipe {
     /// The topics in which steps look keys up.
     pub fn looked_up(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(Step::looked_up)
+    }
+
+    /// The subject by whose schema values are written.
+    pub fn subject(&self) -> Option<&str> {
+        self.steps.last().and_then(Step::subject)
     }
 
     /// Room for what is looked up, with nothing in it.
@@ -505,6 +515,8 @@ mod tests {
             ("source=web|source.listen=a|memory.bytes=5", "from 65536 on"),
             ("source=web|source.listen=a|enrich.bytes.max=5", "from 65536 on"),
             ("source=web|source.listen=a|step.1=enrich __x by .a as .b", "enrich=__x"),
+            ("source=web|source.listen=a|step.1=convert a|step.2=key .a", "make it the last step"),
+            ("sink=web|sink.listen=a|from=a|step.1=convert a", "is for pipes with a source"),
             ("sink=web|sink.listen=a", "needs topics"),
         ] {
             let refused = parse(text).expect_err(text);

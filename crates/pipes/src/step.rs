@@ -11,6 +11,7 @@
 //! enrich customers by .attrs.user as .attrs.customer [or fail]   what a topic has for a key
 //! route payments if .logger ~ '^pay'  the topic; of several that hold the last counts
 //! class critical if .attrs.total > 1000
+//! convert orders-value                the value as the subject's latest schema writes it
 //! ```
 //!
 //! Conditions are those of `keld consume --where`.
@@ -22,7 +23,7 @@ use serde_json::{Map, Value};
 
 use crate::condition::{Condition, InvalidCondition};
 use crate::instead::instead;
-use crate::item::Item;
+use crate::item::{Item, Payload};
 use crate::latest::Latest;
 use crate::path::Path;
 
@@ -45,13 +46,14 @@ enum Action {
     Enrich { topic: String, key: Path, place: Path, is_needed: bool },
     Route { topic: String, when: Option<Condition> },
     Class { name: String, when: Option<Condition> },
+    Convert { subject: String },
 }
 
 /// More steps than anybody writes.
 const STEPS_MAX: usize = 100;
 
-const ACTIONS: [&str; 9] =
-    ["filter", "rename", "project", "remove", "mask", "key", "enrich", "route", "class"];
+const ACTIONS: [&str; 10] =
+    ["filter", "rename", "project", "remove", "mask", "key", "enrich", "route", "class", "convert"];
 
 /// Stands where a letter was masked.
 const MASK: char = '*';
@@ -93,6 +95,8 @@ impl Step {
                 Ok([path]) => Action::Key(path),
                 Err(_) => return Err(wrong("key .attrs.user")),
             },
+            "convert" if rest.is_empty() => return Err(wrong("convert orders-value")),
+            "convert" => Action::Convert { subject: rest.to_owned() },
             "route" | "class" => {
                 let (name, when) = match rest.split_once(" if ") {
                     Some((name, when)) => (name.trim(), Some(condition(when)?)),
@@ -129,6 +133,14 @@ impl Step {
     pub fn looked_up(&self) -> Option<&str> {
         match &self.action {
             Action::Enrich { topic, .. } => Some(topic),
+            _ => None,
+        }
+    }
+
+    /// The subject by whose schema it writes values.
+    pub fn subject(&self) -> Option<&str> {
+        match &self.action {
+            Action::Convert { subject } => Some(subject),
             _ => None,
         }
     }
@@ -216,6 +228,13 @@ impl Step {
                     item.class = Some(name.clone());
                 }
             }
+            // A tombstone has no schema.
+            Action::Convert { .. } if item.value == Payload::Nothing => {}
+            Action::Convert { subject } => {
+                let unknown = || format!("subject {subject} has no schema");
+                let registered = latest.schema.as_ref().ok_or_else(unknown)?;
+                item.value = Payload::Bytes(registered.write(&item.text())?);
+            }
         }
         Ok(true)
     }
@@ -285,123 +304,13 @@ pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Step>, St
     if numbered.len() > STEPS_MAX {
         return Err(format!("there are more than {STEPS_MAX} steps"));
     }
+    if let Some((place, _)) = numbered.iter().rev().skip(1).find(|(_, it)| it.subject().is_some()) {
+        return Err(format!(
+            "step.{place}: what `convert` leaves is no JSON: make it the last step"
+        ));
+    }
     Ok(numbered.into_values().collect())
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn item() -> Item {
-        let value = json!({
-            "level": "info", "msg": "card 4111111111111111 refused", "logger": "pay.cards",
-            "attrs": { "card": 41111234, "user": "anna", "http.method": "GET" }
-        });
-        Item::new(value, 0)
-    }
-
-    fn customers() -> Latest {
-        let mut latest = Latest::new(["customers"].into_iter(), 1000);
-        let anna = "{\"city\":\"Gdańsk\"}".as_bytes();
-        latest.put("customers", Some(b"anna"), Some(anna)).expect("room");
-        latest
-    }
-
-    fn after(steps: &[&str]) -> Item {
-        let mut item = item();
-        for step in steps {
-            let step = Step::parse(step).expect(step);
-            assert_eq!(step.apply(&mut item, &customers()), Ok(true), "{}", step.text);
-        }
-        item
-    }
-
-    #[test]
-    fn each_step_does_what_it_says() {
-        let changed = after(&[
-            "filter .level = info and .attrs.user",
-            "rename .attrs.user .who",
-            "mask .attrs.card keep 4",
-            r"mask .msg keep 2 '\d{12,19}'",
-            "remove .logger .attrs.http.method",
-            "key .who",
-            "route payments if .msg ~ refused",
-            "route nowhere if .msg ~ accepted",
-            "class critical",
-        ]);
-        assert_eq!(
-            changed.value,
-            crate::item::Payload::Json(json!({
-                "level": "info", "msg": "card **************11 refused",
-                "attrs": { "card": "****1234" }, "who": "anna"
-            }))
-        );
-        assert_eq!(changed.key.as_deref(), Some(&b"anna"[..]));
-        assert_eq!((&*changed.topic, changed.class.as_deref()), ("payments", Some("critical")));
-        let projected = after(&["project .msg, .attrs.http.method .missing"]);
-        let expected =
-            json!({ "msg": "card 4111111111111111 refused", "attrs": { "http.method": "GET" } });
-        assert_eq!(projected.value, crate::item::Payload::Json(expected));
-        assert_eq!(
-            Step::parse("filter .level = warn").expect("valid").apply(&mut item(), &customers()),
-            Ok(false)
-        );
-    }
-
-    fn item_of(text: &'static str) -> Item {
-        Item { value: crate::item::Payload::Bytes(text.into()), ..Item::default() }
-    }
-
-    #[test]
-    fn what_is_no_json_can_be_filtered_and_nothing_else() {
-        let mut plain = item_of("plain");
-        let apply = |step: &str, item: &mut Item| {
-            Step::parse(step).expect("valid").apply(item, &customers())
-        };
-        assert_eq!(apply("filter value ~ lai", &mut plain), Ok(true));
-        let refused = apply("remove .a", &mut plain);
-        assert!(refused.expect_err("no JSON").starts_with("the value is no JSON: "));
-        assert_eq!(plain, item_of("plain"), "as it came");
-    }
-
-    #[test]
-    fn an_event_gets_what_a_topic_says_of_its_key() {
-        let changed = after(&[
-            "enrich customers by .attrs.user as .attrs.customer",
-            "enrich customers by .attrs.card as .attrs.other",
-            "enrich customers by .attrs.missing as .attrs.other",
-            "project .attrs.customer.city .attrs.other",
-        ]);
-        let expected = json!({ "attrs": { "customer": { "city": "Gdańsk" } } });
-        assert_eq!(changed.value, crate::item::Payload::Json(expected));
-        for (key, told) in [(".attrs.card", "41111234"), (".attrs.missing", "null")] {
-            let step = Step::parse(&format!("enrich customers by {key} as .customer or fail"));
-            let refused = step.expect("valid").apply(&mut item(), &customers());
-            let reason = format!("topic customers has no record of the key {told}");
-            assert_eq!(refused, Err(reason));
-        }
-    }
-
-    #[test]
-    fn what_is_no_step_is_told_with_an_example() {
-        for (text, reason) in [
-            ("fliter .a", "did you mean filter?"),
-            ("filter", "write such as `filter .level != trace`"),
-            ("filter a = 1", "is none of key"),
-            ("rename .a", "write such as `rename"),
-            ("project a", "write such as `project"),
-            ("mask", "write such as `mask"),
-            ("mask .a keep x", "write such as `mask"),
-            ("mask .a (", "is no pattern"),
-            ("route", "write such as `route NAME if"),
-            ("key .a .b", "write such as `key"),
-            ("enrich customers by id as .customer", "write such as `enrich customers by ."),
-            ("enrich customers by .id as .customer or", "write such as `enrich"),
-        ] {
-            let refused = Step::parse(text).expect_err(text);
-            assert!(refused.contains(reason), "{text}: {refused}");
-        }
-    }
-}
+mod tests;

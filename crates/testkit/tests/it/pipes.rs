@@ -1,6 +1,7 @@
 //! Pipes: programs that others made send events, nodes are killed, sinks refuse, and everything is counted.
 
 mod calls;
+mod converting;
 mod databases;
 mod killing;
 mod recipes;

@@ -45,7 +45,7 @@ pub(in crate::verbs) struct Trial {
     shown: Shown,
 }
 
-/// What the steps find that look keys up.
+/// What the steps find that look something up.
 async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Result<Latest, Failure> {
     if trial.records.is_empty() && pipe.looked_up().next().is_some() {
         let admin = trial.connect.admin(env)?;
@@ -54,6 +54,13 @@ async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Resul
         return latest.map_err(|reason| Failure::failed(reason).with_hint(hint));
     }
     let mut latest = pipe.latest();
+    if pipe.subject().is_some() {
+        let mut converting = pipe.clone();
+        converting.steps.retain(|step| step.subject().is_some());
+        let admin = trial.connect.admin(env)?;
+        let found = open(env, admin.client().clone()).latest(&converting).await;
+        latest.schema = found.map_err(Failure::failed)?.schema;
+    }
     for given in &trial.records {
         let wrong = || Failure::usage(format!("--records {given}: write TOPIC=FILE"));
         let (topic, file) = given.split_once('=').ok_or_else(wrong)?;
@@ -61,7 +68,8 @@ async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Resul
             return Err(Failure::usage(format!("--records {given}: no step looks into {topic}")));
         }
         let failed = |reason: String| Failure::failed(format!("{file}: {reason}"));
-        let text = std::fs::read_to_string(file).map_err(|error| failed(error.to_string()))?;
+        let bytes = std::fs::read(file).map_err(|error| failed(error.to_string()))?;
+        let text = keld_config::Text::of_bytes(bytes).text;
         for line in text.lines().filter(|line| !line.is_empty()) {
             let (key, value) = line
                 .split_once('\t')
@@ -131,7 +139,12 @@ fn follow(pipe: &Pipe, classes: &Classes, latest: &Latest, mut item: Item) -> To
     for step in &pipe.steps {
         let result = step.apply(&mut item, latest);
         let text = match &result {
-            Ok(true) => item.text().into_owned(),
+            Ok(true) => match (step.subject().and(latest.schema.as_ref()), item.bytes()) {
+                (Some(schema), Some(bytes)) => {
+                    format!("{} bytes by schema {}", bytes.len(), schema.id)
+                }
+                _ => item.text().into_owned(),
+            },
             Ok(false) => "goes no further".to_owned(),
             Err(reason) => format!("goes to {}: {reason}", pipe.errors),
         };

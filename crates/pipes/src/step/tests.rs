@@ -1,0 +1,139 @@
+//! Each step on an item, and lines that are no steps.
+
+use keld_schemas::{Format, Schema};
+use serde_json::json;
+
+use super::*;
+use crate::registered::Registered;
+
+fn item() -> Item {
+    let value = json!({
+        "level": "info", "msg": "card 4111111111111111 refused", "logger": "pay.cards",
+        "attrs": { "card": 41111234, "user": "anna", "http.method": "GET" }
+    });
+    Item::new(value, 0)
+}
+
+fn customers() -> Latest {
+    let mut latest = Latest::new(["customers"].into_iter(), 1000);
+    let anna = "{\"city\":\"Gdańsk\"}".as_bytes();
+    latest.put("customers", Some(b"anna"), Some(anna)).expect("room");
+    latest
+}
+
+fn after(steps: &[&str]) -> Item {
+    let mut item = item();
+    for step in steps {
+        let step = Step::parse(step).expect(step);
+        assert_eq!(step.apply(&mut item, &customers()), Ok(true), "{}", step.text);
+    }
+    item
+}
+
+#[test]
+fn each_step_does_what_it_says() {
+    let changed = after(&[
+        "filter .level = info and .attrs.user",
+        "rename .attrs.user .who",
+        "mask .attrs.card keep 4",
+        r"mask .msg keep 2 '\d{12,19}'",
+        "remove .logger .attrs.http.method",
+        "key .who",
+        "route payments if .msg ~ refused",
+        "route nowhere if .msg ~ accepted",
+        "class critical",
+    ]);
+    assert_eq!(
+        changed.value,
+        Payload::Json(json!({
+            "level": "info", "msg": "card **************11 refused",
+            "attrs": { "card": "****1234" }, "who": "anna"
+        }))
+    );
+    assert_eq!(changed.key.as_deref(), Some(&b"anna"[..]));
+    assert_eq!((&*changed.topic, changed.class.as_deref()), ("payments", Some("critical")));
+    let projected = after(&["project .msg, .attrs.http.method .missing"]);
+    let expected =
+        json!({ "msg": "card 4111111111111111 refused", "attrs": { "http.method": "GET" } });
+    assert_eq!(projected.value, Payload::Json(expected));
+    assert_eq!(
+        Step::parse("filter .level = warn").expect("valid").apply(&mut item(), &customers()),
+        Ok(false)
+    );
+}
+
+fn item_of(text: &'static str) -> Item {
+    Item { value: Payload::Bytes(text.into()), ..Item::default() }
+}
+
+#[test]
+fn what_is_no_json_can_be_filtered_and_nothing_else() {
+    let mut plain = item_of("plain");
+    let apply =
+        |step: &str, item: &mut Item| Step::parse(step).expect("valid").apply(item, &customers());
+    assert_eq!(apply("filter value ~ lai", &mut plain), Ok(true));
+    let refused = apply("remove .a", &mut plain);
+    assert!(refused.expect_err("no JSON").starts_with("the value is no JSON: "));
+    assert_eq!(plain, item_of("plain"), "as it came");
+}
+
+#[test]
+fn an_event_gets_what_a_topic_says_of_its_key() {
+    let changed = after(&[
+        "enrich customers by .attrs.user as .attrs.customer",
+        "enrich customers by .attrs.card as .attrs.other",
+        "enrich customers by .attrs.missing as .attrs.other",
+        "project .attrs.customer.city .attrs.other",
+    ]);
+    let expected = json!({ "attrs": { "customer": { "city": "Gdańsk" } } });
+    assert_eq!(changed.value, Payload::Json(expected));
+    for (key, told) in [(".attrs.card", "41111234"), (".attrs.missing", "null")] {
+        let step = Step::parse(&format!("enrich customers by {key} as .customer or fail"));
+        let refused = step.expect("valid").apply(&mut item(), &customers());
+        let reason = format!("topic customers has no record of the key {told}");
+        assert_eq!(refused, Err(reason));
+    }
+}
+
+#[test]
+fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
+    let text = r#"{"type":"record","name":"A","fields":[{"name":"n","type":"long"}]}"#;
+    let schema = Schema::parse_stored(Format::Avro, text, &[]).expect("valid");
+    let mut latest = customers();
+    latest.schema = Some(Registered { id: 258, schema: schema.into() });
+    let step = Step::parse("convert a-value").expect("valid");
+    let converted = |mut item: Item| (step.apply(&mut item, &latest), item);
+    assert_eq!(converted(item_of("{\"n\":3}")), (Ok(true), item_of("\0\0\0\x01\x02\x06")));
+    assert_eq!(converted(Item::default()), (Ok(true), Item::default()));
+    for (value, reason) in [
+        ("{\"n\":\"3\"}", "long is expected"),
+        ("{\"n\":3,\"m\":4}", "there is no field m"),
+        ("plain", "the value is no JSON"),
+    ] {
+        let (refused, item) = converted(item_of(value));
+        assert!(refused.as_ref().is_err_and(|it| it.contains(reason)), "{refused:?}");
+        assert_eq!(item, item_of(value));
+    }
+}
+
+#[test]
+fn what_is_no_step_is_told_with_an_example() {
+    for (text, reason) in [
+        ("fliter .a", "did you mean filter?"),
+        ("filter", "write such as `filter .level != trace`"),
+        ("filter a = 1", "is none of key"),
+        ("rename .a", "write such as `rename"),
+        ("project a", "write such as `project"),
+        ("mask", "write such as `mask"),
+        ("mask .a keep x", "write such as `mask"),
+        ("mask .a (", "is no pattern"),
+        ("route", "write such as `route NAME if"),
+        ("convert", "write such as `convert"),
+        ("key .a .b", "write such as `key"),
+        ("enrich customers by id as .customer", "write such as `enrich customers by ."),
+        ("enrich customers by .id as .customer or", "write such as `enrich"),
+    ] {
+        let refused = Step::parse(text).expect_err(text);
+        assert!(refused.contains(reason), "{text}: {refused}");
+    }
+}
