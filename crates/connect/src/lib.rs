@@ -31,6 +31,7 @@ mod sinks;
 mod sources;
 mod store;
 mod topics;
+mod turns;
 mod web;
 
 pub use kinds::KINDS;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use keld_client::{Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
-use keld_pipes::{Class, Classes, Counts, Entry, Item, Overload, Pipe, Room, Way};
+use keld_pipes::{Class, Classes, Counts, Entry, Item, Overload, Pipe, Room, Sifted, Way};
 use keld_record::Header;
 use keld_transport::timer;
 use keld_types::{RequiredAcks, TopicName};
@@ -22,6 +22,7 @@ use crate::letters::letter;
 use crate::lookups::Lookups;
 use crate::report::Report;
 use crate::topics::Topics;
+use crate::turns::Turns;
 
 /// How long an event may wait for room, and then for its topic. Senders give up after a minute.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -29,11 +30,28 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// What a record takes in memory beside its bytes.
 const RECORD_BYTES: u64 = 200;
 
-/// Events of a sender that are worked on before others have their turn.
-const TURN_EVENTS: usize = 32;
+/// Five batches are under way at most, and may each wait for a disk: small ones would bound a pipe.
+pub(crate) const BATCH_BYTES: usize = 128 << 10;
 
-/// Where the next turn comes later than this, processors are short.
-const TURN_MAX: Duration = Duration::from_millis(2);
+/// Events of a sender that are worked on before others have their turn.
+pub(crate) const TURN_EVENTS: usize = 64;
+
+/// What a source hands over. Chatter that is left out never becomes an item, which is most of the work.
+pub(crate) trait Arrival {
+    /// The level that its item will have, if a glance tells it.
+    fn level(&self) -> Option<&str>;
+    fn into_item(self) -> Item;
+}
+
+impl Arrival for Item {
+    fn level(&self) -> Option<&str> {
+        self.class.is_none().then_some(&self.level)
+    }
+
+    fn into_item(self) -> Item {
+        self
+    }
+}
 
 /// What became of events by class.
 pub(crate) type Tally = BTreeMap<String, Counts>;
@@ -78,6 +96,7 @@ pub(crate) struct Outlet {
     room: Mutex<Room>,
     /// Somebody has left the room.
     left: Notify,
+    turns: Turns,
     report: Arc<Report>,
     /// The pipe ends: nothing more is taken.
     end: CancellationToken,
@@ -142,6 +161,7 @@ impl Outlet {
             made: Mutex::new(made),
             room: Mutex::new(Room::new(memory_bytes)),
             left: Notify::new(),
+            turns: Turns::new(),
             report,
             end: end.child_token(),
         }
@@ -153,6 +173,11 @@ impl Outlet {
         let ready = timer::until(clock, clock.monotonic() + PATIENCE, self.lookups.ready()).await;
         let reason = "what `enrich` or `convert` need is still being read";
         ready.map_err(|timer::Elapsed| Refused::Failed(reason.to_owned()))
+    }
+
+    /// Gives way before a piece of long work.
+    pub(crate) async fn turn(&self) {
+        self.turns.next(self.client.env().clock.monotonic()).await;
     }
 
     fn room(&self) -> MutexGuard<'_, Room> {
@@ -188,6 +213,7 @@ impl Outlet {
             idempotence: class.acks == RequiredAcks::AllInSync,
             // Those who wait for an answer wait for this, too; the others come in large numbers.
             linger: Duration::from_millis(if class.overload == Overload::Wait { 0 } else { 5 }),
+            batch_bytes: BATCH_BYTES,
             block_max: PATIENCE,
             delivery_timeout: PATIENCE,
             create_topics: false,
@@ -259,27 +285,36 @@ impl Outlet {
     }
 
     /// Writes items, and completes when the promises of all their classes hold.
-    pub(crate) async fn write(&self, items: Vec<Item>) -> Result<Tally, Refused> {
+    pub(crate) async fn write(&self, items: Vec<impl Arrival>) -> Result<Tally, Refused> {
         let mut tally = Tally::new();
         let written = self.write_counted(items, &mut tally).await;
         self.report.count(tally.clone());
         written.map(|()| tally)
     }
 
-    async fn write_counted(&self, items: Vec<Item>, tally: &mut Tally) -> Result<(), Refused> {
+    async fn write_counted(
+        &self,
+        items: Vec<impl Arrival>,
+        tally: &mut Tally,
+    ) -> Result<(), Refused> {
         if self.end.is_cancelled() {
             return Err(Refused::Failed("the pipe is paused, or gone".to_owned()));
         }
         let classes = self.classes();
-        let mut sent = Vec::with_capacity(items.len());
+        let mut sent = Vec::new();
         let clock = &*self.client.env().clock;
-        let mut is_slow = false;
-        for (number, item) in items.into_iter().enumerate() {
-            if number % TURN_EVENTS == TURN_EVENTS - 1 {
-                let before = clock.monotonic();
-                tokio::task::yield_now().await;
-                is_slow = clock.monotonic() - before > TURN_MAX;
+        let (mut is_slow, mut worked) = (self.turns.are_short(clock.monotonic()), 0);
+        for item in items {
+            let early = item.level().and_then(|it| self.pipe.class_before_steps(&classes, it));
+            if early.is_some_and(|class| !self.keeps(class, is_slow, tally)) {
+                continue;
             }
+            worked += 1;
+            if worked % TURN_EVENTS == 0 {
+                self.turn().await;
+                is_slow = self.turns.are_short(clock.monotonic());
+            }
+            let item = item.into_item();
             let Some(Ready { class, record }) = self.prepare(&classes, item, tally).await? else {
                 continue;
             };
@@ -292,10 +327,13 @@ impl Outlet {
             } else {
                 classes.get(&class)
             };
+            if early.is_none() && !self.keeps(class, is_slow, tally) {
+                continue;
+            }
             let size = record.key.as_ref().map_or(0, |key| key.len())
                 + record.value.as_ref().map_or(0, |value| value.len());
             let Some(place) =
-                self.enter(class, (size as u64 + RECORD_BYTES, is_slow), &mut sent, tally).await?
+                self.enter(class, size as u64 + RECORD_BYTES, &mut sent, tally).await?
             else {
                 continue;
             };
@@ -319,11 +357,21 @@ impl Outlet {
         self.settle(&mut sent, tally).await
     }
 
-    /// Finds a place for so many bytes, whose turn may have come late; none where the event is not wanted.
+    /// Whether an event of a class goes on; it is counted if not.
+    fn keeps(&self, class: &Class, is_slow: bool, tally: &mut Tally) -> bool {
+        match self.room().sift(class, is_slow) {
+            Sifted::Kept => return true,
+            Sifted::Sampled => tally.entry(class.name.clone()).or_default().sampled += 1,
+            Sifted::Shed => tally.entry(class.name.clone()).or_default().shed += 1,
+        }
+        false
+    }
+
+    /// Finds a place for so many bytes; none where the event is not wanted.
     async fn enter<'a>(
         &'a self,
         class: &Class,
-        (bytes, is_slow): (u64, bool),
+        bytes: u64,
         sent: &mut Vec<Sent<'a>>,
         tally: &mut Tally,
     ) -> Result<Option<Place<'a>>, Refused> {
@@ -333,13 +381,9 @@ impl Outlet {
             let mut left = pin!(self.left.notified());
             // Counts from here on, so that nobody leaves unseen between the look and the wait.
             left.as_mut().enable();
-            let entry = self.room().enter(class, bytes, is_slow);
+            let entry = self.room().enter(class, bytes);
             match entry {
                 Entry::In => return Ok(Some(Place { outlet: self, bytes })),
-                Entry::Sampled => {
-                    tally.entry(class.name.clone()).or_default().sampled += 1;
-                    return Ok(None);
-                }
                 Entry::Shed => {
                     tally.entry(class.name.clone()).or_default().shed += 1;
                     return Ok(None);

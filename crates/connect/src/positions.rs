@@ -15,7 +15,7 @@ use keld_types::{PartitionIndex, TopicName, TopicPartition, TransactionalId};
 use serde_json::Value;
 
 use crate::interface::Inflow;
-use crate::outlet::Tally;
+use crate::outlet::{BATCH_BYTES, TURN_EVENTS, Tally};
 use crate::store::make_topic;
 
 /// One partition, compacted.
@@ -61,7 +61,11 @@ impl Positions {
         };
         let prefix = format!("{}/{place}/", flow.pipe.name);
         let id = TransactionalId::new(format!("keld-pipe-{}-{place}", flow.pipe.name));
-        let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
+        let config = ProducerConfig {
+            create_topics: false,
+            batch_bytes: BATCH_BYTES,
+            ..ProducerConfig::default()
+        };
         let producer =
             TransactionalProducer::init(client, config, TransactionConfig::new(id)).await;
         let producer = producer.map_err(|error| error.to_string())?;
@@ -79,37 +83,41 @@ impl Positions {
     ) -> Result<(), String> {
         let classes = flow.outlet.classes();
         let mut tally = Tally::new();
-        let mut records = Vec::with_capacity(items.len() + positions.len());
-        for item in items {
+        self.producer.begin().map_err(|error| error.to_string())?;
+        for (number, item) in (1..).zip(items) {
+            if number % TURN_EVENTS == 0 {
+                flow.outlet.turn().await;
+            }
             let ready = flow.outlet.prepare(&classes, item, &mut tally).await;
             if let Some(ready) = ready.map_err(|refused| refused.reason())? {
                 if !ready.class.is_empty() {
                     tally.entry(ready.class).or_default().written += 1;
                 }
-                records.push(ready.record);
+                self.send(ready.record).await?;
             }
         }
         for (name, position) in positions {
-            records.push(ProducerRecord {
+            let record = ProducerRecord {
                 topic: TopicName::new(TOPIC),
                 partition: Some(PartitionIndex::new(0)),
                 timestamp: None,
                 key: Some(format!("{}{name}", self.prefix).into()),
                 value: position.map(|value| value.to_string().into()),
                 headers: Vec::new(),
-            });
+            };
+            self.send(record).await?;
         }
-        self.commit(records).await.map_err(|error| error.to_string())?;
+        self.commit().await.map_err(|error| error.to_string())?;
         flow.report.count(tally);
         Ok(())
     }
 
-    async fn commit(&mut self, records: Vec<ProducerRecord>) -> Result<(), TransactionError> {
-        self.producer.begin()?;
-        for record in records {
-            // The commit waits for it.
-            drop(self.producer.send(record).await?);
-        }
+    /// The commit waits until it is written.
+    async fn send(&mut self, record: ProducerRecord) -> Result<(), String> {
+        self.producer.send(record).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn commit(&mut self) -> Result<(), TransactionError> {
         let mut endings = 0;
         loop {
             endings += 1;

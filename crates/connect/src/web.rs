@@ -46,6 +46,9 @@ pub(crate) const BODY: Setting = Setting {
 /// Bodies that are read at once: others wait before theirs are.
 const BODIES_MAX: usize = 64;
 
+/// A longer body waits for its turn to be decoded.
+const TURN_BYTES: usize = 16 << 10;
+
 /// How long a body may take to come.
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 
@@ -100,10 +103,11 @@ impl Gate {
         // Before anything of it is held.
         self.flow.outlet.ready().await.map_err(|refused| later(&refused))?;
         // It is never closed.
-        let _turn = self.bodies.acquire().await;
+        let reading = self.bodies.acquire().await;
         let clock = &*self.flow.place.env.clock;
         let read = whole_body(body, self.bytes_max);
         let read = timer::until(clock, clock.monotonic() + BODY_PATIENCE, read).await;
+        drop(reading);
         let late = |_| refusal(StatusCode::REQUEST_TIMEOUT, "the body took too long to come");
         let body = read.map_err(late)?.ok_or_else(|| too_long(self.bytes_max))?;
         let packing = head.headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes);
@@ -115,6 +119,9 @@ impl Gate {
                 return Err(refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
             }
         };
+        if body.len() > TURN_BYTES {
+            self.flow.outlet.turn().await;
+        }
         Ok((head.headers, body))
     }
 

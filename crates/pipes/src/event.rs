@@ -89,6 +89,12 @@ impl Event {
         event
     }
 
+    /// The level that [`Self::of_json`] finds, where a glance tells it.
+    pub fn level_of(value: &Value) -> Option<&str> {
+        let level = LEVELS.iter().find_map(|name| value.get(name))?.as_str()?.trim();
+        (!level.is_empty() && level.is_ascii()).then_some(level)
+    }
+
     /// Of CloudEvents: the type says what tells it, the source is the program.
     fn of_cloud_event(mut members: Map<String, Value>, now_ns: i64) -> Self {
         let mut event = Self {

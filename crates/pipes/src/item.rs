@@ -66,7 +66,8 @@ impl Item {
         match &self.value {
             Payload::Nothing => None,
             Payload::Bytes(bytes) => Some(bytes.clone()),
-            Payload::Json(value) => Some(value.to_string().into()),
+            // Writing to memory does not fail.
+            Payload::Json(value) => serde_json::to_vec(value).ok().map(Bytes::from),
         }
     }
 

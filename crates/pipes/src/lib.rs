@@ -42,6 +42,6 @@ pub use line::Line;
 pub use pipe::{CLASS, Form, HIDDEN, Kind, Kinds, Options, Pipe, Setting, Way};
 pub use registered::Registered;
 pub use restart::Restarts;
-pub use room::{Entry, Room};
+pub use room::{Entry, Room, Sifted};
 pub use state::{Change, Counts, Declared, Record, Refused, State, Status, TOPIC};
 pub use step::Step;

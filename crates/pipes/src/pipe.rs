@@ -338,10 +338,22 @@ impl Pipe {
 
     /// The class of an item: what a step says, or the pipe, or its level.
     pub fn class_of<'a>(&self, classes: &'a Classes, item: &Item) -> &'a Class {
-        match (&item.class, &self.way) {
-            (Some(name), _) => classes.get(name),
-            (None, Way::In { class, .. }) if !class.is_empty() => classes.get(class),
-            _ => classes.of_level(&item.level),
+        match &item.class {
+            Some(name) => classes.get(name),
+            None => self.class_of_level(classes, &item.level),
+        }
+    }
+
+    /// The class that an item of a level will have; nothing where a step may give it another.
+    pub fn class_before_steps<'a>(&self, classes: &'a Classes, level: &str) -> Option<&'a Class> {
+        let is_sure = self.steps.iter().all(|step| step.class().is_none());
+        is_sure.then(|| self.class_of_level(classes, level))
+    }
+
+    fn class_of_level<'a>(&self, classes: &'a Classes, level: &str) -> &'a Class {
+        match &self.way {
+            Way::In { class, .. } if !class.is_empty() => classes.get(class),
+            _ => classes.of_level(level),
         }
     }
 
@@ -489,6 +501,20 @@ mod tests {
         assert_eq!(from, &["a", "b"]);
         assert_eq!(options.all("header.").collect::<Vec<_>>(), [("Authorization", "Bearer 5")]);
         assert_eq!(pipe.shown()["sink.header.Authorization"], HIDDEN);
+    }
+
+    #[test]
+    fn a_class_is_known_early_unless_a_step_may_raise_it() {
+        let classes = Classes::default();
+        for (more, expected) in [
+            ("step.1=remove .a", Some("debug")),
+            ("class=critical", Some("critical")),
+            ("step.1=class critical if .a", None),
+        ] {
+            let pipe = parse(&format!("source=web|source.listen=a|{more}")).expect("valid");
+            let class = pipe.class_before_steps(&classes, "FINEST");
+            assert_eq!(class.map(|class| &*class.name), expected, "{more}");
+        }
     }
 
     #[test]

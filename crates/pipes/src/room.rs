@@ -3,8 +3,7 @@
 //! A class has as much of it as its priority says, so that chatter never fills what critical events
 //! need. Whoever waits holds memory, too, so only as much may wait as there is room.
 //!
-//! Processors are short, too, when those who work on events wait long for their turns. Then chatter is left
-//! out as if half of the room were taken.
+//! When processors are short, chatter is left out as if half of its room were taken.
 
 use crate::class::{Class, Overload, Priority};
 
@@ -17,6 +16,15 @@ pub enum Entry {
     Wait,
     /// Too many wait already: its sender has to come again later.
     Busy,
+    /// It is dropped.
+    Shed,
+}
+
+/// What becomes of an event before it asks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Sifted {
+    /// It goes on.
+    Kept,
     /// It is one of those that a sample leaves out.
     Sampled,
     /// It is dropped.
@@ -42,24 +50,31 @@ impl Room {
         Self { bytes_max, taken: 0, waiting: 0, seen: 0 }
     }
 
-    /// Asks to get in; `is_slow` says that its turn came late.
-    pub fn enter(&mut self, class: &Class, bytes: u64, is_slow: bool) -> Entry {
-        let most = match class.priority {
+    /// How much of it may be taken while a class still gets in.
+    fn most(&self, class: &Class) -> u64 {
+        match class.priority {
             Priority::High => self.bytes_max,
             Priority::Normal => self.bytes_max / 4 * 3,
             Priority::Low => self.bytes_max / 2,
-        };
-        // Alone even the largest fits.
-        let fits = self.taken == 0 || self.taken + bytes <= most;
-        if class.overload == Overload::Shed && is_slow {
-            return Entry::Shed;
         }
-        if class.overload == Overload::Sample && (self.taken > most / 2 || is_slow) && fits {
-            self.seen += 1;
-            if self.seen % SAMPLE != 1 {
-                return Entry::Sampled;
+    }
+
+    /// Whether an event is worth any work, asked once for each; `is_slow` says that processors are short.
+    pub fn sift(&mut self, class: &Class, is_slow: bool) -> Sifted {
+        match class.overload {
+            Overload::Shed if is_slow => Sifted::Shed,
+            Overload::Sample if is_slow || self.taken > self.most(class) / 2 => {
+                self.seen += 1;
+                if self.seen % SAMPLE == 1 { Sifted::Kept } else { Sifted::Sampled }
             }
+            Overload::Wait | Overload::Sample | Overload::Shed => Sifted::Kept,
         }
+    }
+
+    /// Asks to get in.
+    pub fn enter(&mut self, class: &Class, bytes: u64) -> Entry {
+        // Alone even the largest fits.
+        let fits = self.taken == 0 || self.taken + bytes <= self.most(class);
         match class.overload {
             _ if fits => {
                 self.taken += bytes;
@@ -98,12 +113,12 @@ mod tests {
     fn chatter_leaves_room_for_what_matters() {
         let classes = Classes::default();
         let mut room = Room::new(1000);
-        let enter = |room: &mut Room, class: &str| room.enter(classes.get(class), 10, false);
+        let enter = |room: &mut Room, class: &str| room.enter(classes.get(class), 10);
         let mut told = [0; 2];
         for _ in 0..1000 {
             match enter(&mut room, "debug") {
                 Entry::In => told[0] += 1,
-                Entry::Sampled | Entry::Shed => told[1] += 1,
+                Entry::Shed => told[1] += 1,
                 other => panic!("{other:?}"),
             }
         }
@@ -126,23 +141,30 @@ mod tests {
         let classes = Classes::default();
         let mut room = Room::new(1 << 20);
         let mut count = |class: &str| {
-            let entries = (0..100).map(|_| room.enter(classes.get(class), 10, true));
-            entries.filter(|entry| *entry == Entry::In).count()
+            let entries = (0..100).map(|_| room.sift(classes.get(class), true));
+            entries.filter(|entry| *entry == Sifted::Kept).count()
         };
         assert_eq!([count("debug"), count("normal"), count("critical")], [10, 100, 100]);
         let mut shed = classes.get("debug").clone();
         shed.overload = Overload::Shed;
-        assert_eq!(room.enter(&shed, 10, true), Entry::Shed);
-        assert_eq!(room.enter(&shed, 10, false), Entry::In);
+        assert_eq!(room.sift(&shed, true), Sifted::Shed);
+        assert_eq!(room.sift(&shed, false), Sifted::Kept);
+        let debug = classes.get("debug");
+        let kept =
+            |room: &mut Room| (0..100).filter(|_| room.sift(debug, false) == Sifted::Kept).count();
+        room.enter(debug, 1 << 18);
+        assert_eq!(kept(&mut room), 100);
+        room.enter(debug, 1);
+        assert_eq!(kept(&mut room), 10, "more than half of its room is taken");
     }
 
     #[test]
     fn the_largest_event_gets_in_alone() {
         let classes = Classes::default();
         let mut room = Room::new(100);
-        assert_eq!(room.enter(classes.get("normal"), 5000, false), Entry::In);
-        assert_eq!(room.enter(classes.get("normal"), 1, false), Entry::Wait);
+        assert_eq!(room.enter(classes.get("normal"), 5000), Entry::In);
+        assert_eq!(room.enter(classes.get("normal"), 1), Entry::Wait);
         room.leave(5000);
-        assert_eq!(room.enter(classes.get("normal"), 1, false), Entry::In);
+        assert_eq!(room.enter(classes.get("normal"), 1), Entry::In);
     }
 }

@@ -18,7 +18,7 @@ use keld_pipes::{Event, Form, Item, Kind, Options, Setting, bodies};
 use serde_json::{Map, Value, json};
 
 use crate::interface::{Endless, Inflow, Source};
-use crate::outlet::Tally;
+use crate::outlet::{Arrival, Tally};
 use crate::web::{self, Gate, answer, field, refusal};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
@@ -50,7 +50,7 @@ fn run(flow: Inflow) -> Endless {
 }
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
-    Ok(items(options, bodies::values(body)?, now_ns))
+    Ok(posted(options, bodies::values(body)?, now_ns).into_iter().map(Posted::into_item).collect())
 }
 
 async fn take(gate: Arc<Gate>, request: Request) -> Response {
@@ -63,7 +63,7 @@ async fn take(gate: Arc<Gate>, request: Request) -> Response {
         Err(reason) => return refusal(StatusCode::BAD_REQUEST, &reason),
     };
     let flow = gate.flow();
-    match flow.outlet.write(items(&flow.options, values, flow.now_ns())).await {
+    match flow.outlet.write(posted(&flow.options, values, flow.now_ns())).await {
         Ok(tally) => answer(StatusCode::OK, &told(&tally)),
         Err(refused) => web::later(&refused),
     }
@@ -77,14 +77,30 @@ fn told(tally: &Tally) -> Value {
     counts.map(|(name, count)| (name.to_owned(), json!(count))).collect::<Map<_, _>>().into()
 }
 
-fn items(options: &Options, values: Vec<Value>, now_ns: i64) -> Vec<Item> {
-    let now_ms = now_ns.div_euclid(1_000_000);
+/// A value of a body.
+struct Posted {
+    value: Value,
+    is_event: bool,
+    now_ns: i64,
+}
+
+impl Arrival for Posted {
+    fn level(&self) -> Option<&str> {
+        if self.is_event { Event::level_of(&self.value) } else { Some("") }
+    }
+
+    fn into_item(self) -> Item {
+        let now_ms = self.now_ns.div_euclid(1_000_000);
+        match self.is_event {
+            true => Event::of_json(self.value, self.now_ns).into_item(now_ms),
+            false => Item::new(self.value, now_ms),
+        }
+    }
+}
+
+fn posted(options: &Options, values: Vec<Value>, now_ns: i64) -> Vec<Posted> {
     let is_event = options.is("envelope");
-    let item = |value: Value| match is_event {
-        true => Event::of_json(value, now_ns).into_item(now_ms),
-        false => Item::new(value, now_ms),
-    };
-    values.into_iter().map(item).collect()
+    values.into_iter().map(|value| Posted { value, is_event, now_ns }).collect()
 }
 
 fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
