@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::SslOptions;
 use keld_env::{Address, Env, Stream};
-use keld_pipes::postgres::{EPOCH_US, literal, quoted};
+use keld_pipes::postgres::{EPOCH_US, Type, literal, quoted};
 use keld_pipes::{Form, Options, Setting};
 use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientExchange, ClientLogin};
@@ -82,7 +82,7 @@ pub(crate) struct Wire {
 /// A part of an answer.
 pub(crate) enum Row {
     /// Names and types.
-    Columns(Vec<(String, u32)>),
+    Columns(Vec<(String, Type)>),
     Values(Vec<Option<String>>),
     End,
 }
@@ -292,12 +292,16 @@ impl Wire {
         }
     }
 
-    /// The columns of a table's primary key; none if there is no such table.
+    /// The columns of a table's primary key.
     pub(crate) async fn keys(&mut self, table: &str) -> Result<Vec<String>, String> {
+        self.keys_of(&literal(&quoted(table))).await
+    }
+
+    /// The same by what SQL takes for a relation, such as its number.
+    pub(crate) async fn keys_of(&mut self, relation: &str) -> Result<Vec<String>, String> {
         let keys = format!(
             "SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND \
-             a.attnum = ANY (i.indkey) WHERE i.indisprimary AND i.indrelid = {}::regclass",
-            literal(&quoted(table))
+             a.attnum = ANY (i.indkey) WHERE i.indisprimary AND i.indrelid = {relation}::regclass"
         );
         Ok(self.rows(&keys).await?.into_iter().flatten().flatten().collect())
     }
@@ -329,7 +333,7 @@ impl Wire {
 }
 
 /// Each: name, i32 table, i16 place, i32 type, i16 size, i32 modifier, i16 format.
-fn columns(content: &mut Bytes) -> Option<Vec<(String, u32)>> {
+fn columns(content: &mut Bytes) -> Option<Vec<(String, Type)>> {
     let count = content.try_get_u16().ok()?;
     let column = |_| {
         let end = content.iter().position(|byte| *byte == 0)?;
@@ -338,9 +342,11 @@ fn columns(content: &mut Bytes) -> Option<Vec<(String, u32)>> {
             return None;
         }
         content.advance(7);
-        let type_id = content.get_u32();
-        content.advance(8);
-        Some((name, type_id))
+        let id = content.get_u32();
+        content.advance(2);
+        let modifier = content.get_i32();
+        content.advance(2);
+        Some((name, Type { id, modifier }))
     };
     (0..count).map(column).collect()
 }

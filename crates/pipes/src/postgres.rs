@@ -11,14 +11,15 @@
 //! A row has i16 columns, each `n` (null), `u` (large, and not changed), or `t` with i32 length and text.
 //! Times are microseconds since 2000.
 
+mod types;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use keld_schemas::base64;
 use serde_json::Value;
 
+pub use self::types::Type;
 use crate::item::{Item, Payload};
-use crate::time;
 
 /// Microseconds from 1970 to 2000.
 pub const EPOCH_US: i64 = 946_684_800_000_000;
@@ -46,8 +47,8 @@ pub fn literal(text: &str) -> String {
 pub struct Column {
     /// Its name.
     pub name: String,
-    /// The number of its type.
-    pub type_id: u32,
+    /// Its type.
+    pub of: Type,
     /// It is part of the key.
     pub is_key: bool,
 }
@@ -75,6 +76,9 @@ pub enum Told {
     End(u64),
     /// A change, as records.
     Change(Vec<Item>),
+    /// The relation of this number calls all its columns its key (`REPLICA IDENTITY FULL`): its primary key
+    /// has to be told, by [`Changes::set_keys`].
+    WithoutKey(u32),
     /// Nothing that changes a table.
     Nothing,
 }
@@ -153,16 +157,25 @@ impl Changes {
         }
     }
 
-    /// Takes a message, at a time in milliseconds. Nothing if it cannot be read.
-    pub fn take(&mut self, message: &[u8], now_ms: i64) -> Option<Told> {
+    /// Says which columns of a relation are the key of its records.
+    pub fn set_keys(&mut self, relation: u32, keys: &[String]) {
+        for column in self.tables.get_mut(&relation).into_iter().flat_map(|it| &mut it.columns) {
+            column.is_key = keys.contains(&column.name);
+        }
+    }
+
+    /// Takes a message from a place in the database's log, at a time in milliseconds. Nothing if it cannot
+    /// be read.
+    pub fn take(&mut self, message: &[u8], place: u64, now_ms: i64) -> Option<Told> {
+        self.place = place;
         let mut reader = Reader(message);
         Some(match reader.byte()? {
             b'B' => {
-                self.place = reader.long()?;
+                let committed = reader.long()?;
                 let time_us = reader.long()?.cast_signed().saturating_add(EPOCH_US);
                 self.time_ms = time_us / 1000;
                 self.transaction = reader.int()?;
-                Told::Begin(self.place)
+                Told::Begin(committed)
             }
             b'C' => {
                 reader.take(9)?;
@@ -171,17 +184,17 @@ impl Changes {
             b'R' => {
                 let id = reader.int()?;
                 let (schema, name) = (reader.text()?, reader.text()?);
-                reader.byte()?;
+                let is_whole = reader.byte()? == b'f';
                 let column = |reader: &mut Reader<'_>| {
                     let is_key = reader.byte()? & 1 == 1;
-                    let (name, type_id) = (reader.text()?, reader.int()?);
-                    reader.int()?;
-                    Some(Column { name, type_id, is_key })
+                    let name = reader.text()?;
+                    let of = Type { id: reader.int()?, modifier: reader.int()?.cast_signed() };
+                    Some(Column { name, of, is_key })
                 };
                 let columns = (0..reader.short()?).map(|_| column(&mut reader));
                 let columns = columns.collect::<Option<_>>()?;
                 self.tables.insert(id, Table { schema, name, columns });
-                Told::Nothing
+                if is_whole { Told::WithoutKey(id) } else { Told::Nothing }
             }
             kind @ (b'I' | b'U' | b'D') => {
                 let table = self.tables.get(&reader.int()?)?;
@@ -195,6 +208,10 @@ impl Changes {
                         }
                         _ => return None,
                     }
+                }
+                if is_whole && let (Some(old), Some(new)) = (&old, &mut new) {
+                    let unsent = new.iter_mut().zip(old).filter(|(cell, _)| cell.is_err());
+                    unsent.for_each(|(cell, old)| cell.clone_from(old));
                 }
                 let change = Change { of: self, table, is_snapshot: false, now_ms };
                 Told::Change(match (kind, old, new) {
@@ -253,7 +270,7 @@ impl Change<'_> {
             out.push(b':');
             match cell {
                 Ok(None) => out.extend(b"null"),
-                Ok(Some(cell)) => match value(column.type_id, cell) {
+                Ok(Some(cell)) => match column.of.value(cell) {
                     Some(value) => json(out, &value),
                     None => text(out, cell),
                 },
@@ -332,28 +349,6 @@ fn json(out: &mut Vec<u8>, value: &Value) {
     serde_json::to_writer(out, value).ok();
 }
 
-/// A value by the number of its type, as Debezium has it with `decimal.handling.mode=string`; nothing where
-/// that is its text.
-fn value(type_id: u32, text: &str) -> Option<Value> {
-    let micros = |text: &str| time::of_text(text).map(|ns| ns / 1000);
-    match type_id {
-        16 => Some((text == "t").into()),
-        20 | 21 | 23 | 26 => text.parse::<i64>().ok().map(Value::from),
-        700 | 701 => text.parse::<f64>().ok().filter(|it| it.is_finite()).map(Value::from),
-        // Days, and microseconds, since 1970.
-        1082 => micros(&format!("{text} 00:00:00")).map(|us| (us / 86_400_000_000).into()),
-        1114 => micros(text).map(Value::from),
-        // With the zone that the connection has: UTC.
-        1184 => time::of_text(text.trim_end_matches("+00")).map(|ns| time::text(ns).into()),
-        17 => text.strip_prefix("\\x").and_then(|digits| {
-            let pair = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-            let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(pair).collect();
-            Some(base64::encode(&bytes?).into())
-        }),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -387,45 +382,25 @@ mod tests {
     fn changes_have_the_envelope_that_consumers_know() {
         let mut changes = Changes::new("db", "shop");
         let begin = [&b"B"[..], &[0, 0, 0, 0, 0, 0, 0, 9], &[0; 8], &[0, 0, 0, 5]].concat();
-        assert_eq!(changes.take(&begin, 1), Some(Told::Begin(9)));
-        assert_eq!(changes.take(&relation(), 1), Some(Told::Nothing));
-        let Some(Told::Change(items)) = changes.take(&change("I", "4", Some("hi")), 1) else {
+        assert_eq!(changes.take(&begin, 8, 1), Some(Told::Begin(9)));
+        assert_eq!(changes.take(&relation(), 8, 1), Some(Told::Nothing));
+        let Some(Told::Change(items)) = changes.take(&change("I", "4", Some("hi")), 8, 1) else {
             panic!("a change")
         };
         let value: Value = serde_json::from_str(&items[0].text()).expect("JSON");
         assert_eq!(value["after"], json!({ "id": 4, "note": "hi" }));
         assert_eq!((&value["op"], &value["before"]), (&json!("c"), &Value::Null));
-        assert_eq!((&value["source"]["lsn"], &value["source"]["txId"]), (&json!(9), &json!(5)));
+        assert_eq!((&value["source"]["lsn"], &value["source"]["txId"]), (&json!(8), &json!(5)));
         assert_eq!(
             (&*items[0].topic, items[0].key.as_deref()),
             ("db.public.shop", Some(&b"{\"id\":4}"[..]))
         );
-        let Some(Told::Change(items)) = changes.take(&change("D", "4", None), 1) else {
+        let Some(Told::Change(items)) = changes.take(&change("D", "4", None), 8, 1) else {
             panic!("a change")
         };
         assert_eq!((items.len(), &items[1].value), (2, &Payload::Nothing));
         for length in 0..relation().len() {
-            assert_eq!(changes.take(&relation()[..length], 1), None, "{length}");
-        }
-    }
-
-    #[test]
-    fn values_have_the_types_that_debezium_gives_them() {
-        for (type_id, text, expected) in [
-            (16, "t", json!(true)),
-            (20, "-5", json!(-5)),
-            (701, "1.5", json!(1.5)),
-            (701, "NaN", json!("NaN")),
-            (1700, "19.90", json!("19.90")),
-            (1082, "1970-01-03", json!(2)),
-            (1114, "1970-01-01 00:00:01.5", json!(1_500_000)),
-            (1184, "1970-01-01 00:00:01.5+00", json!("1970-01-01T00:00:01.500Z")),
-            (17, "\\x6869", json!("aGk=")),
-            (1082, "infinity", json!("infinity")),
-            (25, "text", json!("text")),
-        ] {
-            let value = value(type_id, text).unwrap_or_else(|| text.into());
-            assert_eq!(value, expected, "{type_id} {text}");
+            assert_eq!(changes.take(&relation()[..length], 8, 1), None, "{length}");
         }
     }
 }

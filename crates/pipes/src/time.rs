@@ -5,7 +5,21 @@ const DAY_S: i64 = 86_400;
 
 /// `2026-12-24T12:00:00.123Z`, with three, six or nine digits of a second, as it takes.
 pub fn text(ns: i64) -> String {
-    let (seconds, rest) = (ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS));
+    text_of_parts(ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS))
+}
+
+/// The same of microseconds, which reach beyond the year 2262.
+pub(crate) fn text_of_us(us: i64) -> String {
+    text_of_parts(us.div_euclid(1_000_000), us.rem_euclid(1_000_000) * 1000)
+}
+
+/// A whole text of a date and a time of day, in microseconds.
+pub(crate) fn us_of_text(text: &str) -> Option<i64> {
+    let (seconds, fraction, rest) = leading_parts(text)?;
+    rest.is_empty().then_some(seconds * 1_000_000 + fraction / 1000)
+}
+
+fn text_of_parts(seconds: i64, rest: i64) -> String {
     let (year, month, day) = date(seconds.div_euclid(DAY_S));
     let second = seconds.rem_euclid(DAY_S);
     let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
@@ -31,6 +45,12 @@ pub fn of_text(text: &str) -> Option<i64> {
 
 /// A date and a time of day at the start of a text, and what follows them.
 pub fn leading(text: &str) -> Option<(i64, &str)> {
+    let (seconds, fraction, rest) = leading_parts(text)?;
+    Some((seconds.checked_mul(SECOND_NS)?.checked_add(fraction)?, rest))
+}
+
+/// The same as seconds and nanoseconds.
+fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
     let bytes = text.as_bytes();
     for (at, wanted) in b"0000-00-00T00:00:00".iter().enumerate() {
         let byte = bytes.get(at)?;
@@ -61,7 +81,7 @@ pub fn leading(text: &str) -> Option<(i64, &str)> {
     }
     let (offset, rest) = zone(rest);
     let seconds = days * DAY_S + hour * 3600 + minute * 60 + second - offset;
-    Some((seconds.checked_mul(SECOND_NS)?.checked_add(fraction)?, rest))
+    Some((seconds, fraction, rest))
 }
 
 /// `Z`, `+02:00` or `+0200` right after the time, in seconds; none means UTC.

@@ -7,20 +7,18 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use keld_schemas::base64;
 use serde_json::{Map, Value};
 
 use crate::item::{Item, Payload};
-use crate::postgres::{UNCHANGED, identifier, literal, quoted};
-use crate::time;
+use crate::postgres::{Type, UNCHANGED, identifier, literal, quoted};
 
 /// A table that gets rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Target {
     /// Its name, with its schema or without.
     pub name: String,
-    /// Its columns, with the numbers of their types.
-    pub columns: Vec<(String, u32)>,
+    /// Its columns, with their types.
+    pub columns: Vec<(String, Type)>,
     /// Those of its primary key.
     pub keys: Vec<String>,
 }
@@ -70,7 +68,7 @@ impl Target {
         Ok(self.statements(fates))
     }
 
-    fn kind(&self, name: &str) -> Option<u32> {
+    fn kind(&self, name: &str) -> Option<Type> {
         self.columns.iter().find(|(known, _)| known == name).map(|(_, kind)| *kind)
     }
 
@@ -129,27 +127,7 @@ impl Target {
 
     /// A value as the database reads it: Debezium has numbers for dates, and texts for JSON and bytes.
     fn cell(&self, name: &str, value: Value) -> Value {
-        let text_of =
-            |us: i64| time::text(us.saturating_mul(1000)).replace('T', " ").replace('Z', "");
-        match (self.kind(name), &value) {
-            (Some(1082), Value::Number(days)) => match days.as_i64() {
-                Some(days) => text_of(days.saturating_mul(86_400_000_000))
-                    .get(..10)
-                    .unwrap_or_default()
-                    .into(),
-                None => value,
-            },
-            (Some(1114), Value::Number(us)) => us.as_i64().map_or(value, |us| text_of(us).into()),
-            (Some(114 | 3802), Value::String(text)) => serde_json::from_str(text).unwrap_or(value),
-            (Some(17), Value::String(text)) => match base64::decode(text) {
-                Some(bytes) => {
-                    let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-                    format!("\\x{digits}").into()
-                }
-                None => value,
-            },
-            _ => value,
-        }
+        self.kind(name).and_then(|kind| kind.cell(&value)).unwrap_or(value)
     }
 
     fn statements(&self, fates: BTreeMap<String, Fate>) -> Vec<String> {
@@ -217,7 +195,7 @@ mod tests {
 
     fn target() -> Target {
         let columns = [("id", 23), ("note", 25), ("day", 1082)];
-        let columns = columns.map(|(name, kind)| (name.to_owned(), kind));
+        let columns = columns.map(|(name, kind)| (name.to_owned(), Type::of(kind)));
         Target {
             name: "shop.orders".to_owned(),
             columns: columns.into(),

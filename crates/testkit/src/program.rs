@@ -9,6 +9,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
+const WORKER: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
+
 /// A running program; killed when dropped, and its last words are shown when the test failed.
 #[derive(Debug)]
 pub struct Program {
@@ -29,7 +31,14 @@ impl Program {
     /// Runs a worker of Kafka Connect with Kafka's own connectors.
     pub fn connect(settings: &str) -> Result<Self> {
         let class_path = setup::connector_jars()?.join("*").display().to_string();
-        Self::run(&class_path, "org.apache.kafka.connect.cli.ConnectDistributed", &[settings])
+        Self::run(&class_path, WORKER, &[settings])
+    }
+
+    /// The same with Debezium's connector for PostgreSQL.
+    pub fn debezium(settings: &str) -> Result<Self> {
+        let jars = [setup::connector_jars()?, setup::debezium_jars()?];
+        let class_path = jars.map(|jars| jars.join("*").display().to_string()).join(":");
+        Self::run(&class_path, WORKER, &[settings])
     }
 
     /// Runs statements of SQL in Apache Flink, whose checkpoints are in a folder.

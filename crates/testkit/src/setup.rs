@@ -23,6 +23,7 @@ pub fn all() -> Result<()> {
     programs()?;
     topologies()?;
     connector_jars()?;
+    debezium_jars()?;
     flink_sql()?;
     java_events()?;
     python()?;

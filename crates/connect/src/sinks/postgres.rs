@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use keld_env::Env;
-use keld_pipes::postgres::{literal, quoted};
+use keld_pipes::postgres::{Type, literal, quoted};
 use keld_pipes::upsert::{Misfit, Target};
 use keld_pipes::{Form, Item, Kind, Setting};
 use keld_types::{TopicName, TopicPartition};
@@ -98,12 +98,15 @@ impl Upserts {
             table => table.replace("{topic}", topic.as_str()),
         };
         let columns = format!(
-            "SELECT attname, atttypid FROM pg_attribute WHERE attrelid = {}::regclass AND attnum > 0 \
+            "SELECT attname, atttypid, atttypmod FROM pg_attribute WHERE attrelid = {}::regclass AND attnum > 0 \
              AND NOT attisdropped AND attgenerated = ''",
             literal(&quoted(&name))
         );
         let columns = wire.rows(&columns).await?.into_iter().filter_map(|row| match &row[..] {
-            [Some(name), Some(kind)] => Some((name.clone(), kind.parse().ok()?)),
+            [Some(name), Some(id), Some(modifier)] => Some((
+                name.clone(),
+                Type { id: id.parse().ok()?, modifier: modifier.parse().ok()? },
+            )),
             _ => None,
         });
         let target = Target { columns: columns.collect(), keys: wire.keys(&name).await?, name };

@@ -13,7 +13,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use keld_pipes::postgres::{Changes, Column, Table, Told, literal, quoted};
+use keld_pipes::postgres::{Changes, Column, Table, Told, Type, literal, quoted};
 use keld_pipes::{Form, Item, Kind, Options, Setting};
 use keld_transport::timer;
 use serde_json::{Value, json};
@@ -122,6 +122,10 @@ fn run(flow: Inflow) -> Endless {
         let place = match known.filter(|_| has_slot) {
             Some(place) => place,
             None => {
+                if known.is_some() {
+                    // Beside the new slot it would say that the rows were read to their end.
+                    positions.write(&flow, Vec::new(), vec![(PLACE.to_owned(), None)]).await?;
+                }
                 if has_slot {
                     let drop = format!("SELECT pg_drop_replication_slot({})", literal(&slot));
                     reader.rows(&drop).await?;
@@ -153,6 +157,11 @@ fn run(flow: Inflow) -> Endless {
     })
 }
 
+/// The place in the log that follows the letter of a message.
+fn first_number(message: &[u8]) -> u64 {
+    message.get(1..9).and_then(|place| place.try_into().ok()).map_or(0, u64::from_be_bytes)
+}
+
 /// `16/B374D848`.
 fn place_of(text: &str) -> Option<u64> {
     let (high, low) = text.split_once('/')?;
@@ -180,10 +189,10 @@ async fn copy(
         loop {
             let row = match reader.next_row().await? {
                 Row::Columns(columns) => {
-                    let column = |(name, type_id): (String, u32)| Column {
+                    let column = |(name, of): (String, Type)| Column {
                         is_key: keys.contains(&name),
                         name,
-                        type_id,
+                        of,
                     };
                     table.columns = columns.into_iter().map(column).collect();
                     continue;
@@ -235,7 +244,7 @@ async fn follow(
                     // Three numbers of eight bytes stand before a change.
                     Some(b'w') => {
                         let change = message.get(25..).unwrap_or_default();
-                        let told = changes.take(change, now_ms);
+                        let told = changes.take(change, first_number(&message), now_ms);
                         match told.ok_or("a change of the database cannot be read")? {
                             Told::Begin(at) => {
                                 is_within = true;
@@ -263,16 +272,21 @@ async fn follow(
                                     is_new |= !items.is_empty();
                                 }
                             }
+                            Told::WithoutKey(relation) => {
+                                let login = Login::new(&flow.place, &flow.options)?;
+                                let mut asked = Wire::open(&flow.place.env, &login, false).await?;
+                                let keys = asked.keys_of(&relation.to_string()).await?;
+                                changes.set_keys(relation, &keys);
+                            }
                             Told::Nothing => {}
                         }
                     }
                     // The end of the log, a time, and whether an answer is due.
                     Some(b'k') => {
                         is_asked |= message.get(17).is_some_and(|asked| *asked == 1);
-                        let end = message.get(1..9).and_then(|end| end.try_into().ok());
                         // Of what came before it nothing is about these tables.
                         if !is_within && items.is_empty() && !is_new {
-                            safe = safe.max(end.map_or(0, u64::from_be_bytes));
+                            safe = safe.max(first_number(&message));
                         }
                     }
                     _ => {}

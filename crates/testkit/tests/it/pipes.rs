@@ -3,7 +3,9 @@
 mod calls;
 mod converting;
 mod databases;
+mod debezium;
 mod killing;
+mod postgres;
 mod recipes;
 mod sinks;
 mod tables;

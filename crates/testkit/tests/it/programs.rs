@@ -246,21 +246,7 @@ fn connect_and_mirrormaker_copy_exactly_though_they_are_killed() {
     let folder = tempfile::tempdir().expect("a folder");
     let (file, settings) =
         (folder.path().join("lines.txt"), folder.path().join("worker.properties"));
-    let (port, name) = (free_port().expect("a port"), unique("connect"));
-    let worker = format!(
-        "bootstrap.servers={}\ngroup.id={name}\nlisteners=http://127.0.0.1:{port}\n\
-         config.storage.topic={name}-configs\nconfig.storage.replication.factor=1\n\
-         offset.storage.topic={name}-offsets\noffset.storage.replication.factor=1\n\
-         offset.storage.partitions=1\nstatus.storage.topic={name}-status\n\
-         status.storage.replication.factor=1\nstatus.storage.partitions=1\n\
-         key.converter=org.apache.kafka.connect.storage.StringConverter\n\
-         value.converter=org.apache.kafka.connect.storage.StringConverter\n\
-         exactly.once.source.support=enabled\nplugin.discovery=service_load\n\
-         session.timeout.ms=6000\nheartbeat.interval.ms=1000\n\
-         scheduled.rebalance.max.delay.ms=0\n",
-        target.bootstrap()
-    );
-    fs::write(&settings, worker).expect("written");
+    let port = worker_settings(&target, &settings);
     let settings = settings.to_str().expect("UTF-8");
     let run = || Program::connect(settings).unwrap_or_else(|error| panic!("{error:#}"));
     let from_file = json!({
@@ -296,13 +282,7 @@ fn connect_and_mirrormaker_copy_exactly_though_they_are_killed() {
         write(&format!("round {round}"));
         if round == 0 {
             for (connector, config) in [("file", &from_file), ("mirror", &mirror)] {
-                let path = format!("/connectors/{connector}/config");
-                eventually_within("the worker takes a connector", PATIENCE, || {
-                    match put(port, &path, config) {
-                        Ok(200 | 201) => Ok(()),
-                        other => Err(format!("{other:?}")),
-                    }
-                });
+                add_connector(port, connector, config);
             }
         }
         eventually_within("both are copied", PATIENCE, || {
@@ -323,4 +303,35 @@ fn connect_and_mirrormaker_copy_exactly_though_they_are_killed() {
     assert_eq!(values(&found), expected);
     let found = read_committed(&mut at_target, &copied, 0, records.len());
     assert_eq!(values(&found), values(&records));
+}
+
+/// Writes the settings of a worker of Kafka Connect whose sources work exactly once; its port.
+pub(crate) fn worker_settings(node: &TestNode, settings: &std::path::Path) -> u16 {
+    let (port, name) = (free_port().expect("a port"), unique("connect"));
+    let worker = format!(
+        "bootstrap.servers={}\ngroup.id={name}\nlisteners=http://127.0.0.1:{port}\n\
+         config.storage.topic={name}-configs\nconfig.storage.replication.factor=1\n\
+         offset.storage.topic={name}-offsets\noffset.storage.replication.factor=1\n\
+         offset.storage.partitions=1\nstatus.storage.topic={name}-status\n\
+         status.storage.replication.factor=1\nstatus.storage.partitions=1\n\
+         key.converter=org.apache.kafka.connect.storage.StringConverter\n\
+         value.converter=org.apache.kafka.connect.storage.StringConverter\n\
+         exactly.once.source.support=enabled\nplugin.discovery=service_load\n\
+         session.timeout.ms=6000\nheartbeat.interval.ms=1000\n\
+         scheduled.rebalance.max.delay.ms=0\n",
+        node.bootstrap()
+    );
+    fs::write(settings, worker).expect("written");
+    port
+}
+
+#[track_caller]
+pub(crate) fn add_connector(port: u16, name: &str, config: &Value) {
+    let path = format!("/connectors/{name}/config");
+    eventually_within("the worker takes a connector", PATIENCE, || {
+        match put(port, &path, config) {
+            Ok(200 | 201) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
 }

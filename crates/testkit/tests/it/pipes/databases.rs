@@ -1,109 +1,11 @@
 //! PostgreSQL is followed while it, and the node that does so, are killed.
 
-use super::{certify, create, node, try_read};
+use super::postgres::{Database, PASSWORD};
+use super::{create, node, try_read};
 use crate::transactions::verbs::keld;
-use keld_testkit::{eventually, free_port, setup};
+use keld_testkit::eventually;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-
-const PASSWORD: &str = "very-secret";
-
-/// A server of its own; killed when dropped.
-struct Database {
-    programs: PathBuf,
-    folder: PathBuf,
-    port: String,
-    child: Option<Child>,
-}
-
-impl Drop for Database {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-impl Database {
-    fn start(folder: &Path) -> Self {
-        let programs = setup::postgres().unwrap_or_else(|error| panic!("{error:#}"));
-        let port = free_port().expect("a port").to_string();
-        let mut database = Self { programs, folder: folder.to_owned(), port, child: None };
-        std::fs::write(folder.join("password"), PASSWORD).expect("written");
-        certify(folder);
-        if rustix::process::getuid().is_root() {
-            let owned = Command::new("chown").args(["-R", "postgres"]).arg(folder).status();
-            assert!(owned.expect("chown runs").success());
-        }
-        let mut initdb = database.program("initdb");
-        initdb.args(["-U", "keld", "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "--no-sync"]);
-        initdb.arg("--pwfile").arg(folder.join("password"));
-        let output = initdb.output().expect("initdb runs");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        database.run();
-        database
-    }
-
-    /// One of the server's programs on its data. It refuses to run as root.
-    fn program(&self, name: &str) -> Command {
-        let path = self.programs.join(name);
-        let mut command = if rustix::process::getuid().is_root() {
-            let mut command = Command::new("setpriv");
-            command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups"]).arg(path);
-            command
-        } else {
-            Command::new(path)
-        };
-        command.arg("-D").arg(self.folder.join("data")).current_dir(&self.folder);
-        command
-    }
-
-    fn run(&mut self) {
-        let mut command = self.program("postgres");
-        command.args([
-            "-p",
-            &self.port,
-            "-c",
-            "listen_addresses=127.0.0.1",
-            "-c",
-            "wal_level=logical",
-        ]);
-        command.arg("-c").arg(format!("unix_socket_directories={}", self.folder.display()));
-        command.args(["-c", "ssl=on"]);
-        for setting in ["ssl_cert_file", "ssl_key_file"] {
-            let path = self.folder.join("certs/node.pem");
-            command.arg("-c").arg(format!("{setting}={}", path.display()));
-        }
-        let child =
-            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        self.child = Some(child.expect("postgres runs"));
-        eventually("PostgreSQL answers", || self.ask("SELECT 1").map(drop));
-    }
-
-    fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
-            child.kill().ok();
-            child.wait().ok();
-        }
-    }
-
-    fn ask(&self, sql: &str) -> Result<String, String> {
-        self.ask_in("postgres", sql)
-    }
-
-    fn ask_in(&self, database: &str, sql: &str) -> Result<String, String> {
-        let output = Command::new(self.programs.join("psql"))
-            .args(["-h", "127.0.0.1", "-p", &self.port, "-U", "keld", "-d", database, "-qAt"])
-            .args(["-v", "ON_ERROR_STOP=1", "-c", sql])
-            .env("PGPASSWORD", PASSWORD)
-            .output()
-            .expect("psql runs");
-        let [out, err] =
-            [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
-        if output.status.success() { Ok(out) } else { Err(err) }
-    }
-}
 
 /// Rows that are there before, and rounds of changes afterwards.
 const ROWS: usize = 3000;
@@ -140,25 +42,17 @@ fn tables_are_followed_change_by_change_through_kills() {
     let (root, data) =
         (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let mut database = Database::start(data.path());
-    let sql = |database: &Database, sql: &str| {
-        database.ask(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
-    };
-    sql(&database, "CREATE TABLE orders (id int PRIMARY KEY, note text, total numeric(9,2))");
-    sql(
-        &database,
-        &format!(
-            "INSERT INTO orders SELECT n, 'żółw ' || n, n / 4.0 FROM generate_series(1, {ROWS}) n"
-        ),
-    );
+    database.sql("CREATE TABLE orders (id int PRIMARY KEY, note text, total numeric(9,2))");
+    database.sql(&format!(
+        "INSERT INTO orders SELECT n, 'żółw ' || n, n / 4.0 FROM generate_series(1, {ROWS}) n"
+    ));
     let mut node = node(root.path());
     let port = format!("source.port={}", database.port);
     let password = format!("source.password={PASSWORD}");
     let authority = root.path().join("ca.pem");
     std::fs::copy(data.path().join("certs/ca.pem"), &authority).expect("copied");
     let trust = format!("source.tls.authorities={}", authority.display());
-    let settings = ["source=postgres", "source.database=postgres", "source.user=keld"];
-    let settings = [&settings[..], &[&port, &password, "source.tls=true", &trust]].concat();
-    create(&node, "shop", &settings);
+    database.follow(&node, "shop", &["source.tls=true", &trust]);
     let read = |node: &keld_testkit::TestNode| {
         added_up(&try_read(node, "shop.public.orders", "%k\t%s\n").unwrap_or_default())
     };
@@ -167,7 +61,7 @@ fn tables_are_followed_change_by_change_through_kills() {
         (count == ROWS).then_some(()).ok_or(count)
     });
     // And back into another database, whose table refuses one row.
-    sql(&database, "CREATE DATABASE copy");
+    database.sql("CREATE DATABASE copy");
     let table =
         "CREATE TABLE orders (id int PRIMARY KEY, note text, total numeric(9,2), CHECK (id <> 7))";
     database.ask_in("copy", table).unwrap_or_else(|error| panic!("{error}"));
@@ -185,7 +79,7 @@ fn tables_are_followed_change_by_change_through_kills() {
              UPDATE orders SET note = 'changed' WHERE id BETWEEN {old} AND {old} + 4; \
              DELETE FROM orders WHERE id BETWEEN {old} + 5 AND {old} + 7; COMMIT"
         );
-        sql(&database, &changes);
+        database.sql(&changes);
         if round == ROUNDS / 3 {
             node.kill();
             node.start().unwrap_or_else(|error| panic!("start: {error:#}"));
@@ -195,7 +89,8 @@ fn tables_are_followed_change_by_change_through_kills() {
             database.run();
         }
     }
-    let expected: BTreeMap<i64, String> = sql(&database, "SELECT id, note, total FROM orders")
+    let expected: BTreeMap<i64, String> = database
+        .sql("SELECT id, note, total FROM orders")
         .lines()
         .filter_map(|line| line.split_once('|'))
         .map(|(id, rest)| (id.parse().expect("a number"), rest.to_owned()))
@@ -207,7 +102,7 @@ fn tables_are_followed_change_by_change_through_kills() {
     let each = [("c", 10 * ROUNDS), ("d", 3 * ROUNDS), ("r", ROWS), ("u", 5 * ROUNDS)];
     let each = each.map(|(op, count)| (op.to_owned(), count));
     assert_eq!(counts, each.into(), "each change once");
-    let expected = sql(&database, "SELECT * FROM orders WHERE id <> 7 ORDER BY id");
+    let expected = database.sql("SELECT * FROM orders WHERE id <> 7 ORDER BY id");
     eventually("the copy says the same", || {
         let copy = database.ask_in("copy", "SELECT * FROM orders ORDER BY id")?;
         (copy == expected).then_some(()).ok_or(format!("{} rows", copy.lines().count()))
@@ -225,7 +120,7 @@ fn tables_are_followed_change_by_change_through_kills() {
     // A column comes, which the copy does not have at first.
     let change =
         "ALTER TABLE orders ADD colour text; INSERT INTO orders VALUES (9000, 'new', 1, 'red')";
-    sql(&database, change);
+    database.sql(change);
     eventually("the copy says what it lacks", || {
         let said = keld(&node, &["pipe", "explain", "copy"], "")?;
         said.contains("has no column colour").then_some(()).ok_or(said)
@@ -238,12 +133,49 @@ fn tables_are_followed_change_by_change_through_kills() {
     };
     eventually("the new column is copied", || copied(9000));
     // Nobody keeps what was changed since.
-    eventually("the slot is dropped", || {
-        let end = "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE active";
-        database.ask(end)?;
-        database.ask("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
-    });
-    sql(&database, "INSERT INTO orders VALUES (9001, 'new', 1, 'red')");
+    drop_slot(&database);
+    database.sql("INSERT INTO orders VALUES (9001, 'new', 1, 'red')");
     eventually("the table is read anew", || copied(9001));
     assert!(!node.output().contains(PASSWORD));
+}
+
+fn drop_slot(database: &Database) {
+    eventually("the slot is dropped", || {
+        database.ask(
+            "SELECT pg_terminate_backend(active_pid, 5000) FROM pg_replication_slots WHERE active; \
+             SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots",
+        )
+    });
+}
+
+#[test]
+fn a_reading_anew_that_fails_is_not_taken_for_done() {
+    let [root, data] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+    let database = Database::start(data.path());
+    database.sql(&format!(
+        "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1); \
+         CREATE PUBLICATION keld_shop FOR TABLE orders; \
+         CREATE USER reader REPLICATION PASSWORD '{PASSWORD}'; GRANT SELECT ON orders TO reader"
+    ));
+    let mut node = node(root.path());
+    database.follow(&node, "shop", &["source.user=reader"]);
+    let await_row = |node: &keld_testkit::TestNode, id: i64| {
+        eventually("the row is there", || {
+            let (rows, _) = added_up(&try_read(node, "shop.public.orders", "%k\t%s\n")?);
+            rows.contains_key(&id).then_some(()).ok_or(format!("{rows:?}"))
+        });
+    };
+    await_row(&node, 1);
+    database.sql("INSERT INTO orders VALUES (2)");
+    await_row(&node, 2);
+    node.stop().unwrap_or_else(|error| panic!("{error:#}"));
+    drop_slot(&database);
+    database.sql("INSERT INTO orders VALUES (3); REVOKE SELECT ON orders FROM reader");
+    node.start().unwrap_or_else(|error| panic!("{error:#}"));
+    eventually("the reading fails", || {
+        let said = node.output();
+        said.contains("permission denied").then_some(()).ok_or(said)
+    });
+    database.sql("GRANT SELECT ON orders TO reader");
+    await_row(&node, 3);
 }

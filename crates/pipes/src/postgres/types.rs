@@ -1,0 +1,172 @@
+//! Values of PostgreSQL's types as Debezium has them in JSON, with `decimal.handling.mode=string`, and back.
+
+use keld_schemas::base64;
+use serde_json::Value;
+
+use crate::time;
+
+const BOOLEAN: u32 = 16;
+const BYTES: u32 = 17;
+const BIGINT: u32 = 20;
+const SMALLINT: u32 = 21;
+const INTEGER: u32 = 23;
+const TEXT: u32 = 25;
+const OID: u32 = 26;
+const JSON: u32 = 114;
+const REAL: u32 = 700;
+const DOUBLE: u32 = 701;
+const DATE: u32 = 1082;
+const TIME: u32 = 1083;
+const TIMESTAMP: u32 = 1114;
+const TIMESTAMP_WITH_ZONE: u32 = 1184;
+const JSONB: u32 = 3802;
+
+const DAY_US: i64 = 86_400_000_000;
+
+/// The type of a column.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Type {
+    /// Its number.
+    pub id: u32,
+    /// Of times the digits of a second; −1 where nothing was said.
+    pub modifier: i32,
+}
+
+impl Type {
+    pub(crate) const fn of(id: u32) -> Self {
+        Self { id, modifier: -1 }
+    }
+
+    /// What the numbers of a date or a time count.
+    fn unit_us(self) -> i64 {
+        match (self.id, self.modifier) {
+            (DATE, _) => DAY_US,
+            (_, 0..=3) => 1000,
+            _ => 1,
+        }
+    }
+
+    /// What the items are, if it is an array that becomes a list.
+    fn item(self) -> Option<Self> {
+        Some(Self::of(match self.id {
+            1000 => BOOLEAN,
+            1005 | 1007 | 1016 => BIGINT,
+            1021 | 1022 => DOUBLE,
+            // Of text, char, varchar, numeric and uuid.
+            1009 | 1014 | 1015 | 1231 | 2951 => TEXT,
+            _ => return None,
+        }))
+    }
+
+    /// The value of what the database has written; nothing where that is the text itself.
+    pub(crate) fn value(self, text: &str) -> Option<Value> {
+        let count = |text: &str| Some(time::us_of_text(text)?.div_euclid(self.unit_us()).into());
+        match self.id {
+            BOOLEAN => Some((text == "t").into()),
+            BIGINT | SMALLINT | INTEGER | OID => text.parse::<i64>().ok().map(Value::from),
+            REAL | DOUBLE => text.parse::<f64>().ok().filter(|it| it.is_finite()).map(Value::from),
+            DATE => count(&format!("{text} 00:00:00")),
+            TIME => count(&format!("1970-01-01 {text}")),
+            TIMESTAMP => count(text),
+            TIMESTAMP_WITH_ZONE => {
+                // The zone that the connection has.
+                let text = text.strip_suffix("+00")?.replacen(' ', "T", 1);
+                let (seconds, fraction) = text.split_once('.').unwrap_or((&text, ""));
+                let digits = usize::try_from(self.modifier).unwrap_or(6).min(6);
+                let point = if digits == 0 { "" } else { "." };
+                Some(format!("{seconds}{point}{fraction:0<digits$}Z").into())
+            }
+            BYTES => {
+                let digits = text.strip_prefix("\\x")?;
+                let pair = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+                let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(pair).collect();
+                Some(base64::encode(&bytes?).into())
+            }
+            _ => self.item()?.list(text),
+        }
+    }
+
+    /// The items of `{1,NULL,"a \"b\""}`; nothing of an array with more dimensions.
+    fn list(self, text: &str) -> Option<Value> {
+        let mut letters = text.strip_prefix('{')?.chars();
+        let (mut items, mut item) = (Vec::new(), String::new());
+        let (mut is_within, mut is_quoted) = (false, false);
+        while let Some(letter) = letters.next() {
+            match letter {
+                '\\' => item.push(letters.next()?),
+                '"' => (is_within, is_quoted) = (!is_within, true),
+                '{' if !is_within => return None,
+                ',' | '}' if !is_within => {
+                    match (&*item, is_quoted) {
+                        ("", false) => {}
+                        ("NULL", false) => items.push(Value::Null),
+                        (text, _) => items.push(self.value(text).unwrap_or_else(|| text.into())),
+                    }
+                    (item, is_quoted) = (String::new(), false);
+                }
+                other => item.push(other),
+            }
+        }
+        Some(items.into())
+    }
+
+    /// A value as the database reads it from JSON; nothing where that is the value itself.
+    pub(crate) fn cell(self, value: &Value) -> Option<Value> {
+        let moment = || Some(time::text_of_us(value.as_i64()?.checked_mul(self.unit_us())?));
+        match self.id {
+            DATE => Some(moment()?.split_once('T')?.0.into()),
+            TIME => Some(moment()?.split_once('T')?.1.replace('Z', "").into()),
+            TIMESTAMP => Some(moment()?.replace('T', " ").replace('Z', "").into()),
+            JSON | JSONB => serde_json::from_str(value.as_str()?).ok(),
+            BYTES => {
+                let bytes = base64::decode(value.as_str()?)?;
+                let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+                Some(format!("\\x{digits}").into())
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_have_the_types_that_debezium_gives_them() {
+        for (id, text, expected) in [
+            (BOOLEAN, "t", json!(true)),
+            (BIGINT, "-5", json!(-5)),
+            (DOUBLE, "1.5", json!(1.5)),
+            (DOUBLE, "NaN", json!("NaN")),
+            (1700, "19.90", json!("19.90")),
+            (TIMESTAMP_WITH_ZONE, "1970-01-01 00:00:01.5+00", json!("1970-01-01T00:00:01.500000Z")),
+            (DATE, "infinity", json!("infinity")),
+            (1007, "{}", json!([])),
+            (1007, "{1,NULL}", json!([1, null])),
+            (1007, "{{1},{2}}", json!("{{1},{2}}")),
+            (1009, r#"{a,"","NULL","{b,\"c\\}"}"#, json!(["a", "", "NULL", "{b,\"c\\}"])),
+        ] {
+            let value = Type::of(id).value(text).unwrap_or_else(|| text.into());
+            assert_eq!(value, expected, "{id} {text}");
+        }
+    }
+
+    #[test]
+    fn times_of_any_year_and_bytes_come_back_as_they_were() {
+        for (id, modifier, text, value) in [
+            (DATE, -1, "9999-12-31", json!(2_932_896)),
+            (DATE, -1, "0001-01-01", json!(-719_162)),
+            (TIME, -1, "00:00:01.000002", json!(1_000_002)),
+            (TIMESTAMP, -1, "1969-12-31 23:59:58.500", json!(-1_500_000)),
+            (TIMESTAMP, 3, "9999-12-31 23:59:59.999", json!(253_402_300_799_999_i64)),
+            (BYTES, -1, "\\x6869", json!("aGk=")),
+        ] {
+            let of = Type { id, modifier };
+            assert_eq!(of.value(text).as_ref(), Some(&value), "{text}");
+            assert_eq!(of.cell(&value), Some(text.into()));
+        }
+    }
+}

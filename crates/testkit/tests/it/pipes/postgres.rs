@@ -1,0 +1,119 @@
+//! A server of PostgreSQL for one test.
+
+use super::{certify, create};
+use keld_testkit::{TestNode, eventually, free_port, setup};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+pub(super) const PASSWORD: &str = "very-secret";
+
+/// A server of its own; killed when dropped.
+pub(super) struct Database {
+    programs: PathBuf,
+    folder: PathBuf,
+    pub(super) port: String,
+    child: Option<Child>,
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+impl Database {
+    pub(super) fn start(folder: &Path) -> Self {
+        let programs = setup::postgres().unwrap_or_else(|error| panic!("{error:#}"));
+        let port = free_port().expect("a port").to_string();
+        let mut database = Self { programs, folder: folder.to_owned(), port, child: None };
+        std::fs::write(folder.join("password"), PASSWORD).expect("written");
+        certify(folder);
+        if rustix::process::getuid().is_root() {
+            let owned = Command::new("chown").args(["-R", "postgres"]).arg(folder).status();
+            assert!(owned.expect("chown runs").success());
+        }
+        let mut initdb = database.program("initdb");
+        initdb.args(["-U", "keld", "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "--no-sync"]);
+        initdb.arg("--pwfile").arg(folder.join("password"));
+        let output = initdb.output().expect("initdb runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        database.run();
+        database
+    }
+
+    /// One of the server's programs on its data. It refuses to run as root.
+    fn program(&self, name: &str) -> Command {
+        let path = self.programs.join(name);
+        let mut command = if rustix::process::getuid().is_root() {
+            let mut command = Command::new("setpriv");
+            command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups"]).arg(path);
+            command
+        } else {
+            Command::new(path)
+        };
+        command.arg("-D").arg(self.folder.join("data")).current_dir(&self.folder);
+        command
+    }
+
+    pub(super) fn run(&mut self) {
+        let mut command = self.program("postgres");
+        command.args([
+            "-p",
+            &self.port,
+            "-c",
+            "listen_addresses=127.0.0.1",
+            "-c",
+            "wal_level=logical",
+        ]);
+        command.arg("-c").arg(format!("unix_socket_directories={}", self.folder.display()));
+        command.args(["-c", "ssl=on"]);
+        for setting in ["ssl_cert_file", "ssl_key_file"] {
+            let path = self.folder.join("certs/node.pem");
+            command.arg("-c").arg(format!("{setting}={}", path.display()));
+        }
+        let child =
+            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        self.child = Some(child.expect("postgres runs"));
+        eventually("PostgreSQL answers", || self.ask("SELECT 1").map(drop));
+    }
+
+    pub(super) fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            // It may have ended by itself.
+            child.kill().ok();
+            child.wait().ok();
+        }
+    }
+
+    /// Does what must work.
+    #[track_caller]
+    pub(super) fn sql(&self, sql: &str) -> String {
+        self.ask(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
+    }
+
+    /// Declares a pipe that follows all tables.
+    #[track_caller]
+    pub(super) fn follow(&self, node: &TestNode, name: &str, more: &[&str]) {
+        let (port, password) =
+            (format!("source.port={}", self.port), format!("source.password={PASSWORD}"));
+        let settings =
+            ["source=postgres", "source.database=postgres", "source.user=keld", &port, &password];
+        create(node, name, &[&settings, more].concat());
+    }
+
+    pub(super) fn ask(&self, sql: &str) -> Result<String, String> {
+        self.ask_in("postgres", sql)
+    }
+
+    pub(super) fn ask_in(&self, database: &str, sql: &str) -> Result<String, String> {
+        let output = Command::new(self.programs.join("psql"))
+            .args(["-h", "127.0.0.1", "-p", &self.port, "-U", "keld", "-d", database, "-qAt"])
+            .args(["-v", "ON_ERROR_STOP=1", "-c", sql])
+            .env("PGPASSWORD", PASSWORD)
+            .output()
+            .expect("psql runs");
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
+        if output.status.success() { Ok(out) } else { Err(err) }
+    }
+}
