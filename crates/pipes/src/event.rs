@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::item::Item;
 use crate::level::Level;
+use crate::syslog::SEVERITIES;
 use crate::time;
 
 /// See the module's documentation. Texts are empty where nothing was said.
@@ -49,6 +50,9 @@ const TRACES: [&str; 4] = ["trace_id", "traceId", "trace.id", "traceid"];
 const SPANS: [&str; 4] = ["span_id", "spanId", "span.id", "spanid"];
 const MORE: [&str; 2] = ["attrs", "attributes"];
 
+/// What every entry of systemd's journal has.
+const JOURNAL_TIME: &str = "__REALTIME_TIMESTAMP";
+
 impl Event {
     /// Something that was said in one text, now.
     pub fn of_text(msg: impl Into<String>, now_ns: i64) -> Self {
@@ -64,6 +68,9 @@ impl Event {
         };
         if members.contains_key("specversion") {
             return Self::of_cloud_event(members, now_ns);
+        }
+        if members.contains_key(JOURNAL_TIME) {
+            return Self::of_journal(members, now_ns);
         }
         let mut event = Self { ts_ns: now_ns, ..Self::default() };
         // Before `levelno` would be one more attribute.
@@ -93,6 +100,31 @@ impl Event {
     pub fn level_of(value: &Value) -> Option<&str> {
         let level = LEVELS.iter().find_map(|name| value.get(name))?.as_str()?.trim();
         (!level.is_empty() && level.is_ascii()).then_some(level)
+    }
+
+    /// Of `journalctl -o json`, which has numbers as texts, and as a list of bytes what is no plain text.
+    fn of_journal(mut members: Map<String, Value>, now_ns: i64) -> Self {
+        let severity =
+            |value: &Value| SEVERITIES.get(text_of(value)?.parse::<usize>().ok()?).copied();
+        let message = |value: &Value| {
+            let Value::Array(bytes) = value else { return text_of(value) };
+            let bytes = bytes.iter().map(|byte| u8::try_from(byte.as_u64()?).ok());
+            Some(keld_config::Text::of_bytes(bytes.collect::<Option<_>>()?).text)
+        };
+        let mut level = take_level(&mut members);
+        if level.is_empty() {
+            level += take(&mut members, &["PRIORITY"], severity).unwrap_or_default();
+        }
+        Self {
+            ts_ns: take(&mut members, &[JOURNAL_TIME], time_of).unwrap_or(now_ns),
+            level,
+            logger: take(&mut members, &["_SYSTEMD_UNIT"], text_of).unwrap_or_default(),
+            msg: take(&mut members, &["MESSAGE"], message).unwrap_or_default(),
+            service: take(&mut members, &["SYSLOG_IDENTIFIER", "_COMM"], text_of)
+                .unwrap_or_default(),
+            attrs: members,
+            ..Self::default()
+        }
     }
 
     /// Of CloudEvents: the type says what tells it, the source is the program.

@@ -17,7 +17,7 @@ use crate::time;
 pub const MESSAGE_BYTES_MAX: usize = 512 * 1024;
 
 /// By number.
-const SEVERITIES: [&str; 8] =
+pub(crate) const SEVERITIES: [&str; 8] =
     ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
 const FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",

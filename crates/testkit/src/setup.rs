@@ -29,6 +29,7 @@ pub fn all() -> Result<()> {
     python()?;
     events_python()?;
     rsyslog()?;
+    journalctl()?;
     postgres()?;
     node_modules()?;
     go_drivers()?;
@@ -294,6 +295,11 @@ pub fn kcat() -> Result<PathBuf> {
 /// Debian's daemon for syslog.
 pub fn rsyslog() -> Result<PathBuf> {
     debian("rsyslogd", "rsyslog")
+}
+
+/// The reader of systemd's journals.
+pub fn journalctl() -> Result<PathBuf> {
+    debian("journalctl", "systemd")
 }
 
 /// The folder of PostgreSQL's programs, which Debian keeps by release.

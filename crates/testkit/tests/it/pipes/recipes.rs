@@ -1,4 +1,4 @@
-//! The recipes of `docs/events.md`, as they stand there, but for their ports.
+//! The recipes of `docs/events.md`, as they stand there, but for their ports and the journal.
 
 use super::{Killed, node, read, values};
 use keld_testkit::{TestNode, eventually, free_port, setup};
@@ -74,6 +74,11 @@ fn the_recipes_for_events_work_as_they_stand() {
     let places = ["@web@", "@grpc@", "@otlp@", "@syslog@"];
     PORTS.iter().zip(places).for_each(|(port, place)| page = page.replace(port, place));
     ports.iter().zip(places).for_each(|(port, place)| page = page.replace(place, port));
+    let packed = setup::tests_directory().join("nightly.journal.gz");
+    run(&node, folder.path(), "sh", &format!("zcat '{}' > nightly.journal", packed.display()));
+    let journalctl = setup::journalctl().unwrap_or_else(|error| panic!("{error:#}"));
+    page =
+        page.replace("\njournalctl", &format!("\n{} --file nightly.journal", journalctl.display()));
     let mut said = String::new();
     let mut daemon = None;
     for block in page.split("\n```").skip(1).step_by(2) {
@@ -98,6 +103,7 @@ fn the_recipes_for_events_work_as_they_stand() {
     }
     for expected in [
         "{\"written\":1}",
+        "{\"written\":3}",
         "web is running: from http to events-{class}",
         "  -> class critical, topic shop-logs",
         "│ lamp",
@@ -148,6 +154,8 @@ fn the_recipes_for_events_work_as_they_stand() {
         ("card stolen", "shop", "error"),
         ("packed", "", "error"),
         ("disk is full", "backup", "error"),
+        ("backup has failed", "nightly", "error"),
+        ("no ÿ disk", "nightly", "error"),
         ("job is missing", "cron", "error"),
         ("no stock of \"tables\"", "shop", "error"),
         ("no stock of chairs", "shop", "error"),
