@@ -2,7 +2,8 @@
 //! its file in `crates/console/pages` does, and how long that takes.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -100,7 +101,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 }
 
 /// A browser, as far as calls go.
-struct Visitor {
+pub(crate) struct Visitor {
+    address: SocketAddr,
     connection: Connection,
     token: String,
     /// Names of the last lists, as the pages put them into the next call.
@@ -108,9 +110,10 @@ struct Visitor {
 }
 
 impl Visitor {
-    fn enter(address: SocketAddr) -> anyhow::Result<Self> {
+    pub(crate) fn enter(address: SocketAddr) -> anyhow::Result<Self> {
         let connection = Connection::open(address)?;
-        let mut visitor = Self { connection, token: String::new(), names: BTreeMap::new() };
+        let mut visitor =
+            Self { address, connection, token: String::new(), names: BTreeMap::new() };
         let session = visitor.ask("session")?.0;
         let token = session["token"].as_str().context("no token: does somebody have to log in?")?;
         token.clone_into(&mut visitor.token);
@@ -118,7 +121,7 @@ impl Visitor {
     }
 
     /// Asks for what a page asks for; the length of the answer.
-    fn look(&mut self, call: &str) -> anyhow::Result<usize> {
+    pub(crate) fn look(&mut self, call: &str) -> anyhow::Result<usize> {
         let mut call = call.to_owned();
         for (place, names) in &self.names {
             call = call.replace(place, names);
@@ -133,6 +136,34 @@ impl Visitor {
             }
         }
         Ok(length)
+    }
+
+    /// Looks for a text in all of a topic; each event that tells of records is handed on as it comes.
+    pub(crate) fn search(
+        &self,
+        topic: &str,
+        text: &str,
+        mut told: impl FnMut(&Value),
+    ) -> anyhow::Result<()> {
+        let mut stream = TcpStream::connect(self.address)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        let head = format!("x-keld-token: {}\r\nconnection: close\r\n", self.token);
+        stream.write_all(&get(
+            &format!("/console/api/records?topic={topic}&find={text}&count=1000"),
+            &head,
+        ))?;
+        // Each event is a chunk, so the lines that tell their lengths stand between events.
+        let mut event = String::new();
+        for line in BufReader::new(stream).lines() {
+            match line?.split_once(": ") {
+                Some(("event", name)) => name.clone_into(&mut event),
+                Some(("data", data)) if event == "records" => told(&serde_json::from_str(data)?),
+                Some(("data", data)) => ensure!(event != "trouble", "{data}"),
+                _ => {}
+            }
+        }
+        ensure!(event == "end", "the search has not come to its end");
+        Ok(())
     }
 
     fn ask(&mut self, call: &str) -> anyhow::Result<(Value, usize)> {

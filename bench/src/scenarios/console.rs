@@ -1,51 +1,99 @@
-//! The console of a node with many topics.
+//! The console: with many topics, with much to look through, and what it costs to have it.
+
+mod search;
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use keld_env::os::free_port;
 
+use crate::admin::Admin;
 use crate::arena::{Arena, run_client};
+use crate::console::Visitor;
 use crate::metric::Figures;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::Server;
+use crate::server::{Server, pause};
 use crate::subject::Subject;
 
 /// The console.
 pub(crate) const CONSOLE: Scenario = Scenario {
     id: "console",
-    title: "The console with 10,000 topics",
+    title: "The console: many topics, a search, and its memory",
     about: "A node with 10,000 topics of four partitions and 1,000 groups; Apache Kafka has no console, so there is nothing to compare with. \
             Each page is opened three times by the calls that it makes, and its longest time until there is something to use counts; \
-            what a page fills in afterwards is not waited for. The table has the slowest of nine pages and the largest answers.",
+            what a page fills in afterwards is not waited for. The table has the slowest of nine pages and the largest answers. \
+            The 100,000 topics have one partition each. \
+            Search: 10 GB in the page cache, four partitions, records of 1,024 bytes, one hit in each 100 MB, the newest first; \
+            a producer sends 1,000 records a second with acks=all to another topic, for five seconds each: alone, twice beside searches, alone. \
+            Memory: a node of 20 topics, before any page is opened, and after the overview has been brought up to date for 15 seconds.",
     cases,
 };
 
 const METRICS: &[&str] =
     &["page_ms", "overview_ms", "topics_ms", "sizes_ms", "readers_ms", "groups_ms", "page_kb"];
 
+const SEARCH: &[&str] = &["mb_s", "first_hit_ms", "quiet_p99_ms", "beside_p99_ms", "p99_ratio"];
+
+const SUBJECT: Subject = Subject::KeldFsync;
+
 fn cases(plan: Plan) -> Vec<Case> {
-    let topics = plan.amount(10_000);
-    let comparison = Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka };
-    let run = move |arena: &mut Arena, subject| look(arena, subject, topics);
-    vec![
-        case("10,000 topics", false, &[comparison], METRICS, run)
-            .only(Subject::KeldReplicated)
-            .limit("page_ms", 500.0)
-            .rounds_at_most(2)
-            .takes(60)
-            .with_own_servers()
-            .memory(256 << 20),
-    ]
+    let pair = [Comparison { ours: SUBJECT, theirs: Subject::Kafka }];
+    let many = |name: &str, topics: u64, partitions: u32| {
+        let topics = plan.amount(topics);
+        case(name, false, &pair, METRICS, move |arena, _| look(arena, topics, partitions))
+    };
+    let bytes = plan.amount(10_000_000_000);
+    let cases = [
+        many("10,000 topics", 10_000, 4).limit("page_ms", 500.0).rounds_at_most(2),
+        many("100,000 topics", 100_000, 1).rounds_at_most(1),
+        case("search through 10 GB", false, &pair, SEARCH, move |arena, _| {
+            search::run(arena, bytes)
+        })
+        .limit("mb_s", 1000.0)
+        .limit("first_hit_ms", 500.0)
+        .limit("p99_ratio", 1.1)
+        .rounds_at_most(3),
+        case("memory", false, &pair, &["open_rss_mb", "closed_rss_mb"], |arena, _| memory(arena))
+            .limit("open_rss_mb", 10.0)
+            .rounds_at_most(2),
+    ];
+    cases.map(|case| case.only(SUBJECT).takes(60).with_own_servers().memory(256 << 20)).into()
 }
 
-fn look(arena: &mut Arena, subject: Subject, topics: u64) -> anyhow::Result<Figures> {
+/// A node, and where it serves HTTP.
+fn node(arena: &mut Arena, has_console: bool) -> anyhow::Result<(Server, SocketAddr)> {
     arena.release_memory();
-    let http = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?)).to_string();
-    let options = [("keld.http.listeners", &*http)];
-    let mut server = Server::start(subject.program(), arena.tools(), &options)?;
+    let http = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
+    let (listeners, enable) = (http.to_string(), has_console.to_string());
+    let options = [("keld.http.listeners", &*listeners), ("keld.console.enable", &enable)];
+    Ok((Server::start(SUBJECT.program(), arena.tools(), &options)?, http))
+}
+
+fn look(arena: &mut Arena, topics: u64, partitions: u32) -> anyhow::Result<Figures> {
+    let (mut server, http) = node(arena, true)?;
     let mut client = arena.tools().own("console")?;
-    client.args([&*server.address().to_string(), &http, "--topics", &topics.to_string()]);
+    client.args([server.address().to_string(), http.to_string()]);
+    client.args(["--topics", &topics.to_string(), "--partitions", &partitions.to_string()]);
     let figures = run_client(client)?;
     server.kill()?;
     Ok(figures)
+}
+
+fn memory(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let ((without, _), (with, http)) = (node(arena, false)?, node(arena, true)?);
+    for server in [&without, &with] {
+        let mut admin = Admin::connect(server.address())?;
+        (0..20).try_for_each(|number| admin.create_topic(&format!("topic-{number}"), 4, 1, &[]))?;
+    }
+    let megabytes = |server: &Server| anyhow::Ok(server.footprint()?.memory.resident as f64 / 1e6);
+    pause(Duration::from_secs(3));
+    let (off, closed) = (megabytes(&without)?, megabytes(&with)?);
+    let mut visitor = Visitor::enter(http)?;
+    for _ in 0..15 {
+        visitor.look("health")?;
+        visitor.look("usage?over=0&sort=-records&limit=6")?;
+        pause(Duration::from_secs(1));
+    }
+    let figures = [("closed_rss_mb", closed - off), ("open_rss_mb", megabytes(&with)? - closed)];
+    Ok(figures.map(|(name, value)| (name.to_owned(), value)).into())
 }

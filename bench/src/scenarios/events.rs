@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use self::database::Database;
 use super::support::{left, put};
+use crate::admin::Admin;
 use crate::arena::{Arena, derive, describe};
 use crate::http::{Connection, post};
 use crate::metric::Figures;
@@ -31,13 +32,15 @@ pub(crate) const EVENTS: Scenario = Scenario {
     id: "events",
     title: "Events: critical ones among chatter, and sources beside Debezium and rsyslog",
     about: "Everything is written to one node of Keld, and shares this machine. \
-            Chatter: four senders find out how many `debug` events a second are answered; then twelve offer three times as many, in \
+            Chatter: eight senders of `info` events, of which none is left out, find out how many a second are written; \
+            then 48 offer three times as many `debug` events, in \
             bodies of 500, while 100 `error` events a second come from eight others, each timed from when it was due until it was answered, \
             which is after it is on the disk. A run in which an answered event is missing, or in which the counters do not add up \
             to what was sent, fails. \
             PostgreSQL: rows of five columns, first those that are there, then those that are inserted, a thousand in a transaction, \
             beside Debezium 3.7.1 with its defaults in a standalone worker of Kafka Connect 4.3.1. \
-            Files: lines of 100 bytes that are there already, beside rsyslog with `imfile` and `omkafka`. \
+            Files: lines of 100 bytes that are there already, beside rsyslog with `imfile` and `omkafka`, \
+            which passes them on as they are, at least once; Keld makes events of them, exactly once. \
             Processor time and memory are of what reads: of Keld that is all of the node, which stores the records, too, and of the \
             others their own process alone. The time counts from the first record in the topic to the last.",
     cases,
@@ -60,7 +63,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         "critical events, 3 times the chatter",
         false,
         &DEBEZIUM,
-        &["p50_ms", "p99_ms", "max_ms", "lost", "offered_s", "taken_s"],
+        &["p50_ms", "p99_ms", "max_ms", "lost", "overload", "offered_s", "kept_s", "taken_s"],
         move |arena, _| critical(arena, seconds),
     )
     .only(Subject::KeldFsync);
@@ -151,6 +154,9 @@ fn grown(
     Ok(figures)
 }
 
+/// Each waits for his answer, so it takes many to offer more than is written.
+const CHATTERERS: u32 = 48;
+
 /// Events of chatter in a body.
 const BODY_EVENTS: u64 = 500;
 
@@ -164,8 +170,13 @@ struct Told {
 }
 
 /// Sends bodies of chatter, each so long after the last one at least, until it shall end.
-fn chat(at: SocketAddr, apart: Duration, is_over: &AtomicBool) -> anyhow::Result<Told> {
-    let event = format!("{{\"level\":\"debug\",\"msg\":\"{}\"}}", "x".repeat(100));
+fn chat(
+    at: SocketAddr,
+    level: &str,
+    apart: Duration,
+    is_over: &AtomicBool,
+) -> anyhow::Result<Told> {
+    let event = format!("{{\"level\":\"{level}\",\"msg\":\"{}\"}}", "x".repeat(100));
     let body = format!("[{}]", vec![event; usize::try_from(BODY_EVENTS)?].join(","));
     let (request, mut connection) = (post("/", &body), Connection::open(at)?);
     let (mut told, mut due) = (Told::default(), now());
@@ -188,13 +199,14 @@ fn chat(at: SocketAddr, apart: Duration, is_over: &AtomicBool) -> anyhow::Result
 fn crowd<T>(
     at: SocketAddr,
     senders: u32,
+    level: &str,
     apart: Duration,
     beside: impl FnOnce() -> anyhow::Result<T>,
 ) -> anyhow::Result<(Told, T)> {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let senders: Vec<_> =
-            (0..senders).map(|_| scope.spawn(|| chat(at, apart, &is_over))).collect();
+            (0..senders).map(|_| scope.spawn(|| chat(at, level, apart, &is_over))).collect();
         let done = beside();
         is_over.store(true, Ordering::Relaxed);
         let mut all = Told::default();
@@ -264,21 +276,28 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
     };
     // The topics are made with the first events.
     matter(&mut Connection::open(at)?)?;
-    crowd(at, 1, Duration::ZERO, wait(1))?;
-    let (alone, ()) = crowd(at, 4, Duration::ZERO, wait(seconds.div_ceil(3)))?;
-    let taken_s = alone.sent as f64 / seconds.div_ceil(3) as f64;
-    let apart = Duration::from_secs_f64(12.0 * BODY_EVENTS as f64 / (3.0 * taken_s));
-    let (offered, times) = crowd(at, 12, apart, || times(at, seconds))?;
+    crowd(at, 1, "info", Duration::ZERO, wait(1))?;
+    let (first, ()) = crowd(at, 1, "debug", Duration::ZERO, wait(1))?;
+    let (alone, ()) = crowd(at, 8, "info", Duration::ZERO, wait(seconds.div_ceil(3)))?;
+    let taken_s = alone.written as f64 / seconds.div_ceil(3) as f64;
+    let apart =
+        Duration::from_secs_f64(f64::from(CHATTERERS) * BODY_EVENTS as f64 / (3.0 * taken_s));
+    let (offered, times) = crowd(at, CHATTERERS, "debug", apart, || times(at, seconds))?;
     let mut client = Client::connect(node.address())?;
     let missing = (seconds * CRITICAL + 1).saturating_sub(end(&mut client, "events-critical"));
     ensure!(offered.sent == offered.written + offered.left_out, "the counters do not add up");
+    let kept = end(&mut client, "events-debug");
+    ensure!(kept == first.written + offered.written, "the topic has {kept} events of chatter");
     let mut figures = Figures::new();
     for (name, part) in [("p50_ms", 0.5), ("p99_ms", 0.99), ("max_ms", 1.0)] {
         figures.insert(name.to_owned(), times.value_at_quantile(part) as f64 / 1e3);
     }
     figures.insert("lost".to_owned(), missing as f64);
     figures.insert("taken_s".to_owned(), taken_s);
-    figures.insert("offered_s".to_owned(), offered.sent as f64 / seconds as f64);
+    let offered_s = offered.sent as f64 / seconds as f64;
+    figures.insert("offered_s".to_owned(), offered_s);
+    figures.insert("kept_s".to_owned(), offered.written as f64 / seconds as f64);
+    figures.insert("overload".to_owned(), offered_s / taken_s);
     Ok(figures)
 }
 
@@ -291,12 +310,13 @@ fn tables(
     let node = node(arena)?;
     let database = Database::start(&arena.tools().scratch)?;
     database.ask("CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(9,2), stock int, seen timestamp)")?;
-    let insert = |from: u64, to: u64| {
-        database.ask(&format!(
+    let inserted = |range: &str| {
+        format!(
             "INSERT INTO items SELECT n, 'item number ' || n, n / 4.0, n % 100, now() \
-             FROM generate_series({from}, {to}) n"
-        ))
+             FROM generate_series({range}) n"
+        )
     };
+    let insert = |from: u64, to: u64| database.ask(&inserted(&format!("{from}, {to}")));
     let there = if is_snapshot { rows } else { 1000 };
     insert(1, there)?;
     let mut beside = None;
@@ -346,10 +366,11 @@ fn tables(
     let from = end(&mut client, topic);
     thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            let first = there + 2;
-            (0..rows / 1000).try_for_each(|part| {
-                insert(first + part * 1000, first + part * 1000 + 999).map(drop)
-            })
+            // By one connection: a login for each transaction would be what is measured.
+            let (first, last, each) = (there + 2, there + 1 + rows, inserted("at, at + 999"));
+            database.ask(&format!(
+                "DO $$ BEGIN FOR at IN {first}..{last} BY 1000 LOOP {each}; COMMIT; END LOOP; END $$"
+            ))
         });
         let figures = grown(&node, worker, topic, (from, rows / 1000 * 1000));
         writer.join().map_err(|_| anyhow::anyhow!("the writer panicked"))??;
@@ -364,6 +385,7 @@ fn file(arena: &mut Arena, subject: Subject, lines: u64) -> anyhow::Result<Figur
     let line = |number: u64| format!("INFO {number:010} {}\n", "x".repeat(83));
     let text: String = (0..lines).map(line).collect();
     fs::write(&path, text)?;
+    Admin::connect(node.address())?.create_topic("lines", 1, 1, &[])?;
     if subject == Subject::Rsyslog {
         let conf = folder.path().join("rsyslog.conf");
         let text = format!(
@@ -371,7 +393,7 @@ fn file(arena: &mut Arena, subject: Subject, lines: u64) -> anyhow::Result<Figur
              template(name=\"line\" type=\"string\" string=\"%msg%\")\n\
              input(type=\"imfile\" File=\"{}\" Tag=\"shop\" reopenOnTruncate=\"on\")\n\
              action(type=\"omkafka\" broker=[\"{}\"] topic=\"lines\" template=\"line\" partitions.auto=\"on\" \
-             confParam=[\"acks=all\"] action.resumeRetryCount=\"-1\" queue.type=\"LinkedList\")\n",
+             confParam=[\"acks=all\", \"queue.buffering.max.messages={lines}\"] action.resumeRetryCount=\"-1\")\n",
             folder.path().display(),
             path.display(),
             node.address()

@@ -1,0 +1,78 @@
+//! A search through a large topic, and what a producer notices of it.
+
+use std::fs::{self, File};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+
+use super::super::support::{BATCH, Beside};
+use crate::admin::Admin;
+use crate::arena::{Arena, run_client};
+use crate::console::Visitor;
+use crate::metric::Figures;
+use crate::server::{Server, now};
+
+const SEARCHED: &str = "searched";
+const WRITTEN: &str = "written";
+const NEEDLE: &str = "needle-in-the-hay";
+
+/// From one hit to the next, and from the last to the end.
+const APART_BYTES: u64 = 100_000_000;
+
+pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
+    let (server, http) = super::node(arena, true)?;
+    let hits = bytes / APART_BYTES;
+    fill(arena, &server, hits)?;
+    let visitor = Visitor::enter(http)?;
+    let (mut quiet, mut beside) = (0.0, 0.0);
+    let (mut searches, mut searching, mut first_hit) = (0, Duration::ZERO, Duration::ZERO);
+    for is_searched in [false, true, true, false] {
+        let mut producer = arena.tools().raw("produce", server.address(), WRITTEN)?;
+        producer.args(["--rate", "1000", "--seconds", "5", "--depth", "5", "--acks", "-1"]);
+        let mut producer = Beside::start(producer)?;
+        while is_searched && producer.is_running()? {
+            let (began, mut found) = (now(), 0);
+            visitor.search(SEARCHED, NEEDLE, |told| {
+                if found == 0 {
+                    first_hit = first_hit.max(began.elapsed());
+                }
+                found += told["records"].as_array().map_or(0, Vec::len) as u64;
+            })?;
+            ensure!(found == hits, "{found} of {hits} were found");
+            searches += 1;
+            searching += began.elapsed();
+        }
+        let p99 = *producer.finish()?.get("p99_ms").context("no p99")?;
+        *if is_searched { &mut beside } else { &mut quiet } += p99 / 2.0;
+    }
+    let figures = [
+        ("mb_s", (searches * bytes) as f64 / 1e6 / searching.as_secs_f64()),
+        ("first_hit_ms", first_hit.as_secs_f64() * 1e3),
+        ("quiet_p99_ms", quiet),
+        ("beside_p99_ms", beside),
+        ("p99_ratio", beside / quiet),
+    ];
+    Ok(figures.map(|(name, value)| (name.to_owned(), value)).into())
+}
+
+/// Writes the topic, with so many hits, to the disk.
+fn fill(arena: &Arena, server: &Server, hits: u64) -> anyhow::Result<()> {
+    let mut admin = Admin::connect(server.address())?;
+    admin.create_topic(SEARCHED, 4, 1, &[])?;
+    admin.create_topic(WRITTEN, 1, 1, &[])?;
+    let needle = tempfile::NamedTempFile::new_in(&arena.tools().scratch)?;
+    fs::write(&needle, NEEDLE)?;
+    for _ in 0..hits {
+        let mut hit = Command::new(&arena.tools().keld);
+        hit.args(["produce", SEARCHED, "-b", &server.address().to_string()]);
+        let output = hit.stdin(File::open(&needle)?).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let mut hay = arena.tools().raw("produce", server.address(), SEARCHED)?;
+        hay.args(["--requests", &APART_BYTES.div_ceil(BATCH * 1024).to_string()]);
+        hay.args(["--records", &BATCH.to_string(), "--depth", "5", "--partitions", "4"]);
+        run_client(hay)?;
+    }
+    rustix::fs::sync();
+    Ok(())
+}
