@@ -2,18 +2,19 @@
 //!
 //! A listener's proxy keeps its port for as long as the cluster is there, so a node can be told of
 //! the others before any of them runs, and may come back on another port of its own. Which node
-//! made a connection is read from `/proc`: whose socket it is. So a link has two ends and two
+//! made a connection is asked of the kernel: whose socket it is. So a link has two ends and two
 //! directions, though a node advertises one address to everybody.
 //!
 //! A cut holds bytes back, as lost packets do: nobody is told, nothing is dropped, and once the cut
 //! is healed the connection goes on, unless one side gave it up meanwhile.
 
+mod owner;
+
 use anyhow::{Context, Result};
+use owner::{owns_socket, socket_inode};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -239,9 +240,9 @@ impl Proxy {
                 }
                 let (network, target) = (network.clone(), target.load(Ordering::Acquire));
                 thread::spawn(move || {
-                    let source = network.source_of(peer, port);
                     // A node that does not listen ends the connection, which is all one can tell.
                     if let Some(reached) = reach(target) {
+                        let source = network.source_of(peer, port);
                         let _ = network.carry(source, node, made, reached);
                     }
                 });
@@ -275,28 +276,6 @@ fn reach(port: u16) -> Option<TcpStream> {
     let reached = TcpStream::connect(("127.0.0.1", port)).ok()?;
     let is_itself = reached.local_addr().ok()?.port() == port;
     (!is_itself).then_some(reached)
-}
-
-/// The inode, in text, of the socket at this end of the connection between two local ports.
-fn socket_inode(from: u16, to: u16) -> Option<String> {
-    // A JVM's sockets are of IPv6, with the same address at the end.
-    let wanted = [from, to].map(|port| format!("0100007F:{port:04X}"));
-    ["/proc/net/tcp", "/proc/net/tcp6"].iter().find_map(|table| {
-        let text = fs::read_to_string(table).ok()?;
-        text.lines().find_map(|line| {
-            let columns: Vec<&str> = line.split_whitespace().collect();
-            let ends = columns.get(1..3)?;
-            let is_it = ends.iter().zip(&wanted).all(|(end, wanted)| end.ends_with(wanted));
-            columns.get(9).filter(|_| is_it).map(|inode| (*inode).to_owned())
-        })
-    })
-}
-
-fn owns_socket(pid: u32, inode: &str) -> bool {
-    let wanted = format!("socket:[{inode}]");
-    let folder = Path::new("/proc").join(pid.to_string()).join("fd");
-    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.any(|entry| fs::read_link(entry.path()).is_ok_and(|link| link == Path::new(&wanted)))
 }
 
 #[cfg(test)]
