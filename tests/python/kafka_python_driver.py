@@ -1,6 +1,8 @@
 """Drives kafka-python."""
 
+import threading
 import time
+from concurrent.futures import Future, wait
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import AlterConfigOp, ConfigResource, ConfigResourceType, OffsetSpec
@@ -11,6 +13,9 @@ from kafka.structs import OffsetAndMetadata
 
 from common import record, serve, unhex
 
+# Longer than any test waits for a group.
+JOIN_MS = 120_000
+
 ASSIGNORS = {
     "range": RangePartitionAssignor,
     "roundrobin": RoundRobinPartitionAssignor,
@@ -18,9 +23,45 @@ ASSIGNORS = {
 }
 
 
+class Polls:
+    """The polls of a consumer; one that meets a rebalance goes on beside the next commands.
+
+    kafka-python 3.0.12 forgets a rebalance that ends while no poll waits for it, with any broker.
+    So that wait outlasts the poll's time here, and the other members are polled meanwhile.
+    """
+
+    def __init__(self, consumer):
+        self.consumer, self.running, self.is_joining = consumer, None, False
+        self.join = consumer._coordinator.ensure_active_group
+        consumer._coordinator.ensure_active_group = self._join_to_the_end
+
+    def _join_to_the_end(self, timeout_ms=None):
+        self.is_joining = True
+        try:
+            return self.join(timeout_ms=JOIN_MS)
+        finally:
+            self.is_joining = False
+
+    def _run(self, seconds):
+        try:
+            self.running.set_result(self.consumer.poll(timeout_ms=seconds * 1000))
+        except Exception as error:  # raised by whoever takes the result
+            self.running.set_exception(error)
+
+    def poll(self, seconds):
+        if self.running is None:
+            self.running = Future()
+            threading.Thread(target=self._run, args=(seconds,), daemon=True).start()
+        while not wait([self.running], seconds).done:
+            if self.is_joining:
+                return {}
+        done, self.running = self.running, None
+        return done.result()
+
+
 class Driver:
     def __init__(self):
-        self.consumers = {}
+        self.consumers, self.polls = {}, {}
 
     def connect(self, bootstrap):
         self.settings = {"bootstrap_servers": bootstrap, "client_id": "driver"}
@@ -80,6 +121,7 @@ class Driver:
         start = arguments["from"]
         at = TopicPartition(topic, partition)
         self.consumers[consumer] = opened = self._consumer()
+        self.polls[consumer] = Polls(opened)
         opened.assign([at])
         if "offset" in start:
             opened.seek(at, start["offset"])
@@ -100,15 +142,14 @@ class Driver:
             heartbeat_interval_ms=500,
             partition_assignment_strategy=(ASSIGNORS[assignor],),
         )
+        self.polls[consumer] = Polls(joined)
         joined.subscribe(topics)
 
     def poll(self, consumer, count=1, timeout_ms=1000):
         records, end = [], time.monotonic() + timeout_ms / 1000
         while True:
             left = end - time.monotonic()
-            # A poll that gives up while the group rebalances can lose the rebalance
-            # (seen with 3.0.12 on Apache Kafka too), so none is shorter than half a second.
-            found = self.consumers[consumer].poll(timeout_ms=max(left, 0.5) * 1000)
+            found = self.polls[consumer].poll(max(left, 0.1))
             for messages in found.values():
                 for one in messages:
                     records.append(
