@@ -5,6 +5,15 @@ use serde_json::{Deserializer, Value};
 /// The values of a body in their order. The error says which one is wrong; nothing is taken then.
 pub fn values(body: &[u8]) -> Result<Vec<Value>, String> {
     let body = body.strip_prefix(&keld_config::UTF_8_MARK).unwrap_or(body);
+    of_utf_8(body).or_else(|reason| match keld_config::Text::decode(body.to_vec()) {
+        // Windows PowerShell saves UTF-16, and sends Windows-1252.
+        Ok(read) if read.text.as_bytes() != body => of_utf_8(read.text.as_bytes()),
+        Ok(_) => Err(reason),
+        Err(cause) => Err(format!("the body is no JSON: {cause}")),
+    })
+}
+
+fn of_utf_8(body: &[u8]) -> Result<Vec<Value>, String> {
     let mut values = Vec::new();
     for read in Deserializer::from_slice(body).into_iter::<Value>() {
         match read {
@@ -33,6 +42,9 @@ mod tests {
             ("", vec![]),
         ] {
             assert_eq!(values(body.as_bytes()).as_ref(), Ok(&expected), "{body}");
+        }
+        for body in [&b"\"\xfc\""[..], b"\xff\xfe\"\0\xfc\0\"\0"] {
+            assert_eq!(values(body), Ok(vec![json!("ü")]));
         }
         let error = values(b"{\"a\":1}\n{\"a\":\n").expect_err("half a value");
         assert!(error.starts_with("value 2 of the body is no JSON: "), "{error}");

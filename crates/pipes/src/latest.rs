@@ -63,11 +63,12 @@ impl Latest {
     }
 }
 
-/// A key as a text: `5`, `"5"` and `{"id":5}` are the same, as some write it so and others so.
+/// A key as a text: `5`, `5.0`, `"5"` and `{"id":5}` are the same, as some write it so and others so.
 fn name(key: &Value) -> String {
     let only = key.as_object().filter(|members| members.len() == 1);
     match only.and_then(|members| members.values().next()).unwrap_or(key) {
         Value::String(text) => text.clone(),
+        Value::Number(number) => number.to_string().trim_end_matches(".0").to_owned(),
         other => other.to_string(),
     }
 }
@@ -126,6 +127,7 @@ mod tests {
         }
         let found = |key: Value| latest.get("a", &key);
         assert_eq!(found(json!("5")), Some(json!({ "n": 1 })));
+        assert_eq!(found(json!(5.0)), Some(json!({ "n": 1 })));
         assert_eq!(found(json!({ "key": 5 })), found(json!(5)));
         assert_eq!(found(json!(6)), Some(json!({ "id": 6, "n": "long", "m": 2 })));
         assert_eq!(found(json!("12e4")), Some(json!("text")));

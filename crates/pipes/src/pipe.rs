@@ -65,6 +65,12 @@ pub enum Form {
 }
 
 impl Form {
+    /// A word as it is known, in whichever letters it was written.
+    fn spelled(self, value: &str) -> &str {
+        let Self::Word(words) = self else { return value };
+        words.iter().copied().find(|word| word.eq_ignore_ascii_case(value)).unwrap_or(value)
+    }
+
     fn check(self, value: &str) -> Result<(), String> {
         match self {
             Self::Text | Self::Secret => Ok(()),
@@ -397,7 +403,7 @@ impl Kind {
 }
 
 fn find(name: &str, kinds: &[&'static Kind], what: &str) -> Result<&'static Kind, String> {
-    let found = kinds.iter().find(|kind| kind.name == name).copied();
+    let found = kinds.iter().find(|kind| kind.name.eq_ignore_ascii_case(name)).copied();
     found.ok_or_else(|| {
         let names: Vec<&str> = kinds.iter().map(|kind| kind.name).collect();
         format!("there is no {what} {name}: {}", instead("", name, &names))
@@ -416,7 +422,7 @@ fn options(
             let names: Vec<&str> = kind.settings.iter().map(|setting| setting.name).collect();
             format!("{key} is not known: {}", instead(prefix, name, &names))
         })?;
-        let value = value.trim();
+        let value = setting.form.spelled(value.trim());
         setting.form.check(value).map_err(|reason| match setting.form {
             Form::Secret => format!("{key} {reason}"),
             _ => format!("{key}={value} {reason}"),
@@ -501,6 +507,13 @@ mod tests {
         assert_eq!(from, &["a", "b"]);
         assert_eq!(options.all("header.").collect::<Vec<_>>(), [("Authorization", "Bearer 5")]);
         assert_eq!(pipe.shown()["sink.header.Authorization"], HIDDEN);
+    }
+
+    #[test]
+    fn words_may_have_capital_letters() {
+        assert_eq!(parse("source=WEB|source.listen=a").expect("valid").kind().name, "web");
+        let forms = [Form::Word(&["true", "false"]), Form::Text];
+        assert_eq!(forms.map(|form| form.spelled("False")), ["false", "False"]);
     }
 
     #[test]

@@ -68,9 +68,8 @@ async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Resul
             return Err(Failure::usage(format!("--records {given}: no step looks into {topic}")));
         }
         let failed = |reason: String| Failure::failed(format!("{file}: {reason}"));
-        let bytes = std::fs::read(file).map_err(|error| failed(error.to_string()))?;
-        let text = keld_config::Text::of_bytes(bytes).text;
-        for line in text.lines().filter(|line| !line.is_empty()) {
+        let text = files::text(file)?;
+        for line in text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()) {
             let (key, value) = line
                 .split_once('\t')
                 .ok_or_else(|| failed(format!("there is no tab between key and value: {line}")))?;
