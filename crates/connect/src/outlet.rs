@@ -219,7 +219,10 @@ impl Outlet {
             create_topics: false,
             ..ProducerConfig::default()
         };
-        let producer = Producer::new(&self.client, config)?;
+        // Quotas go by this name: chatter uses up its own.
+        let mut own = self.client.config().clone();
+        own.client_id = format!("{}-{}", own.client_id, class.name);
+        let producer = Producer::new(&Client::lazy(self.client.env().clone(), own), config)?;
         made.producers.insert(class.name.clone(), producer.clone());
         Ok(producer)
     }

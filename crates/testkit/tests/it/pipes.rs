@@ -241,3 +241,23 @@ fn a_folder_declares_pipes_and_what_is_wrong_is_told_at_once() {
         Ok(answer) => Err(format!("{answer:?}")),
     });
 }
+
+#[test]
+fn chatter_uses_up_no_quota_but_its_own() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path());
+    let at = create(&node, "web", &["source=http", "source.listen=127.0.0.1:0"]);
+    let quota = "kafka-configs --alter --entity-type clients --entity-default --add-config producer_byte_rate=2000";
+    let mut command = Command::new(setup::keld_binary().expect("the binary"));
+    let set =
+        command.args(quota.split(' ')).args(["--bootstrap-server", &node.bootstrap()]).output();
+    assert!(set.as_ref().is_ok_and(|set| set.status.success()), "{set:?}");
+    // The quota of seven minutes: far longer than an event waits.
+    for (level, length) in [("debug", 900_000), ("error", 1), ("error", 1), ("error", 1)] {
+        let event = json!({ "level": level, "msg": "x".repeat(length) });
+        let answer = call(&at[0], "POST", "/", &event).expect("an answer");
+        assert_eq!(answer, (200, json!({ "written": 1 })), "{level}");
+    }
+    let metrics = scrape(&http(&node), "/metrics");
+    assert!(metrics.contains("keld-pipes-debug"), "the quota has not counted: {metrics}");
+}
