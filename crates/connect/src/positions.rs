@@ -9,6 +9,7 @@ use keld_client::{
     Client, ClientError, ProducerConfig, ProducerRecord, SharedLog, TransactionConfig,
     TransactionError, TransactionalProducer,
 };
+use keld_env::Env;
 use keld_pipes::Item;
 use keld_transport::timer;
 use keld_types::{PartitionIndex, TopicName, TopicPartition, TransactionalId};
@@ -24,13 +25,19 @@ const TOPIC: &str = "__keld_pipe_positions";
 /// The pause while somebody else's transaction is open.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// How long the last transaction may take to end.
+const CLOSE_MAX: Duration = Duration::from_secs(30);
+
 /// How often the end of a transaction is asked for again.
 const ENDINGS_MAX: u32 = 5;
 
 /// Writes what a source has read, with how far it is.
 #[derive(Debug)]
 pub(crate) struct Positions {
-    producer: TransactionalProducer,
+    /// There until this is dropped.
+    producer: Option<TransactionalProducer>,
+    /// Its tasks outlive the pipe.
+    env: Env,
     /// Before each key of this pipe and place.
     prefix: String,
 }
@@ -70,7 +77,7 @@ impl Positions {
             TransactionalProducer::init(client, config, TransactionConfig::new(id)).await;
         let producer = producer.map_err(|error| error.to_string())?;
         let known = read(client, &prefix).await.map_err(|error| error.to_string())?;
-        Ok((Self { producer, prefix }, known))
+        Ok((Self { producer: Some(producer), env: client.env().clone(), prefix }, known))
     }
 
     /// Writes items and positions, all or nothing. After an error the source has to begin again where it
@@ -83,7 +90,7 @@ impl Positions {
     ) -> Result<(), String> {
         let classes = flow.outlet.classes();
         let mut tally = Tally::new();
-        self.producer.begin().map_err(|error| error.to_string())?;
+        self.producer().begin().map_err(|error| error.to_string())?;
         for (number, item) in (1..).zip(items) {
             if number % TURN_EVENTS == 0 {
                 flow.outlet.turn().await;
@@ -112,20 +119,34 @@ impl Positions {
         Ok(())
     }
 
+    fn producer(&mut self) -> &mut TransactionalProducer {
+        self.producer.as_mut().expect("it is taken when this is dropped")
+    }
+
     /// The commit waits until it is written.
     async fn send(&mut self, record: ProducerRecord) -> Result<(), String> {
-        self.producer.send(record).await.map(drop).map_err(|error| error.to_string())
+        self.producer().send(record).await.map(drop).map_err(|error| error.to_string())
     }
 
     async fn commit(&mut self) -> Result<(), TransactionError> {
         let mut endings = 0;
         loop {
             endings += 1;
-            match self.producer.commit().await {
+            match self.producer().commit().await {
                 Err(TransactionError::Unanswered(_)) if endings < ENDINGS_MAX => {}
                 ended => return ended,
             }
         }
+    }
+}
+
+impl Drop for Positions {
+    /// A transaction that a paused pipe leaves open would hold up readers, and the start of other pipes.
+    fn drop(&mut self) {
+        let Some(producer) = self.producer.take() else { return };
+        // Where that fails the coordinator ends it, after a minute.
+        let close = async move { drop(producer.close(CLOSE_MAX).await) };
+        self.env.spawn.spawn("end a pipe's transaction", Box::pin(close));
     }
 }
 

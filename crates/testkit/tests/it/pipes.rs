@@ -261,3 +261,24 @@ fn chatter_uses_up_no_quota_but_its_own() {
     let metrics = scrape(&http(&node), "/metrics");
     assert!(metrics.contains("keld-pipes-debug"), "the quota has not counted: {metrics}");
 }
+
+#[test]
+fn a_paused_pipe_leaves_no_transaction_open() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path());
+    // So much that it is always within one.
+    let file = folder.path().join("long.log");
+    std::fs::write(&file, "a line\n".repeat(5_000_000)).expect("written");
+    create(&node, "lines", &["source=file", &format!("source.paths={}", file.display())]);
+    let is_open = |wanted: bool| {
+        let said = keld(&node, &["transaction", "list", "--state", "Ongoing"], "")?;
+        (said.contains("keld-pipe-lines") == wanted).then_some(()).ok_or(said)
+    };
+    keld_testkit::eventually("it writes", || is_open(true));
+    keld(&node, &["pipe", "pause", "lines"], "").expect("paused");
+    // Its coordinator would end it after a minute. Between two of them none is open, either.
+    let patience = std::time::Duration::from_secs(40);
+    keld_testkit::eventually_within("it is ended", patience, || {
+        (0..5).try_for_each(|_| is_open(false))
+    });
+}
