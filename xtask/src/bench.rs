@@ -128,7 +128,7 @@ fn build_for_profiles() -> Result<()> {
     command
         .args(["build", "--release", "--package", "keld", "--target-dir", PROFILE_TARGET])
         .env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only")
-        .env("CARGO_PROFILE_RELEASE_STRIP", "false")
+        .args(["--config", "profile.release.package.keld.strip=false"])
         .env("RUSTFLAGS", "-C force-frame-pointers=yes");
     finish(&mut command)
 }
