@@ -113,7 +113,9 @@ impl Default for Classes {
             name: name.to_owned(),
             levels: levels.iter().map(|level| (*level).to_owned()).collect(),
             acks: RequiredAcks::AllInSync,
-            durability: "replicated".to_owned(),
+            // Of chatter, too: left to the kernel it goes to the disk in bursts, behind which the syncs of
+            // critical events wait for hundreds of milliseconds.
+            durability: "fsync".to_owned(),
             replicas_min: 1,
             retention_ms: 30 * DAY_MS,
             priority: Priority::Normal,
@@ -121,7 +123,6 @@ impl Default for Classes {
         };
         Self(vec![
             Class {
-                durability: "fsync".to_owned(),
                 replicas_min: 2,
                 retention_ms: 365 * DAY_MS,
                 priority: Priority::High,
@@ -130,7 +131,6 @@ impl Default for Classes {
             class(USUAL, &["warn", "info"]),
             Class {
                 acks: RequiredAcks::Leader,
-                durability: "memory".to_owned(),
                 retention_ms: DAY_MS,
                 priority: Priority::Low,
                 overload: Overload::Sample,

@@ -151,7 +151,7 @@ impl Event {
             None if self.level.is_empty() => Level::Info.name().to_owned(),
             None => self.level.to_lowercase(),
         };
-        let mut members = Map::new();
+        let mut members = Map::with_capacity(7);
         members.insert("ts".to_owned(), time::text(self.ts_ns).into());
         members.insert("level".to_owned(), level.into());
         for (name, text) in [

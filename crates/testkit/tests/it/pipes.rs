@@ -167,7 +167,10 @@ fn chatter_is_shed_and_counted_while_critical_events_all_come() {
     let numbers: Vec<u64> =
         critical.iter().filter_map(|event| event["attrs"]["n"].as_u64()).collect();
     assert_eq!(numbers, (0..CRITICAL as u64).collect::<Vec<_>>());
-    assert_eq!(read(&node, &format!("{to}-debug"), "%o\n").len() as u64, told[0]);
+    keld_testkit::eventually("chatter, which is answered first, is shown", || {
+        let count = read(&node, &format!("{to}-debug"), "%o\n").len() as u64;
+        (count == told[0]).then_some(()).ok_or(count)
+    });
 
     // The same in the cluster's own words, changed while it runs.
     keld_testkit::eventually("the counts are told", || {
