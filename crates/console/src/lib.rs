@@ -8,6 +8,7 @@
 //! time from the threads that serve producers and consumers.
 
 mod access;
+mod aside;
 mod assets;
 mod calls;
 mod door;

@@ -11,15 +11,16 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
 use keld_cli::{Piece, Records, Refused, Tail, Wanted};
 use keld_client::Client;
 use serde_json::{Map, Value, json};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
+use crate::aside::Aside;
 use crate::calls::{quoted, takes_all};
 use crate::trouble::Trouble;
 use crate::works::Works;
@@ -31,6 +32,9 @@ const COUNT_MAX: usize = 1_000;
 /// Bytes of a key or value in a list, and of one that somebody wants to see whole.
 const BYTES: usize = 8 * 1024;
 const BYTES_MAX: usize = 64 << 20;
+
+/// A search that has looked through so much is a long one.
+const SHORT_BYTES_MAX: u64 = 64 << 20;
 
 /// Events that wait for a reader who takes his time.
 const WAITING_MAX: usize = 4;
@@ -112,7 +116,10 @@ impl Asked {
             let work = async {
                 // The semaphores are never closed.
                 let _turn = turns.acquire_owned().await.ok();
-                self.work(&client, &events).await;
+                match self.is_live {
+                    true => self.work(&client, &events).await,
+                    false => self.work_aside(&client, events).await,
+                }
             };
             // Whoever closes a page ends its search.
             tokio::select! {
@@ -129,6 +136,26 @@ impl Asked {
         (headers, body).into_response()
     }
 
+    async fn work_aside(self, client: &Client, events: mpsc::Sender<Bytes>) {
+        let (_threads, env) = match Aside::start(client.env()) {
+            Ok(started) => started,
+            Err(error) => {
+                let error = format!("cannot start a thread: {error}");
+                let trouble = Trouble::new(StatusCode::SERVICE_UNAVAILABLE, error);
+                events.send(event("trouble", None, &trouble.json())).await.ok();
+                return;
+            }
+        };
+        let client = Client::lazy(env.clone(), client.config().clone());
+        let (working, ended) = oneshot::channel::<Infallible>();
+        let work = async move {
+            self.work(&client, &events).await;
+            drop(working);
+        };
+        env.spawn.spawn_on(0, "search", Box::pin(work));
+        ended.await.ok();
+    }
+
     async fn work(self, client: &Client, events: &mpsc::Sender<Bytes>) {
         let ended = if self.is_live {
             self.follow(client, events).await
@@ -143,13 +170,18 @@ impl Asked {
         events.send(last).await.ok();
     }
 
+    /// Runs aside.
     async fn page(self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Refused> {
+        let is_search = is_search(&self.wanted);
         let mut records = Records::open(client, &self.wanted).await?;
         let missing: Vec<String> = records.missing().collect();
         let begin = json!({ "command": self.shown, "missing": missing });
         let mut is_read = events.send(event("begin", None, &begin)).await.is_ok();
         while is_read && let Some(piece) = records.next().await? {
             is_read = events.send(told(&piece)).await.is_ok();
+            if is_search && piece.bytes > SHORT_BYTES_MAX {
+                Aside::give_way(client.env()).await;
+            }
         }
         Ok(())
     }
@@ -188,6 +220,10 @@ impl Asked {
     }
 }
 
+fn is_search(wanted: &Wanted) -> bool {
+    !wanted.patterns.is_empty() || !wanted.conditions.is_empty()
+}
+
 fn told(piece: &Piece) -> Bytes {
     let data = json!({
         "records": piece.records, "looked": piece.looked, "bytes": piece.bytes, "left": piece.left,
@@ -206,7 +242,7 @@ fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
 fn shown(wanted: &Wanted, is_live: bool, told: Option<&str>) -> String {
     let mut words = vec!["keld consume".to_owned(), quoted(&wanted.topic)];
     words.extend(wanted.partition.map(|partition| format!("-p {partition}")));
-    let is_search = !wanted.patterns.is_empty() || !wanted.conditions.is_empty();
+    let is_search = is_search(wanted);
     match (is_live, &*wanted.from) {
         (true, _) => words.extend(is_search.then(|| "-F -o end".to_owned())),
         (false, "newest") => words.push(format!("--last {}", wanted.count)),

@@ -13,10 +13,10 @@ use crate::people::{People, Person, secret};
 use crate::rest::{Catalogues, Consumers};
 use crate::trouble::Trouble;
 
-/// Threads for what blocks: records are looked through there.
+/// Threads for what blocks.
 const BLOCKING_THREADS_MAX: usize = 2;
 
-/// Pages of records that are looked for at the same time, each with some answers of 8 MiB in memory.
+/// Pages of records that are looked for at the same time, each with some answers of 1 MiB in memory.
 const SEARCHES_MAX: usize = 4;
 
 /// People who watch records come.

@@ -28,8 +28,8 @@ const LANES: usize = 4;
 /// Bytes that one answer has where nothing is sought: a page needs few records of each partition.
 const LOOK_BYTES: i32 = 256 * 1024;
 
-/// The same where something is sought.
-const SEARCH_BYTES: i32 = 8 << 20;
+/// The same where something is sought: a broker's other clients wait while it sends one.
+const SEARCH_BYTES: i32 = 1 << 20;
 
 /// Bytes of a window, about: after each, people are told how far it is.
 const WINDOW_BYTES: u64 = 64 << 20;
