@@ -3,6 +3,8 @@
 //!
 //! `cargo xtask fuzz` gives other cases, and more of them, for hours.
 
+mod events;
+
 use crate::scripts::coordinator_records;
 use crate::seeded::Seeded;
 use bytes::Bytes;
