@@ -3,8 +3,15 @@
 
 use super::{Stage, ok, reassign, tool};
 use keld_testkit::{Broker, Client, ClusterPlan, NodePlan, Roles, TestCluster, Tools};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const ELECT: &str = "org.apache.kafka.tools.LeaderElectionCommand";
+
+/// One of these at a time: together they start JVMs on two processors faster than sessions allow.
+fn turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A controller and a broker of one kind, to which two brokers of the other kind come.
 fn joined(first: Broker, others: Broker) -> Stage {
@@ -52,11 +59,13 @@ fn leaders_move(mut stage: Stage) {
 
 #[test]
 fn brokers_of_keld_join_a_controller_and_a_broker_of_kafka() {
+    let _turn = turn();
     leaders_move(joined(Broker::Kafka, Broker::Keld));
 }
 
 #[test]
 fn brokers_of_kafka_join_a_controller_and_a_broker_of_keld() {
+    let _turn = turn();
     leaders_move(joined(Broker::Keld, Broker::Kafka));
 }
 
@@ -64,6 +73,7 @@ fn brokers_of_kafka_join_a_controller_and_a_broker_of_keld() {
 /// version that the older release gave it.
 #[test]
 fn a_cluster_of_older_kafka_becomes_one_of_keld_and_kafka_again() {
+    let _turn = turn();
     let nodes = vec![NodePlan::new(Broker::OlderKafka, Roles::Both); 3];
     let mut stage = Stage::start(ClusterPlan::new(nodes)).with(Client::Java);
     for broker in [Broker::Keld, Broker::OlderKafka] {
