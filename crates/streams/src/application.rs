@@ -106,7 +106,8 @@ impl Application {
         let description = topology.describe();
         let plan = Arc::new(topology.into_plan()?);
         let threads = settings.threads.max(1);
-        let runtime = OsRuntime::start(threads, 2)?;
+        // Those that write state wait for the disk half of the time.
+        let runtime = OsRuntime::start(threads, 4)?;
         let env = runtime.env();
         let prepare = {
             let (env, settings) = (env.clone(), settings.clone());

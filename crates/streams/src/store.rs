@@ -8,6 +8,7 @@
 
 mod entry;
 mod keys;
+mod merges;
 mod shelf;
 mod slots;
 
@@ -34,6 +35,14 @@ pub(crate) struct Changed {
     pub(crate) before: Option<Entry>,
     /// None where it is gone.
     pub(crate) now: Option<Entry>,
+}
+
+/// Where entries are once they are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Afterwards {
+    InMemoryToo,
+    /// Nothing is copied then, and nobody may ask the store until they are written.
+    OnDiskOnly,
 }
 
 /// What is counted beside the entries.
@@ -445,15 +454,28 @@ impl Store {
     }
 
     /// What the disk does not have yet, which counts as written from here on. Only right after a commit.
-    pub(crate) fn unsaved(&mut self) -> Option<(Drawer, Changes, [i64; 3])> {
+    pub(crate) fn unsaved(
+        &mut self,
+        afterwards: Afterwards,
+    ) -> Option<(Drawer, Changes, [i64; 3])> {
         let drawer = self.drawer.clone()?;
         debug_assert!(self.changed.is_empty(), "only what is committed goes to the disk");
+        let is_left = afterwards == Afterwards::OnDiskOnly && !self.shape.is_timed;
         let mut changes = Vec::new();
         self.slots.for_each(|key, slot| {
+            self.is_partly_out |= is_left && slot.entry.is_some();
             if !std::mem::replace(&mut slot.is_saved, true) {
-                changes.push((key.clone(), slot.entry.clone()));
+                let entry = if is_left { slot.entry.take() } else { slot.entry.clone() };
+                changes.push((key.clone(), entry));
             }
         });
+        if is_left {
+            self.slots.clear();
+            self.by_time.clear();
+            self.bytes = 0;
+        } else if afterwards == Afterwards::OnDiskOnly {
+            self.shrink();
+        }
         changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         let Counters { latest, seen, number } = self.counters;
         Some((drawer, changes, [latest, seen, i64::from(number)]))

@@ -3,7 +3,7 @@
 use super::layout::{Layout, TaskId};
 use super::{ApplicationError, Settings};
 use crate::state::{Counts, Globals, Manners, StoreId};
-use crate::store::{DiskError, OpenError, Raw, Shelf, Snapshot, Store};
+use crate::store::{Afterwards, DiskError, OpenError, Raw, Shelf, Snapshot, Store};
 use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -246,8 +246,9 @@ impl Process {
         store: &mut Store,
         topic: [u8; 16],
         offset: Offset,
+        afterwards: Afterwards,
     ) -> Result<(), DiskError> {
-        let Some((drawer, changes, counters)) = store.unsaved() else { return Ok(()) };
+        let Some((drawer, changes, counters)) = store.unsaved(afterwards) else { return Ok(()) };
         if changes.is_empty() {
             return Ok(());
         }

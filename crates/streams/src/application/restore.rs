@@ -9,7 +9,7 @@ use super::process::Process;
 use super::{ApplicationError, logs};
 use crate::plan::Topic;
 use crate::state::StoreId;
-use crate::store::{Snapshot, Store};
+use crate::store::{Afterwards, Shelf, Snapshot, Store};
 use crate::task::Task;
 use keld_client::{Client, Consumer, ConsumerRecord};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
@@ -171,20 +171,18 @@ impl Copy {
         }
         if self.process.shelf.is_some() && self.task.bytes() > self.process.bytes_a_task() {
             self.save().await?;
-            let stores = &mut self.task.state_mut().stores;
-            // What has just come counts as used the first time.
-            stores.iter_mut().for_each(|store| (0..2).for_each(|_| store.shrink()));
         }
         Ok(())
     }
 
-    /// Writes what has come to the disk.
+    /// Leaves what has come to the disk.
     async fn save(&mut self) -> Result<(), ApplicationError> {
         let positions = self.consumer.next_offsets();
         for (partition, Followed { store, topic }) in &self.followed {
             let Some(position) = positions.get(partition) else { continue };
             let store = self.task.state_mut().store_mut(*store);
-            let saved = self.process.save(store, *topic, position.offset).await;
+            let saved =
+                self.process.save(store, *topic, position.offset, Afterwards::OnDiskOnly).await;
             saved.map_err(|error| ApplicationError::Directory(error.to_string()))?;
         }
         Ok(())
@@ -251,6 +249,7 @@ impl Copy {
             .map(|(partition, followed)| (followed.store, (followed.topic, ends[partition])));
         let logs = logs.collect();
         let mut unread = ends.clone();
+        let _held = self.process.shelf.as_ref().map(Shelf::hold_merges);
         loop {
             logs::keep_unread(&mut unread, &self.consumer);
             if unread.is_empty() {

@@ -14,6 +14,7 @@
 
 use super::entry::{Entry, Kind};
 use super::keys::Raw;
+use super::merges::{Hold, Merges};
 use fjall::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 use fjall::{Database, KeyspaceCreateOptions};
 use keld_env::Disk;
@@ -99,6 +100,7 @@ impl Horizons {
 pub(crate) struct Shelf {
     database: Database,
     horizons: Arc<Horizons>,
+    merges: Arc<Merges>,
     path: PathBuf,
 }
 
@@ -131,11 +133,12 @@ impl Shelf {
 
     fn try_open(path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
         let horizons: Arc<Horizons> = Arc::default();
-        let of_filters = Arc::clone(&horizons);
+        let merges: Arc<Merges> = Arc::default();
+        let of_filters = (Arc::clone(&horizons), Arc::clone(&merges));
         let open = || {
             let filters = move |name: &str| -> Option<Arc<dyn Factory>> {
-                let (name, horizons) = (name.to_owned(), Arc::clone(&of_filters));
-                Some(Arc::new(Sieve { name, horizons }))
+                let (horizons, merges) = of_filters.clone();
+                Some(Arc::new(Sieve { name: name.to_owned(), horizons, merges }))
             };
             Database::builder(path)
                 .cache_size(cache_bytes)
@@ -146,11 +149,16 @@ impl Shelf {
         // Damage in some places makes it panic.
         let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
         match opened {
-            Ok(Ok(database)) => Ok(Self { database, horizons, path: path.to_owned() }),
+            Ok(Ok(database)) => Ok(Self { database, horizons, merges, path: path.to_owned() }),
             Ok(Err(fjall::Error::Locked)) => Err(OpenError::Taken),
             Ok(Err(error)) => Err(OpenError::Disk(unreadable(error))),
             Err(_) => Err(OpenError::Disk(unreadable("it is damaged"))),
         }
+    }
+
+    /// Has merges of files wait.
+    pub(crate) fn hold_merges(&self) -> Hold {
+        self.merges.hold()
     }
 
     /// A store's drawer, made if it is missing.
@@ -161,7 +169,12 @@ impl Shelf {
             Arc::clone(&horizons.entry(name.to_owned()).or_insert_with(new).1)
         };
         let keyspace = self.database.keyspace(name, KeyspaceCreateOptions::default);
-        Ok(Drawer { keyspace: keyspace.map_err(unwritable)?, kind, horizon })
+        Ok(Drawer {
+            keyspace: keyspace.map_err(unwritable)?,
+            kind,
+            horizon,
+            merges: Arc::clone(&self.merges),
+        })
     }
 
     /// The same without anything in it; nobody else may have it.
@@ -182,6 +195,7 @@ pub(crate) struct Drawer {
     keyspace: fjall::Keyspace,
     kind: Kind,
     horizon: Arc<AtomicI64>,
+    merges: Arc<Merges>,
 }
 
 impl fmt::Debug for Drawer {
@@ -236,6 +250,7 @@ impl Drawer {
         changes: &[(Raw, Option<Entry>)],
         snapshot: &Snapshot,
     ) -> Result<(), DiskError> {
+        self.merges.note_files(self.keyspace.l0_table_count());
         let mut writing = self.keyspace.start_ingestion().map_err(unwritable)?;
         writing.write(SNAPSHOT, snapshot.encode()).map_err(unwritable)?;
         let mut bytes = Vec::new();
@@ -273,6 +288,7 @@ fn entry_of(bytes: &[u8]) -> Result<Entry, DiskError> {
 struct Sieve {
     name: String,
     horizons: Arc<Horizons>,
+    merges: Arc<Merges>,
 }
 
 impl Factory for Sieve {
@@ -286,12 +302,17 @@ impl Factory for Sieve {
             .lock()
             .get(&self.name)
             .map(|(kind, horizon)| (*kind, horizon.load(Ordering::Relaxed)));
-        Box::new(Pass(known))
+        Box::new(Pass { known, to_ask: Some(Arc::clone(&self.merges)) })
     }
 }
 
-/// The kind of a store and its horizon, as far as they are known.
-struct Pass(Option<(Kind, i64)>);
+/// One merge.
+struct Pass {
+    /// The kind of its store and its horizon, as far as they are known.
+    known: Option<(Kind, i64)>,
+    /// At the first item: before that the embedded store holds locks that writers need.
+    to_ask: Option<Arc<Merges>>,
+}
 
 impl CompactionFilter for Pass {
     fn filter_item(
@@ -299,7 +320,10 @@ impl CompactionFilter for Pass {
         item: ItemAccessor<'_>,
         _: &Context,
     ) -> Result<Verdict, fjall::LsmError> {
-        let Some((kind, horizon)) = self.0 else { return Ok(Verdict::Keep) };
+        if let Some(merges) = self.to_ask.take() {
+            merges.wait();
+        }
+        let Some((kind, horizon)) = self.known else { return Ok(Verdict::Keep) };
         let Some(key) = item.key().strip_prefix(&[ENTRY]) else { return Ok(Verdict::Keep) };
         let time = match kind {
             Kind::Keys { kept: None } | Kind::Buffer => None,

@@ -94,6 +94,13 @@ impl Slots {
         }
     }
 
+    pub(super) fn clear(&mut self) {
+        match self {
+            Self::Hashed(slots) => slots.clear(),
+            Self::Sorted(slots) => slots.clear(),
+        }
+    }
+
     pub(super) fn retain(&mut self, keep: impl FnMut(&Raw, &mut Slot) -> bool) {
         match self {
             Self::Hashed(slots) => {

@@ -122,7 +122,9 @@ impl Compared {
     }
 
     fn save(&mut self, offset: i64) {
-        let (drawer, changes, counters) = self.store.unsaved().expect("it has a drawer");
+        let afterwards =
+            if offset % 3 == 0 { Afterwards::OnDiskOnly } else { Afterwards::InMemoryToo };
+        let (drawer, changes, counters) = self.store.unsaved(afterwards).expect("it has a drawer");
         let snapshot = Snapshot { offset, counters, ..Snapshot::default() };
         drawer.write(&changes, &snapshot).expect("written");
     }

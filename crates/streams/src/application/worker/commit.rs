@@ -6,6 +6,7 @@ use crate::application::layout::{Layout, TaskId};
 use crate::application::process::Report;
 use crate::plan::Topic;
 use crate::state::Written;
+use crate::store::Afterwards;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use keld_client::{
@@ -258,7 +259,8 @@ impl Worker {
                 } else {
                     *next
                 };
-                let saved = self.process.save(task.state_mut().store_mut(*id), *topic, offset);
+                let store = task.state_mut().store_mut(*id);
+                let saved = self.process.save(store, *topic, offset, Afterwards::InMemoryToo);
                 saved.await.map_err(|error| {
                     Trouble::Over(ApplicationError::Directory(error.to_string()))
                 })?;
