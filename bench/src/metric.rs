@@ -78,6 +78,7 @@ pub(crate) const METRICS: &[Metric] = &[
     lower("groups_ms", "groups ms", 0),
     lower("page_kb", "largest answers of a page, KB", 0),
     lower("seconds", "s", 3),
+    lower("again_s", "started again with its files s", 3),
     lower("start_s", "start, empty, to the first acknowledgement s", 3),
     lower("seconds_until_led", "s until all have leaders", 3),
     lower("create_s", "partitions made and led s", 3),

@@ -32,8 +32,8 @@ pub(crate) const EVENTS: Scenario = Scenario {
     id: "events",
     title: "Events: critical ones among chatter, and sources beside Debezium and rsyslog",
     about: "Everything is written to one node of Keld, and shares this machine. \
-            Chatter: eight senders of `info` events, of which none is left out, find out how many a second are written; \
-            then 48 offer three times as many `debug` events, in \
+            Chatter: 48 senders of `info` events, of which none is left out, find out how many a second are written; \
+            then they offer three times as many `debug` events, in \
             bodies of 500, while 100 `error` events a second come from eight others, each timed from when it was due until it was answered, \
             which is after it is on the disk. A run in which an answered event is missing, or in which the counters do not add up \
             to what was sent, fails. \
@@ -278,7 +278,7 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
     matter(&mut Connection::open(at)?)?;
     crowd(at, 1, "info", Duration::ZERO, wait(1))?;
     let (first, ()) = crowd(at, 1, "debug", Duration::ZERO, wait(1))?;
-    let (alone, ()) = crowd(at, 8, "info", Duration::ZERO, wait(seconds.div_ceil(3)))?;
+    let (alone, ()) = crowd(at, CHATTERERS, "info", Duration::ZERO, wait(seconds.div_ceil(3)))?;
     let taken_s = alone.written as f64 / seconds.div_ceil(3) as f64;
     let apart =
         Duration::from_secs_f64(f64::from(CHATTERERS) * BODY_EVENTS as f64 / (3.0 * taken_s));
@@ -286,8 +286,11 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
     let mut client = Client::connect(node.address())?;
     let missing = (seconds * CRITICAL + 1).saturating_sub(end(&mut client, "events-critical"));
     ensure!(offered.sent == offered.written + offered.left_out, "the counters do not add up");
+    // Chatter is answered before it is shown.
+    let written = first.written + offered.written;
+    client.wait_for_end("events-debug", i64::try_from(written)?, Duration::from_secs(10))?;
     let kept = end(&mut client, "events-debug");
-    ensure!(kept == first.written + offered.written, "the topic has {kept} events of chatter");
+    ensure!(kept == written, "the topic has {kept} events of chatter");
     let mut figures = Figures::new();
     for (name, part) in [("p50_ms", 0.5), ("p99_ms", 0.99), ("max_ms", 1.0)] {
         figures.insert(name.to_owned(), times.value_at_quantile(part) as f64 / 1e3);

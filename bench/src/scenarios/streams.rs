@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use crate::admin::Admin;
 use crate::arena::{Arena, run_client};
 use crate::metric::Figures;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
@@ -23,7 +24,8 @@ pub(crate) const STREAMS: Scenario = Scenario {
             Join: each record of 100 bytes is completed from a table of 10,000 rows. \
             Restored: the last 100 bytes of each of 400,000 keys are brought back from the cluster, the disk having been lost; \
             seconds from the start of the process until all partitions are worked on. \
-            Large state restored: the same with 5,000,000 values of 1,000 bytes, which are 5 GB. \
+            Large state restored: the same with 5,000,000 values of 1,000 bytes, which are 5 GB, written straight into the changelog; \
+            then the process is stopped, and started again with its files. \
             Taken over: a process with all partitions dies, and another begins a moment later; \
             seconds from its start until all partitions are worked on, each side with its own default of `session.timeout.ms`.",
     cases,
@@ -34,6 +36,7 @@ const PAIR: [Comparison; 1] =
 
 const WORK: &[&str] = &["records_s", "client_us_record", "client_peak_rss_mb", "cpu_us_record"];
 const RESTORE: &[&str] = &["seconds", "client_peak_rss_mb"];
+const LARGE: &[&str] = &["seconds", "client_peak_rss_mb", "again_s"];
 
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: u64 = 100;
@@ -52,23 +55,23 @@ fn cases(plan: Plan) -> Vec<Case> {
             .takes(14)
             .memory(256 << 20)
     };
-    let restored = |keys: u64, value_bytes: u64| {
-        let keys = plan.amount(keys);
-        move |arena: &mut Arena, subject| restore(arena, subject, keys, value_bytes)
-    };
+    let (few, many) = (plan.amount(400_000), plan.amount(5_000_000));
     vec![
         work("word count", Task::Words, 250_000),
         work("windowed count", Task::Minutes, 2_000_000),
         work("stream-table join", Task::Join, 2_000_000),
-        case("restored", false, &PAIR, RESTORE, restored(400_000, 100))
+        case("restored", false, &PAIR, RESTORE, move |arena, subject| restore(arena, subject, few))
             .goal("seconds", 0.2)
             .rounds_at_most(1)
             .takes(25)
             .memory(256 << 20),
-        case("large state restored", false, &PAIR, RESTORE, restored(5_000_000, 1_000))
-            .goal("seconds", 0.2)
-            .rounds_at_most(1)
-            .takes(600),
+        case("large state restored", false, &PAIR, LARGE, move |arena, subject| {
+            restore_large(arena, subject, many)
+        })
+        .goal("seconds", 0.2)
+        .rounds_at_most(3)
+        .takes(90)
+        .memory(6 << 30),
         case("taken over", false, &PAIR, RESTORE, take_over)
             .goal("seconds", 0.5)
             .rounds_at_most(1)
@@ -150,14 +153,9 @@ fn work(arena: &mut Arena, subject: Subject, task: Task, records: u64) -> anyhow
     arena.measure(subject, command)
 }
 
-fn restore(
-    arena: &mut Arena,
-    subject: Subject,
-    keys: u64,
-    value_bytes: u64,
-) -> anyhow::Result<Figures> {
+fn restore(arena: &mut Arena, subject: Subject, keys: u64) -> anyhow::Result<Figures> {
     let input = arena.fresh_topic(subject, PARTITIONS, &[])?;
-    fill_with(arena, &input, (keys, keys), value_bytes)?;
+    fill(arena, &input, keys, keys)?;
     let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
     let directory = folder.path().join("state");
     let job = Job::new(arena, subject, Task::Last, (&input, &input), &directory)?;
@@ -166,6 +164,28 @@ fn restore(
     fill(arena, &input, SIGNS, SIGNS)?;
     let command = job.command(arena, subject, SIGNS)?;
     arena.measure(subject, command)
+}
+
+/// Both libraries have the same records in a changelog, and would take minutes to write them.
+fn restore_large(arena: &mut Arena, subject: Subject, keys: u64) -> anyhow::Result<Figures> {
+    let input = arena.fresh_topic(subject, PARTITIONS, &[])?;
+    let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
+    let job = Job::new(arena, subject, Task::Last, (&input, &input), folder.path())?;
+    let changelog = format!("{}-{}-changelog", job.application, Task::Last.name());
+    // Each key is there once: the cleaner would only take the machine.
+    let options = [("cleanup.policy", "compact"), ("min.compaction.lag.ms", "86400000")];
+    let options = [subject.topic_options(), &options].concat();
+    Admin::connect(arena.address(subject)?)?.create_topic(&changelog, PARTITIONS, 1, &options)?;
+    fill_with(arena, &changelog, (keys, keys), 1_000)?;
+    rustix::fs::sync();
+    let mut start = || {
+        fill(arena, &input, SIGNS, SIGNS)?;
+        let command = job.command(arena, subject, SIGNS)?;
+        arena.measure(subject, command)
+    };
+    let mut figures = start()?;
+    figures.extend(start()?.remove("seconds").map(|seconds| ("again_s".to_owned(), seconds)));
+    Ok(figures)
 }
 
 fn take_over(arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {

@@ -28,6 +28,10 @@ pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
     let (mut quiet, mut beside) = (0.0, 0.0);
     let (mut searches, mut searching, mut first_hit) = (0, Duration::ZERO, Duration::ZERO);
     for is_searched in [false, true, true, false] {
+        if is_searched && searches == 0 {
+            // The machine may have taken pages back while the topic was written.
+            (0..2).try_for_each(|_| visitor.search(SEARCHED, NEEDLE, |_| ()))?;
+        }
         let mut producer = arena.tools().raw("produce", server.address(), WRITTEN)?;
         producer.args(["--rate", "1000", "--seconds", "5", "--depth", "5", "--acks", "-1"]);
         let mut producer = Beside::start(producer)?;

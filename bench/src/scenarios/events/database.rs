@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use keld_env::os::free_port;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::Beside;
@@ -25,6 +26,17 @@ pub(super) struct Database {
     programs: PathBuf,
     folder: TempDir,
     port: u16,
+}
+
+impl Drop for Database {
+    /// It waits for its own processes then, so that their time is not taken for that of strangers.
+    fn drop(&mut self) {
+        if let Some(Beside(server)) = &mut self.server
+            && kill_process(Pid::from_child(server), Signal::QUIT).is_ok()
+        {
+            let _reaped = server.wait();
+        }
+    }
 }
 
 impl Database {
