@@ -24,7 +24,8 @@ pub(crate) const CONSOLE: Scenario = Scenario {
             what a page fills in afterwards is not waited for. The table has the slowest of nine pages and the largest answers. \
             The 100,000 topics have one partition each. \
             Search: 10 GB in the page cache, four partitions, records of 1,024 bytes, one hit in each 100 MB, the newest first; \
-            a producer sends 1,000 records a second with acks=all to another topic, for five seconds each: alone, twice beside searches, alone. \
+            a producer sends 1,000 records a second with acks=all to another topic, in windows of three seconds, \
+            five beside searches and five alone in turns, of which the medians count. \
             Memory: a node of 20 topics, before any page is opened, and after the overview has been brought up to date for 15 seconds.",
     cases,
 };

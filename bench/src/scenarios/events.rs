@@ -32,8 +32,8 @@ pub(crate) const EVENTS: Scenario = Scenario {
     id: "events",
     title: "Events: critical ones among chatter, and sources beside Debezium and rsyslog",
     about: "Everything is written to one node of Keld, and shares this machine. \
-            Chatter: 48 senders of `info` events, of which none is left out, find out how many a second are written; \
-            then they offer three times as many `debug` events, in \
+            Chatter: six senders find out how many `debug` or `info` events a second are written at most; \
+            then 48 offer three times as many `debug` events, in \
             bodies of 500, while 100 `error` events a second come from eight others, each timed from when it was due until it was answered, \
             which is after it is on the disk. A run in which an answered event is missing, or in which the counters do not add up \
             to what was sent, fails. \
@@ -277,9 +277,9 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
     // The topics are made with the first events.
     matter(&mut Connection::open(at)?)?;
     crowd(at, 1, "info", Duration::ZERO, wait(1))?;
-    let (first, ()) = crowd(at, 1, "debug", Duration::ZERO, wait(1))?;
-    let (alone, ()) = crowd(at, CHATTERERS, "info", Duration::ZERO, wait(seconds.div_ceil(3)))?;
-    let taken_s = alone.written as f64 / seconds.div_ceil(3) as f64;
+    let (first, ()) = crowd(at, 6, "debug", Duration::ZERO, wait(seconds.div_ceil(3)))?;
+    let (alone, ()) = crowd(at, 6, "info", Duration::ZERO, wait(seconds.div_ceil(3)))?;
+    let taken_s = alone.written.max(first.written) as f64 / seconds.div_ceil(3) as f64;
     let apart =
         Duration::from_secs_f64(f64::from(CHATTERERS) * BODY_EVENTS as f64 / (3.0 * taken_s));
     let (offered, times) = crowd(at, CHATTERERS, "debug", apart, || times(at, seconds))?;

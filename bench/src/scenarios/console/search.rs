@@ -17,6 +17,9 @@ const SEARCHED: &str = "searched";
 const WRITTEN: &str = "written";
 const NEEDLE: &str = "needle-in-the-hay";
 
+/// Of each kind; the middle one counts, as one stall of the disk decides a window's p99.
+const WINDOWS: usize = 5;
+
 /// From one hit to the next, and from the last to the end.
 const APART_BYTES: u64 = 100_000_000;
 
@@ -25,15 +28,13 @@ pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
     let hits = bytes / APART_BYTES;
     fill(arena, &server, hits)?;
     let visitor = Visitor::enter(http)?;
-    let (mut quiet, mut beside) = (0.0, 0.0);
+    let (mut quiet, mut beside) = (Vec::new(), Vec::new());
     let (mut searches, mut searching, mut first_hit) = (0, Duration::ZERO, Duration::ZERO);
-    for is_searched in [false, true, true, false] {
-        if is_searched && searches == 0 {
-            // The machine may have taken pages back while the topic was written.
-            (0..2).try_for_each(|_| visitor.search(SEARCHED, NEEDLE, |_| ()))?;
-        }
+    // The machine may have taken pages back while the topic was written.
+    (0..2).try_for_each(|_| visitor.search(SEARCHED, NEEDLE, |_| ()))?;
+    for is_searched in [true, false].repeat(WINDOWS) {
         let mut producer = arena.tools().raw("produce", server.address(), WRITTEN)?;
-        producer.args(["--rate", "1000", "--seconds", "5", "--depth", "5", "--acks", "-1"]);
+        producer.args(["--rate", "1000", "--seconds", "3", "--depth", "5", "--acks", "-1"]);
         let mut producer = Beside::start(producer)?;
         while is_searched && producer.is_running()? {
             let (began, mut found) = (now(), 0);
@@ -48,8 +49,12 @@ pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
             searching += began.elapsed();
         }
         let p99 = *producer.finish()?.get("p99_ms").context("no p99")?;
-        *if is_searched { &mut beside } else { &mut quiet } += p99 / 2.0;
+        if is_searched { beside.push(p99) } else { quiet.push(p99) }
     }
+    let [quiet, beside] = [quiet, beside].map(|mut all| {
+        all.sort_by(f64::total_cmp);
+        all[WINDOWS / 2]
+    });
     let figures = [
         ("mb_s", (searches * bytes) as f64 / 1e6 / searching.as_secs_f64()),
         ("first_hit_ms", first_hit.as_secs_f64() * 1e3),
