@@ -7,8 +7,7 @@
 use serde_json::{Map, Value};
 
 use crate::item::Item;
-use crate::level::Level;
-use crate::syslog::SEVERITIES;
+use crate::level::{Level, SEVERITIES};
 use crate::time;
 
 /// See the module's documentation. Texts are empty where nothing was said.

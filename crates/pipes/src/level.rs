@@ -30,6 +30,10 @@ const NAMES: [(Level, &[&str]); 6] = [
     (Level::Trace, &["trace", "finest", "verbose", "notset"]),
 ];
 
+/// Those of syslog, by number.
+pub(crate) const SEVERITIES: [&str; 8] =
+    ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
+
 impl Level {
     /// The name that events have it by.
     pub const fn name(self) -> &'static str {

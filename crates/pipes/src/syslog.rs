@@ -10,6 +10,7 @@ use keld_config::Text;
 use serde_json::{Map, Value};
 
 use crate::event::Event;
+use crate::level::SEVERITIES;
 use crate::line::program;
 use crate::time;
 
@@ -17,8 +18,6 @@ use crate::time;
 pub const MESSAGE_BYTES_MAX: usize = 512 * 1024;
 
 /// By number.
-pub(crate) const SEVERITIES: [&str; 8] =
-    ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
 const FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
     "ftp", "ntp", "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4",
