@@ -28,7 +28,9 @@ pub(crate) fn cargo(arguments: &[&str]) -> Result<()> {
 pub(crate) fn finish(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("start {command:?}"))?;
     if !status.success() {
-        bail!("{command:?} ended with {status}");
+        let arguments: Vec<_> = command.get_args().collect();
+        let program = command.get_program();
+        bail!("{program:?} {arguments:?} ended with {status}");
     }
     Ok(())
 }
