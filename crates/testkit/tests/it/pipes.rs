@@ -121,7 +121,7 @@ fn values(node: &TestNode, topic: &str) -> Vec<Value> {
 
 /// Senders of chatter, and how much each sends.
 const CHATTERERS: usize = 4;
-const BODIES: usize = 30;
+const BODIES: usize = 15;
 const BODY_EVENTS: usize = 400;
 const CRITICAL: usize = 200;
 
@@ -134,8 +134,9 @@ fn chatter_is_shed_and_counted_while_critical_events_all_come() {
     let template = format!("to={to}-{{class}}");
     let at = create(&node, &to, &[&settings[..], &[&template]].concat());
     let post = |body: &Value| call(&at[0], "POST", "/", body).expect("an answer");
+    // Even a sample of one body has no room, however the senders meet.
     let chatter: Vec<Value> = (0..BODY_EVENTS)
-        .map(|number| json!({ "level": "debug", "msg": "x".repeat(100), "n": number }))
+        .map(|number| json!({ "level": "debug", "msg": "x".repeat(700), "n": number }))
         .collect();
     let chatter = Value::from(chatter);
     let told = thread::scope(|scope| {
