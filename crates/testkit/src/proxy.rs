@@ -240,11 +240,8 @@ impl Proxy {
                 }
                 let (network, target) = (network.clone(), target.load(Ordering::Acquire));
                 thread::spawn(move || {
-                    // A node that does not listen ends the connection, which is all one can tell.
-                    if let Some(reached) = reach(target) {
-                        let source = network.source_of(peer, port);
-                        let _ = network.carry(source, node, made, reached);
-                    }
+                    let Some(reached) = reach(target) else { return turn_away(&made) };
+                    let _ = network.carry(network.source_of(peer, port), node, made, reached);
                 });
             }
         });
@@ -268,6 +265,13 @@ impl Drop for Proxy {
         // Wakes the thread that accepts; when nobody listens any more, it has ended.
         let _ = TcpStream::connect(("127.0.0.1", self.port));
     }
+}
+
+/// For a node that does not listen. A socket that is closed with a request unread is reset; a plain end
+/// before any answer is what clients take for a broker that wants TLS, and give up.
+fn turn_away(made: &TcpStream) {
+    // Who sends nothing, or has gone, needs no reset.
+    let _ = made.set_read_timeout(Some(Duration::from_secs(5))).and_then(|()| made.peek(&mut [0]));
 }
 
 /// A connection to a node; `None` when nobody listens there. Where nobody does, the system may give

@@ -32,7 +32,7 @@ type load struct {
 }
 
 func startLoad(bootstrap string, c *wire.Command) (*load, error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(time.Minute))
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(time.Minute), kgo.AlwaysRetryEOF())
 	if err != nil {
 		return nil, err
 	}

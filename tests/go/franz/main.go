@@ -41,6 +41,10 @@ func main() {
 }
 
 func (d *driver) options(extra ...kgo.Opt) []kgo.Opt {
+	if len(d.protected) == 0 {
+		// A broker that is killed before its first answer is none that wants TLS or a login.
+		extra = append(extra, kgo.AlwaysRetryEOF())
+	}
 	return append([]kgo.Opt{kgo.SeedBrokers(strings.Split(d.bootstrap, ",")...), kgo.ClientID("driver"), kgo.RetryTimeout(20 * time.Second), kgo.MetadataMinAge(50 * time.Millisecond)}, append(extra, d.protected...)...)
 }
 

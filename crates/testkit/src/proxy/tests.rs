@@ -75,3 +75,13 @@ fn connections_are_reset() {
         left => Err(left),
     });
 }
+
+#[test]
+fn who_asks_a_node_that_does_not_run_is_reset() {
+    let proxy = Proxy::listen(&Network::default(), 2).unwrap();
+    let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
+    stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    assert_eq!(exchange(&mut stream).unwrap_err().kind(), ErrorKind::ConnectionReset);
+}
