@@ -125,6 +125,11 @@ pub trait Stream: Send + Debug {
         length: usize,
     ) -> Poll<io::Result<usize>>;
 
+    /// Leaves its worker, for whichever polls it next. After an error it is closed.
+    fn leave_worker(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The number of its descriptor, where the system gives them out: always the lowest that is free.
     fn descriptor_number(&self) -> Option<usize> {
         None

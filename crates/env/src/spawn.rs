@@ -14,6 +14,11 @@ pub trait Spawn: Send + Sync + Debug {
     /// How many worker threads tasks are spread over (1 in the simulator).
     fn workers(&self) -> usize;
 
+    /// Which of them the caller runs on; none on other threads, and in the simulator.
+    fn worker(&self) -> Option<usize> {
+        None
+    }
+
     /// Runs a task on the caller's worker thread (on worker 0 when the caller is not on one).
     fn spawn(&self, name: &'static str, task: BoxFuture<()>);
 

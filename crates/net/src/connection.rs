@@ -1,4 +1,4 @@
-//! One connection: read, handle, answer in order, on one task of one worker.
+//! One connection: read, handle, answer in order, on one task at a time.
 //!
 //! ```text
 //! socket -> Receive -> handler -> in flight (in order) -> Output -> socket
@@ -16,6 +16,7 @@ use crate::phase::{Phase, Phases};
 use crate::quiet::{Quiet, QuietConnections};
 use crate::session::Session;
 use crate::stats::ServerStats;
+use crate::visit::Visit;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use keld_env::{BoxFuture, Clock, ColdReads, Monotonic, Stream};
@@ -30,6 +31,8 @@ use std::time::Duration;
 
 /// The API key of Produce, the one request that may follow unanswered ones of its kind.
 const PRODUCE: i16 = 0;
+/// That of Fetch, the one request for which a connection moves to another worker.
+const FETCH: i16 = 1;
 /// Requests handled before other connections of the worker get their turn.
 const TURN_REQUESTS: usize = 64;
 /// Produce requests handed on together are at most about this long; they lie in the read buffer.
@@ -76,6 +79,7 @@ pub(crate) struct Connection {
     /// Produce requests taken together, and their answers; empty between turns.
     group: Vec<Bytes>,
     answers: Vec<Answer>,
+    visit: Visit,
 }
 
 /// How the peer gets on with what it sends or takes.
@@ -111,6 +115,7 @@ pub(crate) struct Parts {
     /// What was read before it is served.
     pub(crate) receive: Receive,
     pub(crate) account: Account,
+    pub(crate) visit: Visit,
 }
 
 /// `Open -> Draining -> (gone)`: while draining nothing more is read, what is in flight is answered.
@@ -120,8 +125,15 @@ enum State {
     Draining,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Kind {
+    Produce,
+    Fetch,
+    Other,
+}
+
 struct InFlight {
-    is_produce: bool,
+    kind: Kind,
     /// Of the requests taken together, with the last of them.
     bytes: usize,
     outcome: Waiting,
@@ -132,9 +144,11 @@ enum Waiting {
     Pending(BoxFuture<Outcome>),
 }
 
-/// Why a connection ended.
+/// Why a connection's task ended.
 #[derive(Debug)]
 pub(crate) enum Ended {
+    /// It goes on at another worker.
+    Moves,
     /// The server gave up waiting for it.
     Aborted,
     /// The peer closed, a limit was reached, or the server stops.
@@ -148,7 +162,7 @@ pub(crate) enum Ended {
 impl Connection {
     pub(crate) fn new(parts: Parts) -> Self {
         let Parts { stream, session, handler, limits, clock, stats, phases, .. } = parts;
-        let Parts { quiet, cold, receive, account, .. } = parts;
+        let Parts { quiet, cold, receive, account, visit, .. } = parts;
         let now = clock.monotonic();
         let idle_timer = clock.sleep_until(now + limits.idle.min(QUIET));
         Self {
@@ -177,15 +191,17 @@ impl Connection {
             counts: Counts::default(),
             group: Vec::new(),
             answers: Vec::new(),
+            visit,
         }
     }
 
-    /// Serves until the connection ends.
-    pub(crate) async fn run(mut self) {
+    /// Serves until the connection ends, or is to go on at the worker that is returned.
+    pub(crate) async fn run(&mut self) -> Option<usize> {
         let ended = std::future::poll_fn(|context| self.poll(context)).await;
         let (peer, listener) = (self.session.peer, &self.session.listener);
         match ended {
-            Ended::Aborted => return,
+            Ended::Moves => return Some(self.visit.worker()),
+            Ended::Aborted => return None,
             Ended::Closed(why) => tracing::debug!(%peer, %listener, why, "connection closed"),
             Ended::Invalid(error) => {
                 tracing::warn!(%peer, %listener, error, "unexpected bytes; closing connection");
@@ -197,6 +213,7 @@ impl Connection {
             false => self.stream.poll_shutdown(context),
         };
         std::future::poll_fn(shutdown).await.ok();
+        None
     }
 
     /// Looks whether the server aborts; from now on a change wakes this task.
@@ -308,6 +325,9 @@ impl Connection {
                 Taken::MustWait => return Poll::Pending,
                 Taken::NeedsBytes | Taken::Handled(_) => {}
             }
+            if self.in_flight.is_empty() && !is_blocked && self.visit.moves() {
+                return Poll::Ready(self.leave_worker());
+            }
             let (buffer, limit) = match self.account.poll_room(&mut self.receive, context) {
                 Poll::Ready(room) => room,
                 Poll::Pending => return Poll::Pending,
@@ -334,6 +354,13 @@ impl Connection {
         }
     }
 
+    /// Gives up all that belongs to this worker.
+    #[cold]
+    fn leave_worker(&mut self) -> Ended {
+        self.idle_timer = self.clock.sleep_until(self.last_activity + self.limits.idle.min(QUIET));
+        self.stream.leave_worker().map_or_else(Ended::Failed, |()| Ended::Moves)
+    }
+
     /// Sends what is answered already, as far as it goes at once, before the end.
     fn last_words(&mut self, context: &mut Context<'_>, ended: Ended) -> Poll<Ended> {
         match self.output.poll_send(&mut *self.stream, context) {
@@ -346,20 +373,28 @@ impl Connection {
     fn settle(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         while let Some(front) = self.in_flight.front_mut() {
             if let Waiting::Pending(future) = &mut front.outcome {
-                match Pin::new(future).poll(context) {
+                let waker = match front.kind {
+                    Kind::Fetch => self.visit.waker(context.waker()),
+                    Kind::Produce | Kind::Other => context.waker(),
+                };
+                match Pin::new(future).poll(&mut Context::from_waker(waker)) {
                     Poll::Ready(outcome) => front.outcome = Waiting::Done(outcome),
                     Poll::Pending => return Ok(()),
                 }
             }
-            let Some(InFlight { is_produce, bytes, outcome: Waiting::Done(outcome) }) =
+            let Some(InFlight { kind, bytes, outcome: Waiting::Done(outcome) }) =
                 self.in_flight.pop_front()
             else {
                 return Ok(());
             };
-            self.others_in_flight -= usize::from(!is_produce);
+            self.others_in_flight -= usize::from(kind != Kind::Produce);
             self.account.free(bytes);
             match outcome {
                 Outcome::Reply(frame) => {
+                    if kind == Kind::Fetch {
+                        let waited = self.clock.monotonic().saturating_sub(self.last_activity);
+                        self.visit.answered(frame.length(), waited);
+                    }
                     self.counts.sent_bytes += frame.length() as u64 + 4;
                     self.output.push(frame)?;
                 }
@@ -385,10 +420,10 @@ impl Connection {
             Outcome::Nothing
         });
         self.others_in_flight += 1;
-        for (is_produce, outcome) in
-            [(false, Waiting::Pending(pause)), (true, Waiting::Done(outcome))]
+        for (kind, outcome) in
+            [(Kind::Other, Waiting::Pending(pause)), (Kind::Produce, Waiting::Done(outcome))]
         {
-            self.in_flight.push_front(InFlight { is_produce, bytes: 0, outcome });
+            self.in_flight.push_front(InFlight { kind, bytes: 0, outcome });
         }
     }
 
@@ -416,7 +451,8 @@ impl Connection {
         let answer = self.handler.handle(&mut self.session, frame);
         self.others_in_flight += 1;
         let outcome = Waiting::of(answer);
-        self.in_flight.push_back(InFlight { is_produce: false, bytes: 0, outcome });
+        let kind = if key == Some(FETCH) { Kind::Fetch } else { Kind::Other };
+        self.in_flight.push_back(InFlight { kind, bytes: 0, outcome });
         Ok(Taken::Handled(1))
     }
 
@@ -439,7 +475,7 @@ impl Connection {
         // A handler that ended early leaves some.
         self.group.clear();
         self.in_flight.extend(self.answers.drain(..).map(|answer| InFlight {
-            is_produce: true,
+            kind: Kind::Produce,
             bytes: 0,
             outcome: Waiting::of(answer),
         }));

@@ -2,7 +2,7 @@
 //!
 //! A [`Server`] reads frames, hands each to a [`RequestHandler`] on the thread that read it, and
 //! writes the answers in the order of the requests. It knows nothing of what is in a frame but the
-//! API key, which decides what may be in flight together.
+//! API key, which decides what may be in flight together, and who may move to another worker.
 
 mod connection;
 mod counts;
@@ -19,6 +19,7 @@ mod quiet;
 mod server;
 mod session;
 mod stats;
+mod visit;
 
 pub use frame::{Frame, Part};
 pub use gate::{Arrival, Gate};

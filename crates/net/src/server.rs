@@ -12,7 +12,8 @@ use crate::phase::{Phase, Phases};
 use crate::quiet::{Quiet, QuietConnections};
 use crate::session::Session;
 use crate::stats::ServerStats;
-use keld_env::{Address, ColdReads, Env, Listener, Stream, is_out_of_descriptors};
+use crate::visit::Hosts;
+use keld_env::{Address, BoxFuture, ColdReads, Env, Listener, Stream, is_out_of_descriptors};
 use keld_transport::Receive;
 use keld_types::{Principal, Proof};
 use std::collections::BTreeMap;
@@ -84,6 +85,8 @@ struct Shared {
     memory: Arc<Memory>,
     /// What answers must wait for the disk for.
     cold: Arc<ColdReads>,
+    /// Where readers are that have left their own worker.
+    hosts: Arc<Hosts>,
     /// A connection ended.
     closed: Notify,
 }
@@ -135,6 +138,7 @@ impl Server {
             memory: Arc::new(memory),
             entering: QuietConnections::default(),
             cold: ColdReads::new(Arc::clone(&env.spawn)),
+            hosts: Hosts::new(Arc::clone(&env.spawn)),
             descriptors: Descriptors::new(env.disk.open_files_max()),
             quiet: Arc::default(),
             env: env.clone(),
@@ -371,6 +375,7 @@ impl Shared {
             cold: Arc::clone(&self.cold),
             receive: Receive::default(),
             account: Account::new(&self.memory, connection_id, is_asked),
+            visit: self.hosts.at_home(worker),
         };
         if let (Some(gate), Some(handshake)) = (gate, handshake) {
             let task = async move {
@@ -378,7 +383,7 @@ impl Shared {
                 place.shared.end_handshake(&handshake);
                 let Some(parts) = passed else { return };
                 if place.belongs_to(&parts.session.principal) {
-                    Connection::new(parts).run().await;
+                    place.serve(Box::new(Connection::new(parts))).await;
                 } else {
                     parts.phases.forget(connection_id);
                 }
@@ -387,9 +392,8 @@ impl Shared {
             return;
         }
         let task = async move {
-            let _place = place;
             // Made here, on its worker, so that its timer is that worker's.
-            Connection::new(parts).run().await;
+            place.serve(Box::new(Connection::new(parts))).await;
         };
         self.env.spawn.spawn_on(worker, "connection", Box::pin(task));
     }
@@ -501,6 +505,19 @@ impl Shared {
 }
 
 impl Place {
+    /// Serves a connection here, and has it go on wherever it moves to.
+    fn serve(self, mut connection: Box<Connection>) -> BoxFuture<()> {
+        Box::pin(async move {
+            let Some(worker) = connection.run().await else {
+                // It is closed before it no longer counts.
+                drop(connection);
+                return;
+            };
+            let spawn = Arc::clone(&self.shared.env.spawn);
+            spawn.spawn_on(worker, "connection", self.serve(connection));
+        })
+    }
+
     /// Counts the connection for who it is; whether he may have another.
     fn belongs_to(&mut self, principal: &Principal) -> bool {
         if *principal == Principal::anonymous() {

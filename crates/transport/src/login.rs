@@ -271,6 +271,10 @@ impl Stream for LoggedIn {
         self.stream.poll_send_file(context, file, position, length)
     }
 
+    fn leave_worker(&mut self) -> io::Result<()> {
+        self.stream.leave_worker()
+    }
+
     fn descriptor_number(&self) -> Option<usize> {
         self.stream.descriptor_number()
     }

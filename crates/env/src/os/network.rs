@@ -327,6 +327,14 @@ impl Stream for OsStream {
         }
     }
 
+    fn leave_worker(&mut self) -> io::Result<()> {
+        self.socket = match std::mem::replace(&mut self.socket, Registered::Idle(None)) {
+            Registered::Active(stream) => Registered::Idle(Some(stream.into_std()?)),
+            idle @ Registered::Idle(_) => idle,
+        };
+        Ok(())
+    }
+
     fn descriptor_number(&self) -> Option<usize> {
         let number = match &self.socket {
             Registered::Active(stream) => stream.as_raw_fd(),

@@ -135,6 +135,10 @@ impl Spawn for OsSpawn {
         self.workers.len()
     }
 
+    fn worker(&self) -> Option<usize> {
+        WORKER.get()
+    }
+
     fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
         self.spawn_on(WORKER.get().unwrap_or(0), name, task);
     }

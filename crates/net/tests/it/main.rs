@@ -7,3 +7,4 @@ mod descriptors;
 mod memory;
 mod server;
 mod slow;
+mod visits;

@@ -252,6 +252,10 @@ impl Stream for TlsStream {
         self.poll_taken(context)
     }
 
+    fn leave_worker(&mut self) -> io::Result<()> {
+        self.inner.leave_worker()
+    }
+
     fn descriptor_number(&self) -> Option<usize> {
         self.inner.descriptor_number()
     }
