@@ -4,8 +4,7 @@ use crate::api_error::ApiError;
 use crate::command::BrokerRef;
 use crate::controller::Controller;
 use crate::partition_change::{NO_LEADER_CHANGE, PartitionChange, Subject};
-use crate::partitions::{change_rules, changed_partition, topic_config, versioned};
-use keld_config::NodeConfig;
+use crate::partitions::{Rules, changed_partition, versioned};
 use keld_metadata::{
     ClusterImage, LeaderRecoveryState, PartitionRegistration, TopicImage, VersionedRecord,
 };
@@ -31,7 +30,7 @@ impl Controller {
             epoch: BrokerEpoch::new(request.broker_epoch),
         };
         Self::registered(image, broker)?;
-        let node = self.node_config(image)?;
+        let mut rules = Rules::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         let mut response = AlterPartitionResponse::default();
         for given in &request.topics {
@@ -42,7 +41,7 @@ impl Controller {
                     None => Err(ErrorCode::UNKNOWN_TOPIC_ID),
                     Some(topic) => {
                         let change = Proposal { leader: broker.id, proposal, isr: &isr };
-                        change.decide(image, &node, topic, &mut records)
+                        change.decide(image, &mut rules, topic, &mut records)
                     }
                 };
                 answered(proposal.partition_index, result)
@@ -96,15 +95,14 @@ impl Proposal<'_> {
     fn decide(
         &self,
         image: &ClusterImage,
-        node: &NodeConfig,
+        rules: &mut Rules<'_>,
         topic: &TopicImage,
         records: &mut Vec<VersionedRecord>,
     ) -> Result<PartitionRegistration, ErrorCode> {
         let index = PartitionIndex::new(self.proposal.partition_index);
         let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         self.check(image, partition)?;
-        let config = topic_config(image, node, topic);
-        let rules = change_rules(image, &config, partition);
+        let rules = rules.of(topic, partition);
         let subject = Subject { topic_id: topic.id, index, partition, rules };
         let change = PartitionChange {
             isr: self.isr.iter().map(|state| BrokerId::new(state.broker_id)).collect(),

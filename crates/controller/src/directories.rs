@@ -4,7 +4,7 @@ use crate::api_error::ApiError;
 use crate::command::BrokerRef;
 use crate::controller::Controller;
 use crate::partition_change::{Election, PartitionChange, Subject};
-use crate::partitions::{BrokerEvent, change_rules, has_online_directory, topic_config, versioned};
+use crate::partitions::{BrokerEvent, Rules, has_online_directory, versioned};
 use crate::placement::{default_directory, is_active};
 use keld_metadata::{ClusterImage, MetadataRecord, VersionedRecord};
 use keld_types::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, PartitionIndex, TopicId};
@@ -59,6 +59,7 @@ impl Controller {
             epoch: BrokerEpoch::new(request.broker_epoch),
         };
         Self::registered(image, broker)?;
+        let mut rules = Rules::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         let mut response = AssignReplicasToDirsResponse::default();
         for directory in &request.directories {
@@ -69,14 +70,19 @@ impl Controller {
                 let partitions = topic.partitions.iter().map(|partition| {
                     let index = PartitionIndex::new(partition.partition_index);
                     let target = DirectoryId::new(directory.id);
-                    let error_code =
-                        match self.assign_replica(image, broker.id, (topic_id, index), target) {
-                            Ok(record) => {
-                                records.extend(record);
-                                ErrorCode::NONE
-                            }
-                            Err(code) => code,
-                        };
+                    let error_code = match Self::assign_replica(
+                        image,
+                        &mut rules,
+                        broker.id,
+                        (topic_id, index),
+                        target,
+                    ) {
+                        Ok(record) => {
+                            records.extend(record);
+                            ErrorCode::NONE
+                        }
+                        Err(code) => code,
+                    };
                     answer::PartitionData {
                         partition_index: partition.partition_index,
                         error_code,
@@ -95,8 +101,8 @@ impl Controller {
     }
 
     fn assign_replica(
-        &self,
         image: &ClusterImage,
+        rules: &mut Rules<'_>,
         broker: BrokerId,
         (topic_id, index): (TopicId, keld_types::PartitionIndex),
         target: DirectoryId,
@@ -106,9 +112,7 @@ impl Controller {
         if !partition.replicas.contains(&broker) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        let node = self.node_config(image).map_err(|error| error.code)?;
-        let config = topic_config(image, &node, topic);
-        let rules = change_rules(image, &config, partition);
+        let rules = rules.of(topic, partition);
         // It was in a directory that is lost: what lies in the other one is a copy of unknown age, or
         // empty. Beside another leader that does no harm, once it is eligible for nothing; without
         // one it counts only if the broker is still eligible, which it is after a clean stop.

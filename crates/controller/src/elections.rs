@@ -3,11 +3,8 @@
 use crate::api_error::ApiError;
 use crate::controller::Controller;
 use crate::partition_change::{Election, PartitionChange, Subject};
-use crate::partitions::{
-    Found, Missing, change_rules, changed_partition, find_partition, topic_config, versioned,
-};
+use crate::partitions::{Found, Missing, Rules, changed_partition, find_partition, versioned};
 use crate::placement::{default_directory, is_active};
-use keld_config::NodeConfig;
 use keld_metadata::{ClusterImage, PartitionRegistration, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode};
 use keld_wire::Str;
@@ -42,7 +39,7 @@ impl Controller {
                 return Err(ApiError::new(ErrorCode::INVALID_REQUEST, why));
             }
         };
-        let node = self.node_config(image)?;
+        let mut rules = Rules::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         let mut response = ElectLeadersResponse::default();
         match &request.topic_partitions {
@@ -51,7 +48,7 @@ impl Controller {
                     let mut results = Vec::new();
                     for (index, partition) in topic.partitions.iter() {
                         let subject = (&**topic, *index, &**partition);
-                        let result = elect(image, &node, subject, asked, &mut records);
+                        let result = elect(image, &mut rules, subject, asked, &mut records);
                         // Who asks for everything is not told of what needs nothing.
                         if !is_not_needed(&result) {
                             results.push(outcome_of(index.get(), result));
@@ -67,8 +64,9 @@ impl Controller {
             Some(topics) => {
                 for given in topics {
                     let results = given.partitions.iter().map(|index| {
-                        let result = find(image, &given.topic, *index)
-                            .and_then(|subject| elect(image, &node, subject, asked, &mut records));
+                        let result = find(image, &given.topic, *index).and_then(|subject| {
+                            elect(image, &mut rules, subject, asked, &mut records)
+                        });
                         outcome_of(*index, result)
                     });
                     let partition_result = results.collect();
@@ -113,18 +111,17 @@ impl Controller {
         election: Election,
         concerns: impl Fn(&PartitionRegistration, bool) -> bool,
     ) -> Result<(Vec<VersionedRecord>, bool), ApiError> {
-        let node = self.node_config(image)?;
+        let mut rules = Rules::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         for topic in image.topics.values() {
             if !topic.partitions.values().any(|partition| concerns(partition, true)) {
                 continue;
             }
-            let config = topic_config(image, &node, topic);
             for (index, partition) in topic.partitions.iter() {
-                if !concerns(partition, config.unclean_leader_election_enable) {
+                let rules = rules.of(topic, partition);
+                if !concerns(partition, rules.unclean_election) {
                     continue;
                 }
-                let rules = change_rules(image, &config, partition);
                 let subject = Subject { topic_id: topic.id, index: *index, partition, rules };
                 let change = PartitionChange::new(subject, election);
                 records.extend(
@@ -156,7 +153,7 @@ fn has_preferred(partition: &PartitionRegistration) -> bool {
 
 fn elect(
     image: &ClusterImage,
-    node: &NodeConfig,
+    rules: &mut Rules<'_>,
     (topic, index, partition): Found<'_>,
     asked: Asked,
     records: &mut Vec<VersionedRecord>,
@@ -179,8 +176,7 @@ fn elect(
             "Leader election not needed for topic partition.",
         ));
     }
-    let config = topic_config(image, node, topic);
-    let rules = change_rules(image, &config, partition);
+    let rules = rules.of(topic, partition);
     let subject = Subject { topic_id: topic.id, index, partition, rules };
     let change = PartitionChange::new(subject, election);
     let record = changed_partition(image, partition, change)

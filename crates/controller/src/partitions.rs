@@ -9,8 +9,9 @@ use keld_config::{NodeConfig, TopicConfig};
 use keld_metadata::{
     ClusterImage, MetadataRecord, PartitionRegistration, TopicImage, VersionedRecord,
 };
-use keld_types::{BrokerId, DirectoryId, PartitionIndex};
+use keld_types::{BrokerId, DirectoryId, PartitionIndex, TopicId};
 use keld_wire::metadata_records::PartitionChangeRecord;
+use std::sync::Arc;
 
 /// A partition that a request names, and its topic.
 pub(crate) type Found<'a> = (&'a TopicImage, PartitionIndex, &'a PartitionRegistration);
@@ -54,20 +55,19 @@ impl Controller {
         records: &mut Vec<VersionedRecord>,
         concerns: impl Fn(&PartitionRegistration) -> bool,
     ) -> Result<(), ApiError> {
-        let mut node = None;
+        let mut rules = None;
         for topic in image.topics.values() {
             let picked: Vec<_> =
                 topic.partitions.iter().filter(|(_, partition)| concerns(partition)).collect();
             if picked.is_empty() {
                 continue;
             }
-            let node = match &node {
-                Some(node) => node,
-                None => node.insert(self.node_config(image)?),
+            let rules = match &mut rules {
+                Some(rules) => rules,
+                None => rules.insert(Rules::new(image, self.node_config(image)?)),
             };
-            let config = topic_config(image, node, topic);
             for (index, partition) in picked {
-                let rules = change_rules(image, &config, partition);
+                let rules = rules.of(topic, partition);
                 let subject = Subject { topic_id: topic.id, index: *index, partition, rules };
                 records.extend(change(image, event, subject));
             }
@@ -76,27 +76,36 @@ impl Controller {
     }
 }
 
-/// A topic's configuration under the node's.
-pub(crate) fn topic_config(
-    image: &ClusterImage,
-    node: &NodeConfig,
-    topic: &TopicImage,
-) -> TopicConfig {
-    TopicConfig::resolve(node, &Controller::topic_overrides(image, &topic.name))
+/// The rules for changes of partitions. A topic's configuration is read once for all of its partitions that
+/// follow each other: reading it takes longer than deciding a change.
+pub(crate) struct Rules<'a> {
+    image: &'a ClusterImage,
+    node: Arc<NodeConfig>,
+    last: Option<(TopicId, TopicConfig)>,
 }
 
-/// The rules for a change of a topic's partition.
-pub(crate) fn change_rules(
-    image: &ClusterImage,
-    config: &TopicConfig,
-    partition: &PartitionRegistration,
-) -> ChangeRules {
-    let floor = usize::try_from(config.min_insync_replicas).unwrap_or(1);
-    ChangeRules {
-        version: image.features.metadata_version(),
-        elr_enabled: image.features.is_elr_enabled(),
-        min_isr: floor.min(partition.replicas.len()),
-        unclean_election: config.unclean_leader_election_enable,
+impl<'a> Rules<'a> {
+    pub(crate) fn new(image: &'a ClusterImage, node: Arc<NodeConfig>) -> Self {
+        Self { image, node, last: None }
+    }
+
+    pub(crate) fn of(
+        &mut self,
+        topic: &TopicImage,
+        partition: &PartitionRegistration,
+    ) -> ChangeRules {
+        self.last.take_if(|(id, _)| *id != topic.id);
+        let (_, config) = self.last.get_or_insert_with(|| {
+            let overrides = Controller::topic_overrides(self.image, &topic.name);
+            (topic.id, TopicConfig::resolve(&self.node, &overrides))
+        });
+        let floor = usize::try_from(config.min_insync_replicas).unwrap_or(1);
+        ChangeRules {
+            version: self.image.features.metadata_version(),
+            elr_enabled: self.image.features.is_elr_enabled(),
+            min_isr: floor.min(partition.replicas.len()),
+            unclean_election: config.unclean_leader_election_enable,
+        }
     }
 }
 

@@ -4,11 +4,8 @@
 use crate::api_error::{ApiError, outcome};
 use crate::controller::Controller;
 use crate::partition_change::{Election, PartitionChange, Subject, plain};
-use crate::partitions::{
-    Found, Missing, change_rules, changed_partition, find_partition, topic_config, versioned,
-};
+use crate::partitions::{Found, Missing, Rules, changed_partition, find_partition, versioned};
 use crate::placement::validate_manual;
-use keld_config::NodeConfig;
 use keld_metadata::{ClusterImage, PartitionRegistration, TopicImage, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex};
 use keld_wire::Str;
@@ -31,7 +28,7 @@ impl Controller {
         image: &ClusterImage,
         request: &AlterPartitionReassignmentsRequest,
     ) -> Result<(Vec<VersionedRecord>, AlterPartitionReassignmentsResponse), ApiError> {
-        let node = self.node_config(image)?;
+        let mut rules = Rules::new(image, self.node_config(image)?);
         let may_change_factor = request.allow_replication_factor_change;
         let mut records = Vec::new();
         let mut response = AlterPartitionReassignmentsResponse {
@@ -41,7 +38,7 @@ impl Controller {
         for topic in &request.topics {
             let partitions = topic.partitions.iter().map(|target| {
                 let result = find(image, &topic.name, target.partition_index)
-                    .and_then(|found| alter(image, &node, found, target, may_change_factor));
+                    .and_then(|found| alter(image, &mut rules, found, target, may_change_factor));
                 let result = result.map(|record| {
                     records.extend(record.map(|record| versioned(image, record)));
                 });
@@ -130,13 +127,12 @@ fn find<'a>(image: &'a ClusterImage, topic: &str, index: i32) -> Result<Found<'a
 
 fn alter(
     image: &ClusterImage,
-    node: &NodeConfig,
+    rules: &mut Rules<'_>,
     (topic, index, partition): Found<'_>,
     target: &ReassignablePartition,
     may_change_factor: bool,
 ) -> Result<Option<PartitionChangeRecord>, ApiError> {
-    let config = topic_config(image, node, topic);
-    let rules = change_rules(image, &config, partition);
+    let rules = rules.of(topic, partition);
     let subject = Subject { topic_id: topic.id, index, partition, rules };
     let change = match &target.replicas {
         Some(replicas) => {
