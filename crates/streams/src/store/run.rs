@@ -9,6 +9,10 @@ use super::size;
 /// Values are kept in pieces so small that the allocator takes them from what the slots have left.
 const PIECE_BYTES: usize = 32 << 10;
 
+/// Values are fetched from memory so many at a time, a line of the processor's cache each so many bytes.
+const TOGETHER: usize = 16;
+const LINE_BYTES: usize = 64;
+
 /// Where an entry's time and value are.
 #[derive(Clone, Copy, Debug)]
 struct Place {
@@ -56,14 +60,32 @@ impl Run {
     }
 
     /// The last change of each key, by key: the entry's time (8 bytes) and its value.
-    pub(super) fn sorted(&mut self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        // Changes of one key keep their order.
-        self.changes.sort_by(|(one, _), (other, _)| one[..].cmp(&other[..]));
-        let pieces = &self.pieces;
-        let of_keys = self.changes.chunk_by(|(one, _), (other, _)| one == other);
-        of_keys.filter_map(<[_]>::last).map(move |(key, place)| {
-            (&key[..], place.map(|Place { piece, start, end }| &pieces[piece][start..end]))
-        })
+    pub(super) fn try_for_each_sorted<E>(
+        &self,
+        mut take: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let key = |index: usize| &self.changes[index].0[..];
+        let entry = |index: usize| {
+            let Place { piece, start, end } = self.changes[index].1?;
+            Some(&self.pieces[piece][start..end])
+        };
+        // Most keys differ in their beginnings, which are compared as numbers. Of one key the last comes first.
+        let indexes = 0..self.changes.len();
+        let mut order: Vec<(u128, usize)> = indexes.map(|at| (beginning(key(at)), at)).collect();
+        order.sort_unstable_by(|one, other| {
+            let by_key = one.0.cmp(&other.0).then_with(|| key(one.1).cmp(key(other.1)));
+            by_key.then(other.1.cmp(&one.1))
+        });
+        order.dedup_by(|one, other| one.0 == other.0 && key(one.1) == key(other.1));
+        for some in order.chunks(TOGETHER) {
+            // In this order they lie all over the pieces. None of these reads waits for another, each
+            // copy below would.
+            let entries = some.iter().filter_map(|(_, index)| entry(*index));
+            let lines = entries.flat_map(|bytes| bytes.iter().step_by(LINE_BYTES));
+            std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
+            some.iter().try_for_each(|(_, index)| take(key(*index), entry(*index)))?;
+        }
+        Ok(())
     }
 
     /// Hands on all changes in the order they came, and gives its memory back as it goes.
@@ -79,5 +101,39 @@ impl Run {
             });
             take(&key, entry);
         }
+    }
+}
+
+/// The first bytes of a key as a number that sorts as they do.
+fn beginning(key: &[u8]) -> u128 {
+    let mut bytes = [0; 16];
+    let length = key.len().min(bytes.len());
+    bytes[..length].copy_from_slice(&key[..length]);
+    u128::from_be_bytes(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn the_last_change_of_each_key_comes_in_order_however_keys_begin() {
+        let (mut run, mut model) = (Run::default(), BTreeMap::new());
+        for time in 0..500_i64 {
+            // Some are alike for sixteen bytes, some but for zeros at their end.
+            let mut key = vec![u8::from(time % 2 == 0); usize::try_from(time * 7 % 19).unwrap()];
+            key.extend((time % 5 > 1).then_some(u8::from(time % 3 == 0)));
+            let is_there = time % 11 > 0;
+            run.push(&key, is_there.then_some((time, b"v")));
+            model.insert(key, is_there.then(|| [&time.to_be_bytes()[..], b"v"].concat()));
+        }
+        let mut found = Vec::new();
+        let taken = run.try_for_each_sorted(|key, entry| {
+            found.push((key.to_vec(), entry.map(<[u8]>::to_vec)));
+            Ok::<(), ()>(())
+        });
+        assert_eq!(taken, Ok(()));
+        assert_eq!(found, model.into_iter().collect::<Vec<_>>());
     }
 }

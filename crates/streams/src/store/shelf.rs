@@ -283,7 +283,7 @@ impl Drawer {
             written.map_err(unwritable)
         };
         match changes {
-            Changes::Run(mut run) => run.sorted().try_for_each(|(key, bytes)| write(key, bytes))?,
+            Changes::Run(run) => run.try_for_each_sorted(&mut write)?,
             Changes::Sorted(changes) => {
                 let mut bytes = Vec::new();
                 for (key, entry) in &changes {
