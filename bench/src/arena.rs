@@ -206,10 +206,7 @@ impl Arena {
 
     /// Lets `client` run to its end and returns its figures (the numbers of the last JSON object it
     /// prints) with what the server used meanwhile; see [`derive`] for what is made of them.
-    /// What is written in the client's time finds recycled memory, if it is the run's first.
     pub(crate) fn measure(&mut self, subject: Subject, client: Command) -> anyhow::Result<Figures> {
-        self.cluster(subject)?;
-        self.release_memory();
         let cluster = self.cluster(subject)?;
         let (before, children) = (cluster.cpu()?, Cpu::children()?);
         let mut figures = run_client(client)
@@ -245,16 +242,10 @@ impl Arena {
         if self.plan.quick { SETTLING / 3 } else { SETTLING }
     }
 
-    /// Touches and holds as much memory as the coming run fills.
+    /// Has as much recycled memory ready as the coming run fills.
     pub(crate) fn take_memory(&mut self, bytes: u64) -> anyhow::Result<Probe> {
         let scratch = self.tools.scratch.clone();
         self.reserve.take(bytes, &scratch)
-    }
-
-    /// Lets go of the memory that is held; scenarios that do not use [`Self::measure`] call it right
-    /// before what they measure.
-    pub(crate) fn release_memory(&mut self) {
-        self.reserve.release();
     }
 
     /// Notes what the servers used so far.
@@ -278,7 +269,6 @@ impl Arena {
                 idle = idle + used;
             }
         }
-        self.release_memory();
         Ok((all, idle))
     }
 

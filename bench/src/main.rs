@@ -85,6 +85,8 @@ enum Verb {
     Profile(profile::Arguments),
     /// Ways to make appends to many files durable, on the volume of a directory
     SyncMethods { dir: PathBuf },
+    /// Keep so much memory from going back to the host of a virtual machine, until the input ends
+    Memory { bytes: u64 },
     /// The node by itself: start, idle memory, idle processor time, size of the binary
     Node(NodeArguments),
 }
@@ -111,8 +113,8 @@ struct RunArguments {
     /// Say which scenarios there are and how long they take
     #[arg(long)]
     list: bool,
-    /// The release binary
-    #[arg(long, default_value = "target/release/keld")]
+    /// The binary of the packages
+    #[arg(long, default_value = "target/dist/keld")]
     keld: PathBuf,
     /// The folder of Apache Kafka's jars
     #[arg(long, default_value = "target/test-deps/kafka-4.4.0")]
@@ -165,6 +167,7 @@ fn main() -> ExitCode {
                 .and_then(|()| report::write(&out))
         }
         Verb::SyncMethods { dir } => sync_methods::run(&dir),
+        Verb::Memory { bytes } => probe::hold(bytes),
         Verb::Node(NodeArguments { keld, kafka, runs, out }) => {
             node::run(&Options { keld, kafka_jars: kafka, runs, out })
         }

@@ -14,6 +14,7 @@ mod keyed;
 mod latency;
 mod loads;
 mod lookups;
+mod protected;
 mod reassignment;
 mod replicated;
 mod replies;
@@ -56,6 +57,8 @@ enum RequestKind {
     EndToEnd(EndToEndArguments),
     /// Records with keys at random, lz4, every batch different.
     Keyed(keyed::Keyed),
+    /// Batches of 63 records to partition 0 by TLS, five requests under way.
+    Protected(protected::Protected),
     /// Metadata of the topics NAME0 to NAMEn.
     Metadata(Metadata),
     /// ApiVersions.
@@ -193,6 +196,7 @@ pub(crate) fn line(arguments: Arguments) -> anyhow::Result<Map<String, Value>> {
         RequestKind::Fetch(fetch) => fetch.run()?,
         RequestKind::EndToEnd(load) => load.run()?,
         RequestKind::Keyed(keyed) => keyed.run()?,
+        RequestKind::Protected(protected) => protected.run()?,
         RequestKind::Metadata(metadata) => metadata.run()?,
         RequestKind::ApiVersions(common) => {
             let frames = vec![requests::api_versions()?];

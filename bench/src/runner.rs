@@ -206,16 +206,13 @@ impl Runner {
         let probe = self.arena.take_memory(case.memory_bytes)?;
         let watch = Watch::start()?;
         self.arena.begin_run()?;
-        let figures = (case.run)(&mut self.arena, subject);
-        self.arena.release_memory();
-        measurement.figures = figures?;
+        measurement.figures = (case.run)(&mut self.arena, subject)?;
         let (used, idle) = self.arena.end_run(subject)?;
         let (noise, noisy) = watch.end(used, idle)?;
         self.arena.clean()?;
         let environment = &mut measurement.environment;
         let rate = |value: f64| json!((value * 100.0).round() / 100.0);
-        environment.insert("first_touch_gb_s".to_owned(), rate(probe.touch));
-        environment.insert("page_cache_gb_s".to_owned(), rate(probe.file));
+        environment.insert("page_cache_gb_s".to_owned(), rate(probe.0));
         environment.extend(noise);
         environment.insert(WALL.to_owned(), rate(began.elapsed().as_secs_f64()));
         measurement.void = probe.void().or(noisy);

@@ -206,6 +206,12 @@ impl Case {
         self
     }
 
+    /// Three rounds, however few the others have: the project is judged by it.
+    pub(crate) fn foremost(self) -> Self {
+        let rounds = self.rounds_max.max(3);
+        self.rounds_at_least(3).rounds_at_most(rounds)
+    }
+
     /// The rounds of this case under a plan.
     pub(crate) fn rounds(&self, plan: Plan) -> u32 {
         let least = if plan.quick { 1 } else { self.rounds_min };

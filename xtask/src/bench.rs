@@ -1,6 +1,6 @@
-//! `cargo xtask bench [SCENARIO…] [--quick]`: measurements of the release binary beside Apache Kafka.
+//! `cargo xtask bench [SCENARIO…] [--quick]`: measurements of the packages' binary beside Apache Kafka.
 //!
-//! Builds the release binary, `bench/` and its librdkafka client, gets Kafka's jars as the tests do,
+//! Builds that binary, `bench/` and its librdkafka client, gets Kafka's jars as the tests do,
 //! runs the scenarios and writes the report. Everything it makes is under `target/`, but the results.
 
 mod tools;
@@ -17,8 +17,6 @@ const JARS: &str = "target/test-deps/kafka-4.4.0";
 /// What is built last of all that it gets: the application of Kafka Streams.
 const PROGRAM: &str = "target/test-deps/programs/StreamsLoad.class";
 
-const KELD: &str = "target/release/keld";
-
 /// Where the librdkafka client is built, whose crate stands outside of the workspace.
 const CLIENT_TARGET: &str = "target/bench-client";
 
@@ -26,7 +24,7 @@ const CLIENT_TARGET: &str = "target/bench-client";
 const PROFILE_TARGET: &str = "target/bench-profile";
 
 const HELP: &str = "\
-Measures the release binary of Keld beside Apache Kafka 4.4.0 on this machine
+Measures the binary of Keld's packages beside Apache Kafka 4.4.0 on this machine
 
 Usage: cargo xtask bench [SCENARIO…] [OPTIONS]
 
@@ -49,7 +47,7 @@ Instead of a scenario:
   report         only write tables and plots again, from the raw lines in docs/benchmarks and the
                  texts in docs/benchmarks/notes.md
   profile        flame graphs of P1 and P6 (needs perf), by a build of their own
-  node           the node by itself, as packages have it: start, idle memory, size
+  node           the node by itself: start, idle memory, size
   tools          how fast a topic is saved, loaded and looked through; --gigabytes N of it (5)
 
 Needs a JDK 17 or later, mvn to get Kafka once, and cc, make and OpenSSL (Debian: libssl-dev)
@@ -93,18 +91,18 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
             ("javac", "Debian: apt install openjdk-17-jdk-headless"),
         ])?;
     }
-    cargo(&["build", "--release", "--package", "keld", "--package", "keld-bench"])?;
+    let keld = crate::package::build()?;
+    cargo(&["build", "--release", "--package", "keld-bench"])?;
     build_client()?;
     // Those that have changed are made anew.
     setup::programs()?;
     setup::connector_jars()?;
     setup::debezium_jars()?;
     if first == Some("node") {
-        let keld = crate::package::build()?;
         let node = ["node", "--keld", keld, "--kafka", JARS, "--out", "docs/benchmarks"];
         return bench(&node, &arguments[1..]);
     }
-    bench(&["run", "--keld", KELD, "--kafka", JARS, "--client", &client], arguments)
+    bench(&["run", "--keld", keld, "--kafka", JARS, "--client", &client], arguments)
 }
 
 /// The librdkafka client, which is C and needs a compiler of its own.

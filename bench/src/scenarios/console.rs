@@ -64,7 +64,6 @@ fn cases(plan: Plan) -> Vec<Case> {
 
 /// A node, and where it serves HTTP.
 fn node(arena: &mut Arena, has_console: bool) -> anyhow::Result<(Server, SocketAddr)> {
-    arena.release_memory();
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let (listeners, enable) = (http.to_string(), has_console.to_string());
     let options = [("keld.http.listeners", &*listeners), ("keld.console.enable", &enable)];

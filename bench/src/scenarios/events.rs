@@ -105,7 +105,6 @@ impl Beside {
 }
 
 fn node(arena: &mut Arena) -> anyhow::Result<Server> {
-    arena.release_memory();
     let folders = arena.tools().scratch.display().to_string();
     let options = [("keld.pipes.enable", "true"), ("keld.pipes.folders", &folders)];
     Server::start(Program::Keld, arena.tools(), &options)

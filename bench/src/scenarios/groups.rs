@@ -84,7 +84,6 @@ fn share(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Fi
 
 fn load(arena: &mut Arena, subject: Subject, groups: u64) -> anyhow::Result<Figures> {
     const TOPIC: &str = "read";
-    arena.release_memory();
     let mut server = Server::start(subject.program(), arena.tools(), &[])?;
     let mut client = Client::connect(server.address())?;
     client.metadata(&[TOPIC.to_owned()], true)?;

@@ -96,7 +96,6 @@ struct Place {
 
 impl Place {
     fn start(arena: &mut Arena) -> anyhow::Result<Self> {
-        arena.release_memory();
         let source = Server::start(Program::Kafka, arena.tools(), &[])?;
         let seat = Seat::of_another_cluster()?;
         let mut target = Server::prepare_in(seat, Program::Keld, arena.tools(), &[])?;

@@ -1,6 +1,7 @@
 //! P1: one partition, records of 1 KiB, librdkafka and the raw driver.
 
 use super::produce::{Librdkafka, METRICS, RAW_METRICS, Raw};
+use crate::arena::Arena;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// One partition.
@@ -57,15 +58,13 @@ fn cases(plan: Plan) -> Vec<Case> {
             depth: 5,
             acks: 1,
         };
-        cases.push(
-            case(name, true, &DEFAULTS, RAW_METRICS, move |arena, subject| {
-                load.run(arena, subject)
-            })
+        let run = move |arena: &mut Arena, subject| load.run(arena, subject);
+        let case = case(name, true, &DEFAULTS, RAW_METRICS, run)
             .goal("mb_s", throughput)
             .goal("cpu_s_gb", cpu)
             .goal("p99_ms", 0.5)
-            .memory(load.bytes()),
-        );
+            .memory(load.bytes());
+        cases.push(if records == 63 { case.limit("cpu_s_gb", 0.45).foremost() } else { case });
     }
     cases
 }

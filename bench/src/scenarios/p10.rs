@@ -80,9 +80,10 @@ fn cases(plan: Plan) -> Vec<Case> {
         .limit("create_s", 2.0)
         .limit("restart_s", 0.5)
         .limit("restart_all_s", 1.0)
-        .limit("crash_s", 3.0)
-        .limit("stop_s", 0.5)
+        .limit("crash_all_s", 0.3)
+        .limit("stop_s", 0.3)
         .rounds_at_most(1)
+        .foremost()
         .takes(150)
         .with_own_servers()
         .memory(64 << 20),
@@ -91,7 +92,6 @@ fn cases(plan: Plan) -> Vec<Case> {
 
 /// A formatted server that nobody has started yet.
 fn prepare(arena: &mut Arena, subject: Subject) -> anyhow::Result<Server> {
-    arena.release_memory();
     Server::prepare(subject.program(), arena.tools(), &[])
 }
 

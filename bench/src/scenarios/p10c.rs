@@ -8,22 +8,23 @@ use super::support::put;
 use crate::arena::Arena;
 use crate::cluster::Cluster;
 use crate::metric::Figures;
-use crate::raw::{Acceptance, NewTopic, Replicas};
+use crate::raw::{Acceptance, NewTopic, Replicas, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::now;
+use crate::server::{now, pause};
 use crate::subject::Subject;
 
 /// Start, failover and stop in a cluster.
 pub(crate) const P10C: Scenario = Scenario {
     id: "p10c",
     title: "P10c: three nodes, start, failover and stop",
-    about: "Three nodes of their own, every one broker and controller, with one topic of three replicas and `min.insync.replicas=2`. \
+    about: "Three nodes of their own, every one broker and controller, with topics of three replicas and `min.insync.replicas=2`. \
             Stop: from SIGTERM to a node that is not the active controller until its process has ended. \
             Node started again: from the creation of its process until it is in the ISR of everything. \
             Failover: from the kill (SIGKILL) of that node until every partition has acknowledged a record with acks=all to a client that tries all the time. \
             All three started: all get SIGTERM at once and, since a quorum that goes cannot let all of them go, SIGKILL after ten seconds; \
             from the creation of the first process until every partition has acknowledged a record. \
-            Partitions made: from CreateTopics until each has acknowledged a record.",
+            Partitions made: from CreateTopics until each has acknowledged a record. \
+            The share of a core is that of all three while nobody asks anything.",
     cases,
 };
 
@@ -35,22 +36,26 @@ const METRICS: &[&str] = &[
     "crash_isr_s",
     "create_s",
     "cpu_s",
+    "cpu_percent",
     "rss_mb",
 ];
 
 const LIKE: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-const TOPIC: &str = "many";
-
 /// How long any of it may take.
 const PATIENCE: Duration = Duration::from_mins(3);
+
+/// How long a large cluster is left alone between events, and then watched.
+const SETTLE: Duration = Duration::from_secs(5);
 
 /// How long nodes may take to stop whose quorum goes with them.
 const GRACE: Duration = Duration::from_secs(10);
 
 fn cases(plan: Plan) -> Vec<Case> {
-    let run = |arena: &mut Arena, subject| cluster(arena, subject, 1_000);
+    let run = |arena: &mut Arena, subject| cluster(arena, subject, 1, 1_000);
+    let many = plan.amount(20);
+    let large = move |arena: &mut Arena, subject| cluster(arena, subject, many, 5_000);
     vec![
         case("1,000 partitions, three replicas", false, &LIKE, METRICS, run)
             .goal("cluster_start_s", 0.25)
@@ -62,41 +67,72 @@ fn cases(plan: Plan) -> Vec<Case> {
             .with_own_servers()
             // The heaps, too: they are touched when a Kafka starts.
             .memory(2 << 30),
+        case(format!("{},000 partitions, three replicas", many * 5), false, &LIKE, METRICS, large)
+            .only(Subject::KeldReplicated)
+            .rounds_at_most(1)
+            .takes(180)
+            .with_own_servers()
+            .memory(6 << 30),
     ]
 }
 
-fn cluster(arena: &mut Arena, subject: Subject, partitions: i32) -> anyhow::Result<Figures> {
-    arena.release_memory();
+fn cluster(
+    arena: &mut Arena,
+    subject: Subject,
+    topics: u64,
+    partitions: i32,
+) -> anyhow::Result<Figures> {
     let mut cluster = Cluster::start(subject.program(), arena.tools(), NODES, &[])?;
     let mut figures = Figures::new();
     let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let options = [subject.topic_options(), cluster.topic_options()].concat();
+    let names = names("many-", usize::try_from(topics)?);
     let topic = NewTopic {
-        name: TOPIC.to_owned(),
+        name: String::new(),
         partitions,
         replicas: Replicas::Count(cluster.replicas()),
         configs: options.iter().map(own).collect(),
     };
     let places = cluster.places();
-    let accept = |began| Acceptance::of(TOPIC, partitions)?.wait(&places, began, PATIENCE);
+    let accept = |began| {
+        let of =
+            |_, name: &String| Acceptance::of(name, partitions)?.wait(&places, began, PATIENCE);
+        names.iter().try_fold(Duration::ZERO, of)
+    };
+    // Followers of a hundred thousand partitions never come to rest by that measure.
+    let settle = |cluster: &Cluster| match topics {
+        1 => rest(&|| cluster.cpu()),
+        _ => {
+            pause(SETTLE);
+            Ok(())
+        }
+    };
     let began = now();
-    cluster.client()?.create_topics(&[topic])?.none()?;
+    for name in names.iter().cloned() {
+        cluster.client()?.create_topics(&[NewTopic { name, ..topic.clone() }])?.none()?;
+    }
     put(&mut figures, "create_s", accept(began)?);
-    cluster.wait_until_served(TOPIC, u32::try_from(partitions)?, PATIENCE)?;
-    rest(&|| cluster.cpu())?;
+    for name in &names {
+        cluster.wait_until_served(name, u32::try_from(partitions)?, PATIENCE)?;
+    }
+    settle(&cluster)?;
+    let before = cluster.cpu()?;
+    pause(SETTLE);
+    let idle = (cluster.cpu()? - before).total() / SETTLE.as_secs_f64();
+    figures.insert("cpu_percent".to_owned(), idle * 100.0);
 
     let id = cluster.other_than(cluster.controller()?)?;
     put(&mut figures, "stop_s", cluster.node_mut(id)?.stop()?);
     cluster.wait_until_gone(id, PATIENCE)?;
     put(&mut figures, "isr_s", cluster.start_again(id, PATIENCE)?);
-    rest(&|| cluster.cpu())?;
+    settle(&cluster)?;
 
     let began = now();
     cluster.node_mut(id)?.kill()?;
     put(&mut figures, "failover_s", accept(began)?);
     cluster.wait_until_gone(id, PATIENCE)?;
     put(&mut figures, "crash_isr_s", cluster.start_again(id, PATIENCE)?);
-    rest(&|| cluster.cpu())?;
+    settle(&cluster)?;
 
     cluster.stop(GRACE)?;
     let began = now();

@@ -133,7 +133,6 @@ fn run(arena: &mut Arena, subject: Subject, event: Event) -> anyhow::Result<Figu
     let controller = arena.cluster(subject)?.controller()?;
     let (replicas, node) = event.places(controller);
     let topic = arena.placed_topic(subject, vec![replicas])?;
-    arena.release_memory();
     let tools = arena.tools().clone();
     let cluster = arena.cluster(subject)?;
     let mut writer = Writer::start(&tools, cluster, &topic)?;

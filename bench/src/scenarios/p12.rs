@@ -73,7 +73,9 @@ fn cases(plan: Plan) -> Vec<Case> {
             .limit("cpu_percent", 0.5)
             .memory(records * 1024),
     );
-    cases.into_iter().map(|case| case.half_the_rounds(plan).with_own_servers()).collect()
+    let each = cases.into_iter().map(|case| case.half_the_rounds(plan).with_own_servers());
+    // That with the most partitions has nobody beside it.
+    each.map(|case| if case.subjects.len() == 1 { case.foremost() } else { case }).collect()
 }
 
 /// Starts a server, does something to it, and watches it idle.
@@ -82,7 +84,6 @@ fn idle(
     subject: Subject,
     first: impl Fn(&Arena, &Server) -> anyhow::Result<()>,
 ) -> anyhow::Result<Figures> {
-    arena.release_memory();
     let mut server = Server::start(subject.program(), arena.tools(), &[])?;
     first(arena, &server)?;
     pause(SETTLE);

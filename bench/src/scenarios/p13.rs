@@ -16,7 +16,7 @@ pub(crate) const P13: Scenario = Scenario {
     title: "P13: by TLS 1.3",
     about: "As P1, P5 and P6, by librdkafka over TLS 1.3: one partition, one replica, records of 1,024 bytes, no \
             compression. Written with acks=1, linger 5 ms and batches of 64 KiB, also by Java's `ProducerPerformance`, \
-            whose rate is that after its first third; read from the page cache; and \
+            whose rate is that after its first third, and by `keld-client` in batches that are prepared, as P1's raw driver does; read from the page cache; and \
             10,000 records a second from one producer to one consumer. The certificate is one that `keld cert` \
             makes (ECDSA, P-256), both sides choose the cipher.",
     cases,
@@ -51,7 +51,19 @@ fn cases(plan: Plan) -> Vec<Case> {
         let properties: Vec<String> = properties.splitn(6, ' ').map(str::to_owned).collect();
         java.run(arena, subject, address, &properties)
     };
+    let requests = plan.amount(16_000);
+    let prepared = move |arena: &mut Arena, subject| {
+        let topic = arena.fresh_topic(subject, 1, &[])?;
+        let (address, authority) = protected(arena, subject)?;
+        let mut client = arena.tools().raw("protected", address, &topic)?;
+        client.args(["--requests", &requests.to_string(), "--authority"]).arg(authority);
+        arena.measure(subject, client)
+    };
     vec![
+        case("written in prepared batches", false, &DEFAULTS, METRICS, prepared)
+            .goal("mb_s", 1.5)
+            .rounds_at_least(5)
+            .memory(requests << 16),
         case("written", false, &DEFAULTS, METRICS, write).goal("mb_s", 1.5).memory(bytes),
         case("written by Java's client", false, &DEFAULTS[..1], METRICS, by_java)
             .goal("mb_s", 1.5)
@@ -80,7 +92,6 @@ fn run(
 ) -> anyhow::Result<Figures> {
     let topic = arena.fresh_topic(subject, 1, &[])?;
     if filled > 0 {
-        arena.release_memory();
         fill(arena, subject, &topic, filled)?;
     }
     let (address, authority) = protected(arena, subject)?;

@@ -64,7 +64,6 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 fn soak(arena: &mut Arena, subject: Subject, minutes: u32) -> anyhow::Result<Figures> {
-    arena.release_memory();
     let options = [("log.retention.check.interval.ms", "5000")];
     let mut server = Server::start(subject.program(), arena.tools(), &options)?;
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());

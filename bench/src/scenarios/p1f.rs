@@ -25,12 +25,15 @@ fn cases(plan: Plan) -> Vec<Case> {
     ] {
         let records = plan.amount(records);
         let load = Librdkafka { partitions: 1, records, size: 1024, properties, arguments: &[] };
-        cases.push(
+        let mut case =
             case(name, true, &FLUSHED, METRICS, move |arena, subject| load.run(arena, subject))
                 .goal("mb_s", throughput)
                 .goal("cpu_s_gb", cpu)
-                .memory(load.bytes()),
-        );
+                .memory(load.bytes());
+        if properties == SMALL {
+            case = case.limit("mb_s", 600.0).limit("cpu_s_gb", 0.8).foremost();
+        }
+        cases.push(case);
     }
     let batches = Raw {
         partitions: 1,

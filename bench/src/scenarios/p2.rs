@@ -31,14 +31,17 @@ fn cases(plan: Plan) -> Vec<Case> {
     ] {
         let records = plan.amount(500_000);
         let load = Librdkafka { partitions, records, size: 1024, properties, arguments: &[] };
+        let case =
+            case(name, true, &DEFAULTS, METRICS, move |arena, subject| load.run(arena, subject));
+        let case = match partitions {
+            1 => {
+                let case = case.goal("mb_s", 2.2).goal("cpu_s_gb", 0.33);
+                case.limit("mb_s", 420.0).limit("cpu_s_gb", 2.2).foremost()
+            }
+            _ => case.goal("mb_s", 2.5).goal("cpu_s_gb", 0.25),
+        };
         cases.push(
-            case(name, true, &DEFAULTS, METRICS, move |arena, subject| load.run(arena, subject))
-                .goal("mb_s", 2.5)
-                .goal("cpu_s_gb", 0.25)
-                .second_goal("mb_s", 1.0)
-                .with_nodes(NODES)
-                .takes(10)
-                .memory(3 * load.bytes()),
+            case.second_goal("mb_s", 1.0).with_nodes(NODES).takes(10).memory(3 * load.bytes()),
         );
     }
     cases

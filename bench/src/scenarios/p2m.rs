@@ -75,7 +75,6 @@ fn add_and_move(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Re
     };
     cluster.client()?.create_topics(&[topic])?.none()?;
     cluster.wait_until_served(TOPIC, u32::from(PARTITIONS), PATIENCE)?;
-    arena.release_memory();
     let mut fill = arena.tools().client("produce", cluster.address(), TOPIC);
     fill.args(["--partitions", &PARTITIONS.to_string(), "--records", &records.to_string()]);
     fill.args(["--size", "1024", "-X", "acks=1", "-X", "linger.ms=5"]);

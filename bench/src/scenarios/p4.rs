@@ -59,6 +59,10 @@ fn cases(plan: Plan) -> Vec<Case> {
         } else {
             case = case.half_the_rounds(plan);
         }
+        if (partitions, depth) == (1, 1) {
+            case = case.limit("cpu_us_request", if connections == 1 { 16.0 } else { 12.0 });
+            case = case.foremost();
+        }
         cases.push(case.memory(256 << 20));
     }
     cases

@@ -53,7 +53,6 @@ fn cases(plan: Plan) -> Vec<Case> {
     }
     let run = move |arena: &mut Arena, subject| {
         let topic = arena.fresh_topic(subject, 1, &[])?;
-        arena.release_memory();
         fill(arena, subject, &topic, records)?;
         let address = arena.address(subject)?;
         let mut client = arena.tools().client("consume", address, &topic);
@@ -76,7 +75,6 @@ fn cases(plan: Plan) -> Vec<Case> {
 
 fn hot(arena: &mut Arena, subject: Subject, records: u64, size: u64) -> anyhow::Result<Figures> {
     let topic = arena.fresh_topic(subject, 1, &[])?;
-    arena.release_memory();
     fill(arena, subject, &topic, records)?;
     let seconds = arena.plan().seconds(3).to_string();
     let address = arena.address(subject)?;
@@ -88,7 +86,6 @@ fn hot(arena: &mut Arena, subject: Subject, records: u64, size: u64) -> anyhow::
 fn cold(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
     let read = arena.fresh_topic(subject, 1, &[])?;
     let written = arena.fresh_topic(subject, 1, &[])?;
-    arena.release_memory();
     fill(arena, subject, &read, records)?;
     rustix::fs::sync();
     let data = arena.server(subject)?.data_directory();

@@ -36,14 +36,15 @@ fn cases(plan: Plan) -> Vec<Case> {
             client.args(["-C", "fetch.wait.max.ms=500", "-C", "fetch.min.bytes=1"]);
             arena.measure(subject, client)
         };
-        cases.push(
-            case(format!("librdkafka, {rate} records/s"), false, &DEFAULTS, METRICS, run)
-                .goal("p50_ms", 0.6)
-                .goal("p99_ms", p99)
-                .goal("cpu_us_record", 0.4)
-                .takes(seconds + 4)
-                .memory(rate * seconds * 1024 + (64 << 20)),
-        );
+        let case = case(format!("librdkafka, {rate} records/s"), false, &DEFAULTS, METRICS, run)
+            .goal("p50_ms", 0.6)
+            .goal("p99_ms", p99)
+            .takes(seconds + 4)
+            .memory(rate * seconds * 1024 + (64 << 20));
+        cases.push(match rate {
+            10_000 => case.goal("cpu_us_record", 0.3).limit("p99_ms", 1.0).foremost(),
+            _ => case.goal("cpu_us_record", 0.4),
+        });
     }
     for (rate, seconds) in [(1_000, 12), (10_000, 12)] {
         let seconds = plan.seconds(seconds);

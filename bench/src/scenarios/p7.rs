@@ -39,7 +39,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             case(name, true, &DEFAULTS, METRICS, move |arena, subject| load.run(arena, subject))
                 .memory(load.bytes());
         if properties == IDEMPOTENT {
-            case = case.goal("cpu_s_gb", 0.4).second_goal("mb_s", 1.2);
+            case = case.goal("cpu_s_gb", 0.4).second_goal("mb_s", 1.2).foremost();
         } else {
             case = case.half_the_rounds(plan);
         }
@@ -48,7 +48,6 @@ fn cases(plan: Plan) -> Vec<Case> {
     let both = move |arena: &mut crate::arena::Arena, subject| {
         let plain = load(PLAIN).run(arena, subject)?;
         arena.clean()?;
-        arena.take_memory(load(PLAIN).bytes())?;
         let mut figures = load(IDEMPOTENT).run(arena, subject)?;
         figures.insert("loss_percent".to_owned(), loss(&plain, &figures));
         Ok(figures)
@@ -68,6 +67,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.push(
         case("Java's producer as it comes", false, &DEFAULTS, METRICS, by_java)
             .second_goal("mb_s", 1.2)
+            .foremost()
             .takes(15)
             .memory(java.bytes()),
     );

@@ -47,9 +47,10 @@ fn cases(plan: Plan) -> Vec<Case> {
     let run = move |arena: &mut Arena, subject| compact(arena, subject, records);
     vec![
         case("500,000 keys, lz4", false, &LIKE, METRICS, run)
-            .goal("mb_s", 3.0)
+            .goal("mb_s", 4.0)
             .goal("cpu_s_gb", 0.33)
             .half_the_rounds(plan)
+            .foremost()
             .takes(75)
             .with_own_servers()
             .memory(records * 700),
@@ -57,7 +58,6 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
-    arena.release_memory();
     let options = [("log.cleaner.backoff.ms", "1000")];
     let mut server = Server::start(subject.program(), arena.tools(), &options)?;
     let mut client = Client::connect(server.address())?;

@@ -90,7 +90,6 @@ fn alone(
 
 /// A node that serves the registry, and where.
 fn start(arena: &mut Arena, subject: Subject) -> anyhow::Result<(Server, SocketAddr)> {
-    arena.release_memory();
     let registry = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let listener = format!("http://{registry}");
     let options = [("keld.registry.listeners", &*listener)];

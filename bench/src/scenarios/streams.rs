@@ -70,8 +70,9 @@ fn cases(plan: Plan) -> Vec<Case> {
         })
         .goal("seconds", 0.2)
         .rounds_at_most(3)
+        .foremost()
         .takes(90)
-        .memory(6 << 30),
+        .memory(10 << 30),
         case("taken over", false, &PAIR, RESTORE, take_over)
             .goal("seconds", 0.5)
             .rounds_at_most(1)

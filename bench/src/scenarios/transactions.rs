@@ -97,7 +97,6 @@ fn with_and_without(arena: &mut Arena, subject: Subject, records: u64) -> anyhow
     for (at, every_ms) in [0, EVERY_MS, EVERY_MS, 0].into_iter().enumerate() {
         if at > 0 {
             arena.clean()?;
-            arena.take_memory(records * SIZE)?;
         }
         let figures = Load { records, every_ms, each: 0 }.run(arena, subject)?;
         if every_ms > 0 { with.push(figures) } else { without.push(figures) }

@@ -10,6 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::cargo::cargo;
 use crate::package::{self, BINARY as KELD};
 use crate::test::say;
 
@@ -84,6 +85,12 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
         other => anyhow::bail!("tools takes --gigabytes N, not {other:?}"),
     };
     package::build()?;
+    cargo(&["build", "--release", "--quiet", "--package", "keld-bench"])?;
+    // The topic and its copy. It ends with its input, and so with this program.
+    let mut memory = Command::new("target/release/keld-bench");
+    memory.args(["memory", &(gigabytes * 2_300_000_000).to_string()]);
+    let mut memory = memory.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    BufReader::new(memory.stdout.take().context("its output")?).read_line(&mut String::new())?;
     if Path::new(FOLDER).exists() {
         fs::remove_dir_all(FOLDER)?;
     }
@@ -99,7 +106,7 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
         "# The tools: a topic saved, loaded and looked through\n\n\
          Made by `cargo xtask bench tools`: one run of each command, from its start to its end, by the binary of the packages.\n\
          The topic has {:.1} GB in four partitions, records of 1,000 bytes, on one broker with its defaults; broker, command and file share the machine and its disk.\n\
-         As before all other runs, as much memory as the topic has is touched and let go first.\n\
+         As in all other runs, the memory that it fills was touched before (`docs/design/bench.md`).\n\
          The search comes first, while the topic is still in the page cache; every record came back with its offset and its time.\n\n\
          | command | s | MB/s | wanted |\n|---|---|---|---|\n",
         bytes as f64 / 1e9
@@ -109,8 +116,6 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
         ("topic save", format!("topic save records {file} -o json"), 300.0),
         ("topic load", format!("topic load {file} --as copy -o json"), 300.0),
     ] {
-        // A virtual machine gets memory from its host when it first touches it (`docs/design/bench.md`).
-        drop(std::hint::black_box(vec![1_u8; usize::try_from(bytes)?]));
         let (_, seconds) = broker.run(&line)?;
         let rate = bytes as f64 / 1e6 / seconds;
         say(&format!("{what:<26} {seconds:>7.2} s {rate:>8.0} MB/s, to be {goal:.0}"));
@@ -123,5 +128,6 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     say("every record came back with its offset and its time");
     fs::write(PAGE, page).context(PAGE)?;
     drop(broker);
+    ensure!(memory.wait()?.success(), "no memory was kept");
     Ok(fs::remove_dir_all(FOLDER)?)
 }

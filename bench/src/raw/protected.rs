@@ -1,0 +1,87 @@
+//! Prepared batches by TLS: stock clients spend more on a record than either broker does.
+//!
+//! The connection is `keld-client`'s, whose producer of whole batches is idempotent.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Args;
+use keld_client::{Client, ClientConfig, Producer, ProducerConfig, parse_addresses};
+use keld_config::{ConnectionProtection, Properties};
+use keld_env::os::OsRuntime;
+use keld_record::RecordBatch;
+use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
+use serde_json::{Map, Value, json};
+
+use super::record_batch;
+use crate::server::now;
+
+/// As P1's raw driver has them.
+const RECORDS: usize = 63;
+const RECORD_BYTES: usize = 1024;
+
+/// Batches that are handed over and not answered: more than the five under way, so that one is ready.
+const AHEAD: usize = 16;
+
+/// `keld-bench raw protected`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct Protected {
+    /// The broker, HOST:PORT.
+    #[arg(long)]
+    bootstrap: String,
+    #[arg(long)]
+    topic: String,
+    /// The certificate of the authority to be trusted.
+    #[arg(long)]
+    authority: PathBuf,
+    /// Requests in all, of one batch each.
+    #[arg(long)]
+    requests: usize,
+}
+
+impl Protected {
+    pub(super) fn run(&self) -> anyhow::Result<Map<String, Value>> {
+        let mut properties = Properties::new();
+        properties.set("security.protocol", "SSL");
+        properties.set("ssl.truststore.type", "PEM");
+        properties.set("ssl.truststore.location", self.authority.display().to_string());
+        let mut config = ClientConfig::new(parse_addresses(&self.bootstrap)?);
+        config.protection = ConnectionProtection::from_properties(&properties)?;
+        let partition = TopicPartition::new(TopicName::new(&*self.topic), PartitionIndex::new(0));
+        let batch = RecordBatch::parse(&record_batch(RECORDS, RECORD_BYTES, super::now_ms())?)?;
+        let runtime = OsRuntime::start(1, 1)?;
+        let (env, requests) = (runtime.env(), self.requests);
+        let sent = runtime.block_on(async move {
+            let client = Client::connect(env, config).await?;
+            let (acks, linger) = (RequiredAcks::Leader, Duration::ZERO);
+            let config = ProducerConfig { acks, linger, ..ProducerConfig::default() };
+            let producer = Producer::of_batches(&client, config)?;
+            // Handshake and producer id are not timed.
+            producer.send_batch(&partition, &batch).await?.await?;
+            let (began, mut ahead) = (now(), VecDeque::new());
+            for _ in 0..requests {
+                ahead.push_back(producer.send_batch(&partition, &batch).await?);
+                if ahead.len() > AHEAD
+                    && let Some(oldest) = ahead.pop_front()
+                {
+                    oldest.await?;
+                }
+            }
+            for delivery in ahead {
+                delivery.await?;
+            }
+            anyhow::Ok(began.elapsed())
+        });
+        let seconds = sent.context("it panicked")??.as_secs_f64();
+        let line = [
+            ("requests", json!(requests)),
+            ("errors", json!(0)),
+            ("seconds", json!(seconds)),
+            ("records", json!(requests * RECORDS)),
+            ("bytes", json!(requests * RECORDS * RECORD_BYTES)),
+        ];
+        Ok(line.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
+    }
+}
