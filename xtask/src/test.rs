@@ -14,12 +14,12 @@ use std::process::Stdio;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// What needs processor time and no clock.
-const BESIDE: [&[&str]; 3] = [
-    &["xtask", "check"],
-    &["xtask", "guard"],
-    &["test", "--workspace", "--lib", "--bins", "--no-run", "--quiet"],
-];
+/// What needs processor time and no clock, and builds in the folder of the tests.
+const BESIDE: &[&[&str]] =
+    &[&["test", "--workspace", "--lib", "--bins", "--no-run", "--quiet"], &["xtask", "check"]];
+
+/// The same with a folder of its own.
+const APART: &[&[&str]] = &[&["xtask", "guard"]];
 
 /// Runs all steps; `arguments` after the verb go to `cargo test` (a filter, for example).
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
@@ -32,21 +32,27 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         cargo(&["build", "--workspace", "--bins", "--examples", "--test", "*", "--quiet"])?;
         joined(setup)
     })?;
-    step(&mut done, "install packages and run the image, as a machine would", || {
+    let apart = spawn(|| in_spare_time(APART));
+    let packed = step(&mut done, "install packages and run the image, as a machine would", || {
         if let Some(reason) = crate::package::missing_for_test() {
             say(&format!("NOT RUN: {reason}"));
             return Ok(());
         }
         crate::package::run(&["test", "--binary", "target/debug/keld"].map(str::to_owned))
-    })?;
+    });
+    if packed.is_err() {
+        return packed.and(joined(apart));
+    }
     let (mut counts, mut beside) = (Counts::default(), None);
     let integrated = step(&mut done, "integration tests", || {
         // With its first line Cargo has let go of the folder that both build in.
-        tests(&["--test", "*"], arguments, &mut counts, || beside = Some(spawn(in_spare_time)))
+        tests(&["--test", "*"], arguments, &mut counts, || {
+            beside = Some(spawn(|| in_spare_time(BESIDE)))
+        })
     });
     let checked =
         step(&mut done, "what is left of checks, instruction counts and compiling", || {
-            beside.map_or_else(in_spare_time, joined)
+            beside.map_or_else(|| in_spare_time(BESIDE), joined).and(joined(apart))
         });
     integrated?;
     step(&mut done, "unit tests", || tests(&["--lib", "--bins"], arguments, &mut counts, || ()))?;
@@ -70,13 +76,13 @@ fn joined(thread: JoinHandle<Result<()>>) -> Result<()> {
     thread.join().map_err(|_| anyhow!("a thread panicked"))?
 }
 
-/// Runs all of [`BESIDE`], and prints what each has said in one piece.
-fn in_spare_time() -> Result<()> {
+/// Runs Cargo with each of these, and prints what each has said in one piece.
+fn in_spare_time(all: &[&[&str]]) -> Result<()> {
     let mut failed = Vec::new();
-    for arguments in BESIDE {
+    for arguments in all {
         let line = format!("cargo {}", arguments.join(" "));
         let mut command = cargo::at_lowest_priority();
-        let output = command.args(arguments).output().with_context(|| format!("start {line}"))?;
+        let output = command.args(*arguments).output().with_context(|| format!("start {line}"))?;
         let said = [output.stdout, output.stderr].concat();
         say(&format!("\n== {line}: {}\n{}", output.status, String::from_utf8_lossy(&said)));
         failed.extend((!output.status.success()).then_some(line));

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// For a JVM that runs for seconds: a second compiler and the check of each class take more than they
 /// give, and its warnings would stand among what it prints.
@@ -294,7 +295,7 @@ pub fn go_drivers() -> Result<PathBuf> {
     installed("go", &inputs, |target| {
         let mut command = Command::new("go");
         command.current_dir(&source).env("GOFLAGS", "-mod=readonly -buildvcs=false");
-        command.args(["build", "-gcflags=all=-dwarf=false", "-ldflags=-w"]);
+        command.args(["build", "-gcflags=all=-dwarf=false -l", "-ldflags=-w"]);
         run(command.arg("-o").arg(target).args(["./franz", "./sarama", "./schemas"]))
     })
 }
@@ -364,7 +365,7 @@ pub fn chromium() -> Result<PathBuf> {
 /// begin to serve.
 pub fn promtool() -> Result<PathBuf> {
     let folder = installed("promtool", &[], |target| {
-        run(Command::new("apt-get").args(["update", "-qq"]))?;
+        update_debian()?;
         let mut download = Command::new("apt-get");
         run(download.current_dir(target).args(["download", "-qq", "prometheus"]))?;
         let packages = fs::read_dir(target)?.filter_map(|entry| Some(entry.ok()?.path()));
@@ -401,6 +402,16 @@ pub fn helm() -> Result<Option<PathBuf>> {
     Ok(Some(folder.join("bin/helm")))
 }
 
+/// Asks for the lists of Debian's packages, once in a process.
+fn update_debian() -> Result<()> {
+    static IS_DONE: AtomicBool = AtomicBool::new(false);
+    if !IS_DONE.load(Ordering::Relaxed) {
+        run(Command::new("apt-get").args(["update", "-qq"]))?;
+        IS_DONE.store(true, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
 /// A program of Debian, and the package that has it.
 fn debian(program: &str, name: &str) -> Result<PathBuf> {
     let folders = ["/usr/bin", "/usr/sbin"].map(|folder| Path::new(folder).join(program));
@@ -411,8 +422,7 @@ fn debian(program: &str, name: &str) -> Result<PathBuf> {
     let _lock = lock_dependencies()?;
     if found().is_none() {
         eprintln!("test setup: {name}");
-        let mut update = Command::new("apt-get");
-        run(update.args(["update", "-qq"]))?;
+        update_debian()?;
         let mut install = Command::new("apt-get");
         install.env("DEBIAN_FRONTEND", "noninteractive").args(["install", "-y", "-qq"]);
         run(install.args(["--no-install-recommends", name])).with_context(|| {
