@@ -75,8 +75,9 @@ impl Sender {
             return;
         }
         let leaderless = self.send_ready();
+        let is_held_up = !leaderless.is_empty() || self.shared.accumulator().needs_identity();
         self.refresh(leaderless).await;
-        let deadline = self.next_deadline();
+        let deadline = self.next_deadline(is_held_up);
         let shared = Arc::clone(&self.shared);
         let clock = &*shared.client.env().clock;
         // In a fixed order: the simulator must see the same run for the same seed.
@@ -103,11 +104,13 @@ impl Sender {
         self.shared.client.env().clock.monotonic()
     }
 
-    fn next_deadline(&self) -> Option<Monotonic> {
+    /// `is_held_up`: batches wait for a leader or an identity, of which no answer under way will tell.
+    fn next_deadline(&self, is_held_up: bool) -> Option<Monotonic> {
         let next = self.shared.accumulator().next_deadline();
         // A deadline in the past means that something waits for an answer or for metadata.
         let soon = self.now() + self.shared.client.config().retry_backoff;
-        next.map(|at| if at <= self.now() { soon } else { at })
+        let next = next.map(|at| if at <= self.now() { soon } else { at });
+        next.into_iter().chain(is_held_up.then_some(soon)).min()
     }
 
     /// Asks for a producer id when one is needed; once, so that expiry goes on.

@@ -60,6 +60,8 @@ pub(crate) struct State {
     /// Partitions of each topic, each with its batches.
     pub(crate) logs: BTreeMap<(String, i32), Log>,
     pub(crate) partitions: i32,
+    /// No partition has a leader.
+    pub(crate) is_leaderless: bool,
     pub(crate) faults: VecDeque<Fault>,
     /// Batches larger than this are refused.
     pub(crate) batch_bytes_max: Option<usize>,
@@ -256,6 +258,9 @@ impl FakeBroker {
             Request::ApiVersions(_) => self.api_versions().into(),
             Request::Metadata(request) => self.metadata(&request).into(),
             Request::InitProducerId(_) => {
+                if let Some(Fault::Refuse(error_code)) = fault {
+                    return InitProducerIdResponse { error_code, ..Default::default() }.into();
+                }
                 let mut state = self.state();
                 state.next_producer += 1;
                 InitProducerIdResponse {
@@ -340,6 +345,7 @@ impl FakeBroker {
     }
 
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
+        let leader_id = if self.state().is_leaderless { -1 } else { 1 };
         let count = self.state().partitions;
         let topics = request.topics.clone().unwrap_or_default();
         MetadataResponse {
@@ -366,7 +372,7 @@ impl FakeBroker {
                         partitions: (0..if is_missing { 0 } else { count })
                             .map(|partition_index| MetadataResponsePartition {
                                 partition_index,
-                                leader_id: 1,
+                                leader_id,
                                 replica_nodes: vec![1],
                                 isr_nodes: vec![1],
                                 ..MetadataResponsePartition::default()

@@ -163,6 +163,36 @@ fn what_a_broker_refuses_for_good_fails_and_the_rest_goes_on() {
 }
 
 #[test]
+fn full_batches_that_nobody_flushes_go_once_there_is_a_producer_id_and_a_leader() {
+    for is_leaderless in [false, true] {
+        let mut simulation = Simulation::new(8);
+        let (broker, _process) = FakeBroker::start(&mut simulation, 1);
+        // Apache Kafka answers so until it has a block of ids.
+        let loading = Fault::Refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        broker.state().transactions.faults =
+            vec![loading; if is_leaderless { 0 } else { 3 }].into();
+        let process = simulation.process("client");
+        let env = process.env().clone();
+        let sent = simulation.run(&process, async move {
+            let clock = env.clock.clone();
+            broker.state().is_leaderless = is_leaderless;
+            let client = Client::connect(env, config()).await.expect("the broker is there");
+            let config = ProducerConfig { batch_bytes: 1, ..small_batches() };
+            let producer = Producer::new(&client, config).expect("a good configuration");
+            let first = producer.send(record(0)).await.expect("taken");
+            let _second = producer.send(record(1)).await.expect("taken");
+            clock.sleep_until(clock.monotonic() + Duration::from_secs(3)).await;
+            broker.state().is_leaderless = false;
+            let since = clock.monotonic();
+            (first.await.map(|written| written.offset.get()), clock.monotonic() - since)
+        });
+        let (offset, took) = sent.expect("ends");
+        assert_eq!(offset.expect("written"), 0);
+        assert!(took < Duration::from_secs(1), "{took:?}, leaderless: {is_leaderless}");
+    }
+}
+
+#[test]
 fn a_producer_id_that_the_broker_forgot_is_replaced() {
     let mut simulation = Simulation::new(8);
     let (broker, _process) = FakeBroker::start(&mut simulation, 1);
