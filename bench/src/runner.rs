@@ -28,9 +28,6 @@ const FAILURES_MAX: u32 = 2;
 /// So much later than asked for, further rounds are left out.
 const LATE: f64 = 1.05;
 
-/// The ceiling is no side of a ratio; in so many rounds it is enough to see the client's bound.
-const CEILING_ROUNDS: u32 = 1;
-
 /// After so many seconds, what is left is expected to take as much longer than estimated, or less,
 /// as what is done.
 const LEARNING: f64 = 120.0;
@@ -255,7 +252,7 @@ pub(crate) fn order(case: &Case, round: u32) -> Vec<Subject> {
         .subjects
         .iter()
         .copied()
-        .filter(|subject| *subject != Subject::Ceiling || round <= CEILING_ROUNDS)
+        .filter(|subject| round == 1 || !case.once.contains(subject))
         .collect();
     if round.is_multiple_of(2) {
         subjects.reverse();

@@ -98,9 +98,10 @@ pub(crate) type Run = Box<dyn Fn(&mut Arena, Subject) -> anyhow::Result<Figures>
 pub(crate) struct Case {
     /// Unique within the scenario.
     pub(crate) name: String,
-    /// In the order of the first round; the ceiling, where it can play the case, is measured in
-    /// the first round only.
+    /// In the order of the first round.
     pub(crate) subjects: Vec<Subject>,
+    /// Those of them that are measured in the first round only. The ceiling is: it is no side of a ratio.
+    pub(crate) once: Vec<Subject>,
     /// The first is the like-for-like one.
     pub(crate) comparisons: Vec<Comparison>,
     /// Keys of the figures that the table shows, the first is the headline.
@@ -155,6 +156,7 @@ pub(crate) fn case(
     Case {
         name: name.into(),
         subjects,
+        once: vec![Subject::Ceiling],
         comparisons: comparisons.to_vec(),
         metrics,
         goals: Vec::new(),
@@ -191,6 +193,12 @@ impl Case {
     /// Says that nobody else has what is measured: only this subject is run.
     pub(crate) fn only(mut self, subject: Subject) -> Self {
         self.subjects = vec![subject];
+        self
+    }
+
+    /// Says that a subject takes minutes, and no goal hangs on it.
+    pub(crate) fn once(mut self, subject: Subject) -> Self {
+        self.once.push(subject);
         self
     }
 

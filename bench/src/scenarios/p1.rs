@@ -47,17 +47,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         ("raw driver, batches of 63 records, acks=1", 63, 12_000, 2.0, 0.3),
         ("raw driver, batches of 1,000 records, acks=1", 1000, 1_000, 1.1, 0.55),
     ] {
-        let requests = plan.amount(requests);
-        let load = Raw {
-            partitions: 1,
-            requests,
-            seconds: 0,
-            records,
-            size: 1024,
-            connections: 1,
-            depth: 5,
-            acks: 1,
-        };
+        let load = raw_load(records, plan.amount(requests));
         let run = move |arena: &mut Arena, subject| load.run(arena, subject);
         let case = case(name, true, &DEFAULTS, RAW_METRICS, run)
             .goal("mb_s", throughput)
@@ -67,4 +57,18 @@ fn cases(plan: Plan) -> Vec<Case> {
         cases.push(if records == 63 { case.limit("cpu_s_gb", 0.45).foremost() } else { case });
     }
     cases
+}
+
+/// So many requests of the raw driver, each with a batch of so many records.
+pub(super) fn raw_load(records: u64, requests: u64) -> Raw {
+    Raw {
+        partitions: 1,
+        requests,
+        seconds: 0,
+        records,
+        size: 1024,
+        connections: 1,
+        depth: 5,
+        acks: 1,
+    }
 }

@@ -84,6 +84,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         .limit("stop_s", 0.3)
         .rounds_at_most(1)
         .foremost()
+        .once(Subject::Kafka)
         .takes(150)
         .with_own_servers()
         .memory(64 << 20),

@@ -4,7 +4,8 @@ use std::process::Command;
 
 use anyhow::ensure;
 
-use super::produce::{Librdkafka, METRICS, RAW_METRICS, Raw};
+use super::p1::raw_load;
+use super::produce::{Librdkafka, METRICS, RAW_METRICS};
 use crate::arena::Arena;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::subject::Subject;
@@ -30,16 +31,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         properties: &[("acks", "1"), ("linger.ms", "5"), ("batch.size", "65536")],
         arguments: &[],
     };
-    let raw = Raw {
-        partitions: 1,
-        requests: plan.amount(12_000),
-        seconds: 0,
-        records: 63,
-        size: 1024,
-        connections: 1,
-        depth: 5,
-        acks: 1,
-    };
+    let raw = raw_load(63, plan.amount(12_000));
     let by_library = move |arena: &mut Arena, subject| load.run(guard(arena, subject)?, subject);
     let by_driver = move |arena: &mut Arena, subject| raw.run(guard(arena, subject)?, subject);
     let cases = [

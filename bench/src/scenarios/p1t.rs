@@ -1,6 +1,7 @@
 //! P1 with Kafka tuned for this machine: whether its stock threads are what is measured.
 
-use super::produce::{Librdkafka, METRICS, RAW_METRICS, Raw};
+use super::p1::raw_load;
+use super::produce::{Librdkafka, METRICS, RAW_METRICS};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::subject::Subject;
 
@@ -29,16 +30,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         properties: PROPERTIES,
         arguments: &[],
     };
-    let raw = Raw {
-        partitions: 1,
-        requests: plan.amount(12_000),
-        seconds: 0,
-        records: 63,
-        size: 1024,
-        connections: 1,
-        depth: 5,
-        acks: 1,
-    };
+    let raw = raw_load(63, plan.amount(12_000));
     vec![
         case(
             "librdkafka, 1 MB batches, acks=1",
