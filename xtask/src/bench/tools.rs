@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -19,6 +19,9 @@ const PAGE: &str = "docs/benchmarks/tools.md";
 
 /// What is written for it, unless told otherwise.
 const GIGABYTES: u64 = 5;
+
+/// How long the disk is left alone before a command writes to it.
+const REST: Duration = Duration::from_secs(30);
 
 /// A broker for this alone; killed when dropped.
 struct Broker {
@@ -107,15 +110,21 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
          Made by `cargo xtask bench tools`: one run of each command, from its start to its end, by the binary of the packages.\n\
          The topic has {:.1} GB in four partitions, records of 1,000 bytes, on one broker with its defaults; broker, command and file share the machine and its disk.\n\
          As in all other runs, the memory that it fills was touched before (`docs/design/bench.md`).\n\
+         Before each command that writes, the disk rests for {} s: that of a virtual machine may take some gigabytes fast and then a tenth of that (`docs/design/bench.md`).\n\
          The search comes first, while the topic is still in the page cache; every record came back with its offset and its time.\n\n\
          | command | s | MB/s | wanted |\n|---|---|---|---|\n",
-        bytes as f64 / 1e9
+        bytes as f64 / 1e9,
+        REST.as_secs()
     );
     for (what, line, goal) in [
         ("consume --grep", "consume records --grep nowhere".to_owned(), 1_000.0),
         ("topic save", format!("topic save records {file} -o json"), 300.0),
         ("topic load", format!("topic load {file} --as copy -o json"), 300.0),
     ] {
+        if what.starts_with("topic") {
+            #[expect(clippy::disallowed_methods, reason = "a real disk takes real time")]
+            std::thread::sleep(REST);
+        }
         let (_, seconds) = broker.run(&line)?;
         let rate = bytes as f64 / 1e6 / seconds;
         say(&format!("{what:<26} {seconds:>7.2} s {rate:>8.0} MB/s, to be {goal:.0}"));
