@@ -89,9 +89,9 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     };
     package::build()?;
     cargo(&["build", "--release", "--quiet", "--package", "keld-bench"])?;
-    // The topic and its copy. It ends with its input, and so with this program.
+    // The topic, its file and its copy. It ends with its input, and so with this program.
     let mut memory = Command::new("target/release/keld-bench");
-    memory.args(["memory", &(gigabytes * 2_300_000_000).to_string()]);
+    memory.args(["memory", &(gigabytes * 3_200_000_000).to_string()]);
     let mut memory = memory.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     BufReader::new(memory.stdout.take().context("its output")?).read_line(&mut String::new())?;
     if Path::new(FOLDER).exists() {
