@@ -216,14 +216,13 @@ impl Case {
 
     /// Three rounds, however few the others have: the project is judged by it.
     pub(crate) fn foremost(self) -> Self {
-        let rounds = self.rounds_max.max(3);
-        self.rounds_at_least(3).rounds_at_most(rounds)
+        self.rounds_at_least(3)
     }
 
     /// The rounds of this case under a plan.
     pub(crate) fn rounds(&self, plan: Plan) -> u32 {
         let least = if plan.quick { 1 } else { self.rounds_min };
-        plan.rounds.max(least).min(self.rounds_max)
+        plan.rounds.min(self.rounds_max).max(least)
     }
 
     /// Half the plan's rounds: for what takes long, and for what no goal hangs on.

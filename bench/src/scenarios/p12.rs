@@ -58,6 +58,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.push(
         case(format!("{},000 partitions", 2 * many), false, &LIKE, METRICS, run)
             .only(Subject::KeldReplicated)
+            .foremost()
             .limit("rss_mb", 160.0)
             .limit("cpu_percent", 0.5)
             .takes(20)
@@ -73,9 +74,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             .limit("cpu_percent", 0.5)
             .memory(records * 1024),
     );
-    let each = cases.into_iter().map(|case| case.half_the_rounds(plan).with_own_servers());
-    // That with the most partitions has nobody beside it.
-    each.map(|case| if case.subjects.len() == 1 { case.foremost() } else { case }).collect()
+    cases.into_iter().map(|case| case.half_the_rounds(plan).with_own_servers()).collect()
 }
 
 /// Starts a server, does something to it, and watches it idle.

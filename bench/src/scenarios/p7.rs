@@ -55,6 +55,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.push(
         case("loss by idempotence", false, &DEFAULTS, &["loss_percent", "mb_s", "cpu_s_gb"], both)
             .goal("loss_percent", 0.5)
+            .rounds_at_least(3)
             .takes(10)
             .memory(load(PLAIN).bytes()),
     );
