@@ -16,6 +16,10 @@ use super::{HEAD, Head, Kind, MAGIC, SavedTopic};
 /// Bytes that are read at once.
 const BUFFER_BYTES: usize = 1 << 20;
 
+/// A longer file does not stay in memory from its check to its load: it would take the place of what
+/// brokers on the same machine serve.
+const KEPT_BYTES_MAX: u64 = 1 << 30;
+
 /// Something that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Damage {
@@ -234,6 +238,9 @@ pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<
                 }
                 contents.whole = reader.at;
             }
+        }
+        if reader.length > KEPT_BYTES_MAX {
+            reader.passing.passed(reader.file.get_ref(), reader.at);
         }
         // Nothing else holds it now, so that this is no copy.
         reader.spare = Vec::from(payload);

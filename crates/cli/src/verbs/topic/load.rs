@@ -1,10 +1,11 @@
 //! `keld topic load`: brings back what `keld topic save` has kept, into a topic of any cluster.
 //!
 //! The file is read twice: first every sum is checked, so that nothing is written of a damaged file
-//! unless that was asked for. Batches are sent as they are; the last of each partition waits until all
+//! unless that was asked for. Batches are sent as they are, small ones joined; the last of each partition waits until all
 //! in-sync replicas have it, and with it all before it. The offsets of the answers tell whether
 //! anything was lost on the way, or came in between.
 
+mod joining;
 mod sending;
 
 use std::collections::BTreeMap;
@@ -84,7 +85,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, load: Load) -> Outcome
         true => BTreeMap::new(),
         false => places(&admin, &name, &load).await?,
     };
-    let mut sending = Sending::new(&admin, name.clone(), places)?;
+    let mut sending = Sending::new(&admin, name.clone(), places).await?;
     let mut progress = Progress::new(&env.clock);
     let mut stop = Stop::on_signals(env)?;
     let sent = tokio::select! {

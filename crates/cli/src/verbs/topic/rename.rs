@@ -189,7 +189,7 @@ async fn copy(
     committed: &Committed,
 ) -> Result<Copied, Failure> {
     let places = ends.keys().map(|partition| (partition.partition.get(), Place::default()));
-    let mut sending = Sending::new(admin, to.clone(), places.collect())?;
+    let mut sending = Sending::new(admin, to.clone(), places.collect()).await?;
     let mut progress = Progress::new(&admin.client().env().clock);
     let all: u64 = ends.values().map(|end| u64::try_from(*end).unwrap_or(0)).sum();
     let mut moved = BTreeMap::new();
@@ -201,10 +201,10 @@ async fn copy(
         let mut at = 0;
         while at < *end {
             let read = log.stored_batches(Offset::new(at)).await?;
-            for batch in read.batches.into_iter().filter(|batch| batch.header().record_count > 0) {
-                offsets.pass(&batch)?;
-                sending.take(partition.partition.get(), batch).await?;
-            }
+            let mut batches = read.batches;
+            batches.retain(|batch| batch.header().record_count > 0);
+            batches.iter().try_for_each(|batch| offsets.pass(batch))?;
+            sending.take(partition.partition.get(), &batches).await?;
             if read.next.get() <= at {
                 return Err(Failure::failed(format!("{partition} gives no records from {at} on")));
             }

@@ -1,4 +1,4 @@
-//! Batches on their way into a topic as they are, and whether they come to where they belong.
+//! Batches on their way into a topic, and whether they come to where they belong.
 //!
 //! The last batch of each partition waits until all in-sync replicas have it, and with it all before
 //! it; the others until the leader has them.
@@ -15,6 +15,7 @@ use keld_record::RecordBatch;
 use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
 use tokio::sync::mpsc;
 
+use super::joining::{bytes_max, joined};
 use crate::archive::{Entry, Reader};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
@@ -51,6 +52,8 @@ pub(in crate::verbs::topic) struct Sending {
     /// Writes that, and waits until all in-sync replicas have it.
     safe: Producer,
     places: BTreeMap<i32, Place>,
+    /// Small batches are joined up to this.
+    bytes_max: usize,
     /// The batch of each partition that may be the last.
     held: BTreeMap<i32, RecordBatch>,
     under_way: VecDeque<UnderWay>,
@@ -61,7 +64,7 @@ pub(in crate::verbs::topic) struct Sending {
 }
 
 impl Sending {
-    pub(in crate::verbs::topic) fn new(
+    pub(in crate::verbs::topic) async fn new(
         admin: &Admin,
         topic: TopicName,
         places: BTreeMap<i32, Place>,
@@ -80,6 +83,7 @@ impl Sending {
             Producer::of_batches(admin.client(), config)
         };
         Ok(Self {
+            bytes_max: bytes_max(admin, &topic).await,
             topic,
             fast: with(RequiredAcks::Leader)?,
             safe: with(RequiredAcks::AllInSync)?,
@@ -122,9 +126,7 @@ impl Sending {
             let (entry, at, length) = entry?;
             // What is damaged was told before anything was written.
             if let Entry::Records { partition, batches } = entry {
-                for batch in batches {
-                    self.take(partition, batch).await?;
-                }
+                self.take(partition, &batches).await?;
             }
             let bytes = self.bytes;
             progress.tell(console, |elapsed| {
@@ -134,27 +136,28 @@ impl Sending {
         self.finish().await
     }
 
-    /// Sends the batch before this one.
+    /// Sends all batches of a partition before the last of these.
     pub(in crate::verbs::topic) async fn take(
         &mut self,
         partition: i32,
-        batch: RecordBatch,
+        mut batches: &[RecordBatch],
     ) -> Outcome {
-        let count = i64::from(batch.header().record_count);
-        if let Some(place) = self.places.get_mut(&partition)
-            && place.skipped > 0
+        while let Some(place) = self.places.get_mut(&partition).filter(|place| place.skipped > 0)
+            && let Some((batch, rest)) = batches.split_first()
         {
-            place.skipped -= count;
+            place.skipped -= i64::from(batch.header().record_count);
             if place.skipped < 0 {
                 return Err(Failure::failed(format!(
                     "partition {partition} has other records than those that were loaded"
                 )));
             }
-            return Ok(());
+            batches = rest;
         }
-        if let Some(before) = self.held.insert(partition, batch) {
-            let producer = self.fast.clone();
-            self.send(&producer, partition, &before).await?;
+        for batch in joined(batches, self.bytes_max) {
+            if let Some(before) = self.held.insert(partition, batch) {
+                let producer = self.fast.clone();
+                self.send(&producer, partition, &before).await?;
+            }
         }
         while let Some(first) = self.under_way.front_mut() {
             let Some(answer) = (&mut first.delivery).now_or_never() else { break };
