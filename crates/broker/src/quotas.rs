@@ -5,12 +5,14 @@
 //! so long. Where no quota is set, nothing is counted, and one look says so.
 //! The same look says whether somebody wants to know what is asked for ([`Watching`]).
 
+mod account;
 mod limits;
 mod topics;
 mod usage;
 mod witnesses;
 
 use crate::facts::Facts;
+pub(crate) use account::Account;
 use arc_swap::ArcSwap;
 use keld_config::{QuotaConfig, QuotaWindow};
 use keld_env::Monotonic;
@@ -22,8 +24,8 @@ use limits::{Limit, Limits};
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use topics::TopicLimits;
 pub(crate) use usage::Pause;
@@ -46,6 +48,8 @@ pub(crate) struct Quotas {
     are_set: AtomicBool,
     reasons: Reasons,
     limits: ArcSwap<Limits>,
+    /// How often those were replaced.
+    changes: AtomicU64,
     topics: ArcSwap<TopicLimits>,
     hasher: RandomState,
     shards: [Mutex<Shard>; SHARDS],
@@ -54,7 +58,7 @@ pub(crate) struct Quotas {
 
 #[derive(Debug, Default)]
 struct Shard {
-    used: HashMap<Key, Used>,
+    used: HashMap<Key, Arc<Mutex<Used>>>,
     sweep_at: usize,
 }
 
@@ -126,6 +130,38 @@ impl Measure {
     }
 }
 
+/// A limit, and what those have used who share it.
+#[derive(Debug)]
+struct Line {
+    quota: &'static str,
+    limit: f64,
+    window: QuotaWindow,
+    used: Arc<Mutex<Used>>,
+}
+
+impl Line {
+    fn with<T>(&self, now: Monotonic, look: impl FnOnce(&mut Used, Measure) -> T) -> T {
+        let Self { quota, limit, window, .. } = *self;
+        let mut used = locked(&self.used);
+        used.limit = limit;
+        look(&mut used, Measure { quota, limit, window, now_ms: ms(now) })
+    }
+
+    /// Counts what was taken; how long whoever took it is to wait.
+    fn charge(&self, kind: Kind, amount: f64, now: Monotonic) -> Pause {
+        let longest = match kind {
+            // The thread is free again at once.
+            Kind::Time => Duration::from_secs(self.window.sample_seconds.into()),
+            Kind::Produce | Kind::Consume | Kind::Mutations => Duration::MAX,
+        };
+        self.with(now, |used, measure| {
+            let Measure { limit, window, now_ms, .. } = measure;
+            used.rate.record(amount, window, now_ms);
+            measure.pause(used.rate.excess(0.0, limit, window, now_ms).min(longest))
+        })
+    }
+}
+
 impl Quotas {
     pub(crate) fn new(facts: &Arc<Facts>) -> Arc<Self> {
         Arc::new(Self {
@@ -133,6 +169,7 @@ impl Quotas {
             are_set: AtomicBool::new(false),
             reasons: Reasons::default(),
             limits: ArcSwap::default(),
+            changes: AtomicU64::new(0),
             topics: ArcSwap::default(),
             hasher: RandomState::new(),
             shards: Default::default(),
@@ -146,6 +183,7 @@ impl Quotas {
         let of_clients = !Arc::ptr_eq(&loaded.before.client_quotas, &image.client_quotas);
         if of_clients {
             self.limits.store(Arc::new(Limits::new(image)));
+            self.changes.fetch_add(1, Ordering::Release);
         }
         let of_topics = self.topics.load().after(&self.facts.config(), loaded);
         if of_clients || of_topics.is_some() {
@@ -178,9 +216,8 @@ impl Quotas {
         self.reasons.tell(asked, self.facts.env.clock.monotonic());
     }
 
-    /// The time since then.
-    pub(crate) fn since(&self, began: Monotonic) -> Duration {
-        self.facts.env.clock.monotonic().saturating_sub(began)
+    pub(crate) fn now(&self) -> Monotonic {
+        self.facts.env.clock.monotonic()
     }
 
     /// The name of a topic that is named by name or by id.
@@ -202,7 +239,7 @@ impl Quotas {
     }
 
     fn now_ms(&self) -> i64 {
-        i64::try_from(self.facts.env.clock.monotonic().as_millis()).unwrap_or(i64::MAX)
+        ms(self.now())
     }
 
     /// The name of a topic that is named by name or by id, if it has a quota of this kind.
@@ -218,13 +255,8 @@ impl Quotas {
         topics.of(kind, name.as_str()).map(|_| name)
     }
 
-    /// Looks at what was used, if there is a limit.
-    fn with<T>(
-        &self,
-        kind: Kind,
-        taker: Taker<'_>,
-        look: impl FnOnce(&mut Used, Measure) -> T,
-    ) -> Option<T> {
+    /// Where something is counted, if it has a limit.
+    fn line(&self, kind: Kind, taker: Taker<'_>) -> Option<Line> {
         let (quota, limit, whose) = match taker {
             Taker::Client(who) => {
                 let limits = self.limits.load();
@@ -237,39 +269,39 @@ impl Quotas {
             }
         };
         let config = self.facts.config();
-        let window = window(&config.quotas, kind);
-        let now_ms = self.now_ms();
         let key: Key = (kind, whose);
         let place = usize::try_from(self.hasher.hash_one(&key) % SHARDS as u64).unwrap_or(0);
-        let mut shard = self.shards.get(place)?.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shard = locked(self.shards.get(place)?);
         if shard.used.len() >= shard.sweep_at.max(SWEEP_MIN) {
             let (clients, controller) = (config.quotas.clients, config.quotas.controller);
+            let now_ms = self.now_ms();
             shard.used.retain(|_, used| {
-                !used.rate.is_empty(clients, now_ms) || !used.tokens.is_idle(controller, now_ms)
+                let is_held = Arc::strong_count(used) > 1;
+                let mut used = locked(used);
+                is_held
+                    || !used.rate.is_empty(clients, now_ms)
+                    || !used.tokens.is_idle(controller, now_ms)
             });
             shard.sweep_at = shard.used.len() * 2;
         }
-        let used = shard.used.entry(key).or_default();
-        used.limit = limit;
-        Some(look(used, Measure { quota, limit, window, now_ms }))
+        let used = Arc::clone(shard.used.entry(key).or_default());
+        Some(Line { quota, limit, window: window(&config.quotas, kind), used })
     }
 
-    /// Counts what was taken; how long whoever took it is to wait.
-    pub(crate) fn charge(&self, kind: Kind, taker: Taker<'_>, amount: f64) -> Pause {
-        let charged = self.with(kind, taker, |used, measure| {
-            let Measure { limit, window, now_ms, .. } = measure;
-            used.rate.record(amount, window, now_ms);
-            measure.pause(used.rate.excess(0.0, limit, window, now_ms))
-        });
-        let longest = match kind {
-            // The thread is free again at once.
-            Kind::Time => {
-                Duration::from_secs(self.facts.config().quotas.clients.sample_seconds.into())
-            }
-            Kind::Produce | Kind::Consume | Kind::Mutations => Duration::MAX,
-        };
-        let pause = charged.unwrap_or_default();
-        Pause { wait: pause.wait.min(longest), ..pause }
+    /// Looks at what was used, if there is a limit.
+    fn with<T>(
+        &self,
+        kind: Kind,
+        taker: Taker<'_>,
+        look: impl FnOnce(&mut Used, Measure) -> T,
+    ) -> Option<T> {
+        Some(self.line(kind, taker)?.with(self.now(), look))
+    }
+
+    /// Counts what was taken of a topic; how long whoever took it is to wait.
+    pub(crate) fn charge_topic(&self, kind: Kind, name: &str, amount: f64) -> Pause {
+        let line = self.line(kind, Taker::Topic(name));
+        line.map(|line| line.charge(kind, amount, self.now())).unwrap_or_default()
     }
 
     /// Counts what is about to be given, if all of it may be given now; otherwise how long to wait.
@@ -332,7 +364,7 @@ impl Quotas {
         let address = address.to_canonical();
         let Some(limit) = self.limits.load().of_ip(address) else { return Duration::ZERO };
         let (window, now_ms) = (self.facts.config().quotas.clients, self.now_ms());
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = locked(&self.connections);
         if connections.len() >= SWEEP_MIN {
             connections.retain(|_, rate| !rate.is_empty(window, now_ms));
         }
@@ -349,8 +381,8 @@ impl Quotas {
         let (config, now_ms) = (self.facts.config(), self.now_ms());
         let mut figures = Vec::new();
         for shard in &self.shards {
-            let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
-            for ((kind, whose), used) in &mut shard.used {
+            for ((kind, whose), used) in &locked(shard).used {
+                let used = &mut *locked(used);
                 let window = window(&config.quotas, *kind);
                 let used_ratio = match kind {
                     Kind::Mutations => used.tokens.ratio(used.limit, window, now_ms),
@@ -363,7 +395,7 @@ impl Quotas {
             }
         }
         let limits = self.limits.load();
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = locked(&self.connections);
         figures.extend(connections.iter_mut().filter_map(|(address, rate)| {
             let limit = limits.of_ip(*address)?;
             let used_ratio = rate.ratio(limit, config.quotas.clients, now_ms);
@@ -379,6 +411,14 @@ impl Quotas {
         figures.truncate(FIGURES_MAX);
         figures
     }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn ms(time: Monotonic) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
 fn window(config: &QuotaConfig, kind: Kind) -> QuotaWindow {

@@ -353,6 +353,7 @@ impl Shared {
             principal: Principal::anonymous(),
             proof: Proof::None,
             software: None,
+            kept: None,
         };
         let gate = self
             .by_listener

@@ -1,6 +1,7 @@
 //! Who is at the other end of a connection.
 
 use keld_types::{Principal, Proof};
+use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -28,4 +29,6 @@ pub struct Session {
     pub proof: Proof,
     /// The library, once it said so.
     pub software: Option<ClientSoftware>,
+    /// What its handler found out for one request and needs for the next.
+    pub kept: Option<Arc<dyn Any + Send + Sync>>,
 }

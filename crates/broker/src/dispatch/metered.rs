@@ -7,17 +7,18 @@ use super::{Dispatch, Opened};
 use crate::access::Right;
 use crate::answered::Answered;
 use crate::context::RequestContext;
-use crate::quotas::{Asked, Kind, Pause, Quotas, Taker, Who};
+use crate::quotas::{Account, Asked, Kind, Pause, Quotas, Taker, Who};
 use crate::reply::Reply;
 use bytes::Bytes;
 use keld_env::Monotonic;
 use keld_figures::{Request, Spent};
 use keld_net::{Answer, Outcome, Session};
 use keld_security::acl::AclOperation;
-use keld_types::{Principal, TopicName, Uuid};
+use keld_types::{TopicName, Uuid};
 use keld_wire::messages::produce_response::TopicProduceResponse;
 use keld_wire::messages::{FetchRequest, ProduceRequest, ProduceResponse};
 use keld_wire::{ApiKey, Decode as _, Decoder, Encode as _, Encoder, Records, Response, Str};
+use std::borrow::Borrow;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -41,10 +42,8 @@ macro_rules! given {
 
 /// One request, and whose quotas it uses.
 pub(super) struct Metered {
-    quotas: Arc<Quotas>,
+    account: Arc<Account>,
     answered: Arc<Answered>,
-    principal: Principal,
-    client_id: Option<Str>,
     what: What,
     /// Batches for topics that have quotas.
     batches: Vec<Batch>,
@@ -82,7 +81,7 @@ enum What {
 }
 
 impl Dispatch {
-    #[cold]
+    #[inline(never)]
     pub(super) fn handle_metered(&self, session: &mut Session, frame: Bytes) -> Answer {
         let clock = &self.facts.env.clock;
         let (began, length) = (clock.monotonic(), frame.len());
@@ -90,7 +89,7 @@ impl Dispatch {
             Ok(opened) => opened,
             Err(error) => return self.unanswerable(session, &error),
         };
-        let metered = self.meter(&mut opened, length, began);
+        let metered = self.meter(session, &mut opened, length, began);
         let (context, reply) = match self.serve(session, opened) {
             Ok(served) => served,
             Err(error) => return self.unanswerable(session, &error),
@@ -102,27 +101,38 @@ impl Dispatch {
     pub(super) fn answer_metered(
         &self,
         metered: Option<Metered>,
-        (context, reply): (RequestContext, Reply),
+        (context, mut reply): (RequestContext, Reply),
         began: Monotonic,
         since: &mut Monotonic,
     ) -> Answer {
         let Some(mut metered) = metered else { return self.answer(context, reply, began) };
         let now = self.facts.env.clock.monotonic();
         metered.spent = now.saturating_sub(std::mem::replace(since, now));
+        if let Reply::Now(response) = &mut reply {
+            metered.settle(response, now);
+            return held(metered, self.answer(context, reply, began));
+        }
         let metered = Arc::new(metered);
         let settling = Arc::clone(&metered);
-        let reply = reply.amended(Box::new(move |response| settling.settle(response)));
-        match self.answer(context, reply, began) {
-            Answer::Now(outcome) => Answer::Now(metered.hold(outcome)),
-            Answer::Later(future) => {
-                Answer::Later(Box::pin(async move { metered.hold(future.await) }))
-            }
-        }
+        let settle =
+            move |response: &mut Response| settling.settle(response, settling.quotas().now());
+        held(metered, self.answer(context, reply.amended(Box::new(settle)), began))
+    }
+
+    /// That of the connection's last request, if it still holds.
+    fn account(&self, session: &mut Session, who: Who<'_>) -> Arc<Account> {
+        let kept = session.kept.clone().and_then(|kept| kept.downcast::<Account>().ok());
+        kept.filter(|account| account.is_of(who)).unwrap_or_else(|| {
+            let account = Arc::new(Account::new(&self.quotas, who));
+            session.kept = Some(Arc::clone(&account) as _);
+            account
+        })
     }
 
     /// `None` for what nodes ask.
     pub(super) fn meter(
         &self,
+        session: &mut Session,
         opened: &mut Opened,
         length: usize,
         began: Monotonic,
@@ -163,10 +173,8 @@ impl Dispatch {
             _other => What::Other,
         };
         Some(Metered {
-            quotas: Arc::clone(&self.quotas),
+            account: self.account(session, who),
             answered: Arc::clone(&self.answered),
-            principal: context.principal.clone(),
-            client_id: context.client_id.clone(),
             what,
             batches,
             body: produced,
@@ -223,27 +231,32 @@ impl Dispatch {
     }
 }
 
+/// The answer, behind which the connection waits if it must.
+fn held(metered: impl Borrow<Metered> + Send + 'static, answer: Answer) -> Answer {
+    match answer {
+        Answer::Now(outcome) => Answer::Now(metered.borrow().hold(outcome)),
+        Answer::Later(future) => Answer::Later(Box::pin(async move {
+            let outcome = future.await;
+            metered.borrow().hold(outcome)
+        })),
+    }
+}
+
 impl Metered {
-    fn who(&self) -> Who<'_> {
-        let client = self.client_id.as_ref().map_or("", Str::as_str);
-        Who { user: self.principal.name(), client }
+    fn quotas(&self) -> &Quotas {
+        &self.account.quotas
     }
 
     /// How long its sender waits for the time that it took.
-    fn time(&self) -> Pause {
-        self.charge(Kind::Time, self.spent.as_secs_f64() * 100.0)
-    }
-
-    fn charge(&self, kind: Kind, amount: f64) -> Pause {
-        self.quotas.charge(kind, Taker::Client(self.who()), amount)
+    fn time(&self, now: Monotonic) -> Pause {
+        self.account.charge(Kind::Time, self.spent.as_secs_f64() * 100.0, now)
     }
 
     /// Counts the batches that were written, for their topics.
     fn charge_topics(&self, is_written: impl Fn(&Batch) -> bool) -> Pause {
         let written = self.batches.iter().filter(|batch| is_written(batch));
         let waits = written.map(|batch| {
-            let topic = Taker::Topic(batch.topic.as_str());
-            self.quotas.charge(Kind::Produce, topic, batch.length as f64)
+            self.quotas().charge_topic(Kind::Produce, batch.topic.as_str(), batch.length as f64)
         });
         waits.max().unwrap_or_default()
     }
@@ -252,18 +265,18 @@ impl Metered {
     fn limited(&self, given: &[Given]) -> Vec<(TopicName, f64)> {
         let limited = given.iter().filter(|(_, _, length)| *length > 0);
         let limited = limited.filter_map(|(name, id, length)| {
-            Some((self.quotas.limited_topic(Kind::Consume, name, *id)?, *length as f64))
+            Some((self.quotas().limited_topic(Kind::Consume, name, *id)?, *length as f64))
         });
         limited.collect()
     }
 
     /// Counts what was read whatever the quotas say; its reader waits afterwards.
-    fn charge_read(&self, given: &[Given]) -> Pause {
+    fn charge_read(&self, given: &[Given], now: Monotonic) -> Pause {
         let topics = self.limited(given);
         let waits = topics.iter().map(|(name, length)| {
-            self.quotas.charge(Kind::Consume, Taker::Topic(name.as_str()), *length)
+            self.quotas().charge_topic(Kind::Consume, name.as_str(), *length)
         });
-        let own = self.charge(Kind::Consume, length_of(given) as f64);
+        let own = self.account.charge(Kind::Consume, length_of(given) as f64, now);
         waits.max().unwrap_or_default().max(own)
     }
 
@@ -275,7 +288,7 @@ impl Metered {
         let topics = topics.map(|data| {
             let records = data.partition_data.iter().filter_map(|part| part.records.as_ref());
             let bytes: usize = records.map(Records::length).sum();
-            (self.quotas.topic_name(&data.name, data.topic_id), bytes as u64)
+            (self.quotas().topic_name(&data.name, data.topic_id), bytes as u64)
         });
         topics.collect()
     }
@@ -283,14 +296,15 @@ impl Metered {
     fn note_read(&self, given: &[Given]) {
         let read = given.iter().filter(|(_, _, length)| *length > 0);
         let read = read
-            .map(|(name, id, length)| (self.quotas.topic_name(name, *id), *length as u64))
+            .map(|(name, id, length)| (self.quotas().topic_name(name, *id), *length as u64))
             .collect();
         *self.read.lock().unwrap_or_else(PoisonError::into_inner) = read;
     }
 
     /// Tells those who want to know.
+    #[cold]
     fn tell(&self, pause: Pause) {
-        let Who { user, client } = self.who();
+        let Who { user, client } = self.account.who();
         let topics = match self.what {
             What::Produce(_) => self.written(),
             What::Fetch { .. } | What::Other => {
@@ -310,25 +324,25 @@ impl Metered {
             };
             self.answered.paused(self.api, request);
         }
-        self.quotas.tell(Asked {
+        self.quotas().tell(Asked {
             connection_id: self.connection_id,
             user: user.to_owned(),
             client: client.to_owned(),
             host: self.host,
             api: self.api.name(),
             topics,
-            took: self.quotas.since(self.began),
+            took: self.quotas().now().saturating_sub(self.began),
             pause,
         });
     }
 
     /// Counts what a request took, and tells in its answer how long its sender waits.
-    fn settle(&self, response: &mut Response) {
-        let time = self.time();
+    fn settle(&self, response: &mut Response, now: Monotonic) {
+        let time = self.time(now);
         let bytes = match (self.what, &mut *response) {
             (What::Produce(length), Response::Produce(answer)) => {
                 let topics = self.charge_topics(|batch| is_written(answer, &batch.place));
-                topics.max(self.charge(Kind::Produce, length as f64))
+                topics.max(self.account.charge(Kind::Produce, length as f64, now))
             }
             (What::Fetch { is_first }, Response::Fetch(answer)) => {
                 let given = given!(answer, |topic| topic.topic.clone());
@@ -340,14 +354,14 @@ impl Metered {
                 let left_out: Vec<Given> = left_out.collect();
                 let (length, topics) = (length_of(&given), self.limited(&given));
                 let topics = topics.iter().map(|(name, it)| (Taker::Topic(name.as_str()), *it));
-                let own = (Taker::Client(self.who()), length as f64);
+                let own = (Taker::Client(self.account.who()), length as f64);
                 let shares: Vec<_> = topics.chain([own]).collect();
                 let mut bytes = match time.wait.is_zero() && length > 0 {
-                    true => self.quotas.take(Kind::Consume, &shares),
+                    true => self.quotas().take(Kind::Consume, &shares),
                     false => Pause::default(),
                 };
                 let must_wait = !(time.wait.is_zero() && bytes.wait.is_zero());
-                if must_wait || self.quotas.are_watched() {
+                if must_wait || self.quotas().are_watched() {
                     self.note_read(&given);
                 }
                 if must_wait {
@@ -357,13 +371,13 @@ impl Metered {
                         answer.session_id = 0;
                     }
                 } else if !left_out.is_empty() {
-                    bytes = self.charge_read(&left_out);
+                    bytes = self.charge_read(&left_out, now);
                 }
                 bytes
             }
             // Records that were given to a member are its own: it gets them, and waits afterwards.
             (_, Response::ShareFetch(answer)) => {
-                self.charge_read(&given!(answer, |topic| Str::EMPTY))
+                self.charge_read(&given!(answer, |topic| Str::EMPTY), now)
             }
             _ => Pause::default(),
         };
@@ -382,14 +396,14 @@ impl Metered {
             // Nothing is answered, which Kafka does not count as time. An end is a refusal.
             What::Produce(length) => {
                 let topics = self.charge_topics(|_| !is_over);
-                topics.max(self.charge(Kind::Produce, length as f64))
+                topics.max(self.account.charge(Kind::Produce, length as f64, self.quotas().now()))
             }
-            What::Fetch { .. } | What::Other => self.time(),
+            What::Fetch { .. } | What::Other => self.time(self.quotas().now()),
         });
         // Whose connection ends has nothing to wait for.
         let pause = if is_over { Pause::default() } else { pause };
         let must_wait = !pause.wait.is_zero();
-        if must_wait || self.quotas.are_watched() {
+        if must_wait || self.quotas().are_watched() {
             self.tell(pause);
         }
         if must_wait { Outcome::Paused(Box::new(outcome), pause.wait) } else { outcome }

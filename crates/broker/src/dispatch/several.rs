@@ -37,7 +37,7 @@ impl Dispatch {
             let length = frame.len();
             let mut opened = self.open(session, frame);
             let metered = opened.as_mut().ok().filter(|_| are_quotas_set);
-            let metered = metered.and_then(|opened| self.meter(opened, length, began));
+            let metered = metered.and_then(|opened| self.meter(session, opened, length, began));
             let other = match opened.and_then(Opened::produce) {
                 Ok(single)
                     if is_single(&self.apis.records, &single.1)

@@ -1,9 +1,9 @@
 //! APIs about the records of topics.
 
-use super::{Guard, May, Verdict, amend, take_out, tell, topic_name, words};
+use super::{Guard, May, Verdict, amend, take_out, tell, words};
 use crate::context::RequestContext;
 use keld_security::acl::AclOperation;
-use keld_types::{ErrorCode, TopicName};
+use keld_types::{ErrorCode, TopicId, TopicName};
 use keld_wire::Records;
 use keld_wire::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -35,15 +35,16 @@ const IS_TRANSACTIONAL: u8 = 0x10;
 pub(crate) fn may_produce(context: &RequestContext, request: &ProduceRequest) -> bool {
     let Some(access) = &context.access else { return true };
     let may = May { context, access };
-    let image = may.image();
     may_write_in_transaction(&may, request)
-        && request.topic_data.iter().all(|topic| may_write(&may, &image, topic))
+        && request.topic_data.iter().all(|topic| may_write(&may, topic))
 }
 
-fn may_write(may: &May<'_>, image: &keld_metadata::ClusterImage, topic: &TopicProduceData) -> bool {
-    // An id that nobody has is for the handler.
-    let name = topic_name(image, &topic.name, topic.topic_id);
-    name.is_none_or(|name| may.has(&name))
+fn may_write(may: &May<'_>, topic: &TopicProduceData) -> bool {
+    // No name, or an id that nobody has, is for the handler.
+    match TopicId::new(topic.topic_id) {
+        TopicId::ZERO => topic.name.is_empty() || may.has(&topic.name),
+        id => may.image().topic_by_id(id).is_none_or(|topic| may.has(topic.name.as_str())),
+    }
 }
 
 /// Whether it may, if it has batches of a transaction.
@@ -78,8 +79,7 @@ fn not_produced(topic: TopicProduceData, error_code: ErrorCode) -> TopicProduceR
 impl Guard for ProduceRequest {
     fn guard(&mut self, may: &May<'_>) -> Verdict {
         let (refused, error_code) = if may_write_in_transaction(may, self) {
-            let image = may.image();
-            (take_out(&mut self.topic_data, |topic| may_write(may, &image, topic)), REFUSED)
+            (take_out(&mut self.topic_data, |topic| may_write(may, topic)), REFUSED)
         } else {
             let all = std::mem::take(&mut self.topic_data);
             (all, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
