@@ -42,6 +42,8 @@ pub struct LogConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `preallocate`: reserve the segment's space when it is created.
     pub preallocate: bool,
+    /// `keld.disk.zeros.ahead`: many small syncs are made shorter by zeros behind the last batch.
+    pub zeros_ahead: bool,
     /// `keld.disk.free.min.bytes`: records leave this much of the volume free; 0 for logs that may
     /// fill it.
     pub free_bytes_min: u64,
@@ -90,6 +92,7 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,
             preallocate: false,
+            zeros_ahead: true,
             free_bytes_min: 0,
             keeps_file: false,
             producer_id_expiration_ms: 86_400_000,

@@ -24,6 +24,7 @@ mod state;
 mod timestamps;
 mod truncate;
 mod unsynced;
+mod zeros;
 
 pub use append::{AppendInfo, LeaderAppend};
 use closed::Origin;

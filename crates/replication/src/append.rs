@@ -225,7 +225,8 @@ impl Partition {
     }
 
     /// Begins this partition's part of a round of the committer of `dir`; `None` when it has none.
-    pub(crate) fn prepare_commit(&self, dir: &Path) -> Option<FlushJob> {
+    /// `is_lone`: somebody waits for the round, and no other partition is in it.
+    pub(crate) fn prepare_commit(&self, dir: &Path, is_lone: bool) -> Option<FlushJob> {
         let mut state = self.state();
         if state.log.as_ref().is_some_and(|log| log.log_dir() != dir) {
             // The replica moved meanwhile, and was submitted where it is now.
@@ -233,7 +234,11 @@ impl Partition {
         }
         state.is_submitted = false;
         state.bytes_in_round = std::mem::take(&mut state.bytes_appended);
-        match state.log.as_mut()?.prepare_flush() {
+        let log = state.log.as_mut()?;
+        if is_lone {
+            log.expect_lone_flush(self.env.clock.wall_ms());
+        }
+        match log.prepare_flush() {
             Ok(Some(job)) => Some(job),
             Ok(None) => {
                 state.held_at = None;

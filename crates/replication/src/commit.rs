@@ -272,10 +272,11 @@ impl Committer {
             let mut queue = locked(&self.queue);
             (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.demand))
         };
+        let is_lone = demand.is_awaited && partitions.len() == 1;
         let jobs: Vec<_> = partitions
             .into_iter()
             .filter_map(|partition| {
-                let job = partition.prepare_commit(&self.dir)?;
+                let job = partition.prepare_commit(&self.dir, is_lone)?;
                 Some((partition, job))
             })
             .collect();

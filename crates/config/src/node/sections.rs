@@ -29,6 +29,8 @@ pub struct LogManagerConfig {
     pub initial_task_delay_ms: i64,
     /// Space that records never fill on a log directory's volume.
     pub disk_free_min_bytes: i64,
+    /// Many small syncs are made shorter by zeros behind the last batch.
+    pub disk_zeros_ahead: bool,
     /// How long a failed directory may go unreported to the controller.
     pub dir_failure_timeout_ms: i64,
 }
@@ -45,6 +47,7 @@ impl LogManagerConfig {
                 .int("log.flush.start.offset.checkpoint.interval.ms"),
             initial_task_delay_ms: parsed.long("log.initial.task.delay.ms"),
             disk_free_min_bytes: parsed.long("keld.disk.free.min.bytes"),
+            disk_zeros_ahead: parsed.boolean("keld.disk.zeros.ahead"),
             dir_failure_timeout_ms: parsed.long("log.dir.failure.timeout.ms"),
         }
     }

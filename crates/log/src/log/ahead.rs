@@ -6,6 +6,8 @@
 //! until then.
 
 use super::PartitionLog;
+use super::zeros::Zeros;
+use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::names::SegmentFile;
 use keld_env::File;
@@ -25,6 +27,20 @@ pub(super) struct Ahead {
     appended: u64,
     /// Up to where space was taken, 0 before the first time.
     until: u64,
+    /// What is written into that space.
+    pub(super) zeros: Zeros,
+}
+
+impl Ahead {
+    /// Whether this process has appended to the segment.
+    pub(super) fn is_of(&self, base: Offset) -> bool {
+        self.base == Some(base)
+    }
+
+    /// Up to where the segment has its space.
+    pub(super) fn taken(&self, config: &LogConfig) -> u64 {
+        if config.preallocate { config.segment_bytes } else { self.until }
+    }
 }
 
 impl PartitionLog {
@@ -36,7 +52,7 @@ impl PartitionLog {
         position: u64,
         bytes: u64,
     ) {
-        if self.ahead.base != Some(base) {
+        if !self.ahead.is_of(base) {
             self.ahead = Ahead { base: Some(base), ..Ahead::default() };
         }
         self.ahead.appended += bytes;
@@ -60,11 +76,13 @@ impl PartitionLog {
         base: Offset,
         size: u64,
     ) -> Result<(), LogError> {
-        if self.ahead.base == Some(base) && self.ahead.until > size {
-            self.ahead = Ahead::default();
+        let Ahead { until, zeros, .. } = &self.ahead;
+        if self.ahead.is_of(base) && (*until > size || zeros.stand_behind(size)) {
             file.truncate(size).map_err(|error| {
                 self.shared.failure("truncate", &SegmentFile::Log.path(&self.dir, base), error)
             })?;
+            (self.ahead.appended, self.ahead.until) = (0, 0);
+            self.ahead.zeros.note_cut();
         }
         Ok(())
     }

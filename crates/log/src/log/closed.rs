@@ -127,7 +127,8 @@ impl PartitionLog {
         let path = SegmentFile::Log.path(&self.dir, base);
         let found = file.len().map_err(|error| self.shared.failure("stat", &path, error))?;
         let expected = self.segment_size(base);
-        if found == expected {
+        let ends_in_zeros = found > expected && base == self.active_base() && self.has_zeros();
+        if found == expected || ends_in_zeros {
             return Ok(());
         }
         self.origin.is_suspect = true;

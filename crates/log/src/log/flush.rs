@@ -359,7 +359,7 @@ impl PartitionLog {
         self.interrupt_compaction()?;
         self.write_partition_metadata()?;
         self.delete_doomed(i64::MAX)?;
-        let mut files = SmallVec::new();
+        let mut files: SmallVec<_> = self.remove_zeros()?.into_iter().collect();
         // An index that is still only on the disk is as it was at the last clean stop.
         if !self.damaged.is_empty() || !self.is_active_loaded() {
             return Ok(files);
@@ -396,6 +396,11 @@ impl PartitionLog {
     pub fn close_idle_file(&mut self) -> bool {
         let was_idle = std::mem::replace(&mut self.is_idle, true);
         if was_idle && self.durable == self.log_end {
+            if self.has_zeros() && self.check_usable().is_ok() {
+                // What fails is tried again by a roll or a stop.
+                let removed = self.remove_zeros();
+                self.note(removed).ok();
+            }
             self.active_file.close();
         }
         !was_idle

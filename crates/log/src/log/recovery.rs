@@ -163,12 +163,17 @@ impl PartitionLog {
             }
             let batch_end = header.map(|header| position + header.size() as u64);
             let fault = Fault { base, position, offset: next, is_short, batch_end };
-            match self.judge(&fault, file.as_ref(), size)? {
+            let is_unused = self.is_unused(&fault, file.as_ref(), size)?;
+            let verdict =
+                if is_unused { Verdict::Cut } else { self.judge(&fault, file.as_ref(), size)? };
+            match verdict {
                 Verdict::Cut => {
-                    tracing::warn!(
-                        partition = %self.partition, base_offset = %base, position, offset = %next,
-                        bytes = size - position, "cutting a torn tail"
-                    );
+                    if !is_unused {
+                        tracing::warn!(
+                            partition = %self.partition, base_offset = %base, position,
+                            offset = %next, bytes = size - position, "cutting a torn tail"
+                        );
+                    }
                     self.drop_segments_from(base.next())?;
                     self.segments.insert(base, built);
                     self.cut_file(base, position)?;
@@ -232,6 +237,25 @@ impl PartitionLog {
         if self.epochs.latest().is_none_or(|(latest, _)| epoch > latest) {
             self.epochs.assign(epoch, start);
         }
+    }
+
+    /// Whether the log ends in zeros behind all that was durable: they were written ahead.
+    fn is_unused(&self, fault: &Fault, file: &dyn File, size: u64) -> Result<bool, LogError> {
+        if fault.offset < self.durable || fault.base != self.active_base() {
+            return Ok(false);
+        }
+        let mut window = scan_window(size - fault.position);
+        let mut at = fault.position;
+        while at < size {
+            let read = file.read_at(&mut window, at).map_err(|error| {
+                self.scan_failure(fault.base, fault.position, ScanError::Io(error))
+            })?;
+            if read == 0 || window.iter().take(read).fold(0, |bits, byte| bits | byte) != 0 {
+                return Ok(false);
+            }
+            at += read as u64;
+        }
+        Ok(true)
     }
 
     /// Torn, or damaged?
@@ -325,6 +349,7 @@ impl PartitionLog {
         let file = self.log_file(base)?;
         let path = SegmentFile::Log.path(&self.dir, base);
         file.truncate(length).map_err(|error| self.shared.failure("truncate", &path, error))?;
+        self.ahead.zeros.note_cut();
         file.sync_data().map_err(|error| self.shared.failure("sync", &path, error))
     }
 

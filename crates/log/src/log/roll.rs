@@ -132,6 +132,11 @@ impl PartitionLog {
         self.sync_names()?;
         let old_file = self.active_log()?;
         self.release_ahead(old_file.as_ref(), old_base, self.segment_size(old_base))?;
+        if let Some(file) = self.remove_zeros()? {
+            // Recovery may begin at the new segment, and takes this one's length as it is.
+            let path = SegmentFile::Log.path(&self.dir, old_base);
+            file.sync_data().map_err(|error| self.shared.failure("sync", &path, error))?;
+        }
         let new_file = self.create_segment_file(base)?;
         let mut others = self.seal(old_base)?;
         others.extend(self.write_snapshot(base)?);

@@ -22,3 +22,4 @@ mod reading;
 mod support;
 mod together;
 mod truncating;
+mod zeros;

@@ -69,6 +69,9 @@ fn title(path: &Path) -> Result<String, Failure> {
     }
 }
 
+/// A segment that is being written may end in fewer zeros than this (`keld.disk.zeros.ahead`).
+const ZEROS_AHEAD_MAX: u64 = 3 << 20;
+
 /// Reads batches one by one; what is left at the end is not a whole batch.
 pub(in crate::scripts) struct BatchReader {
     file: File,
@@ -116,6 +119,9 @@ impl BatchReader {
         let header = match BatchHeader::parse_stored(&bytes) {
             Ok(header) => header,
             Err(BatchError::Incomplete { .. }) => return Ok(None),
+            Err(_) if left <= ZEROS_AHEAD_MAX && bytes.iter().all(|byte| *byte == 0) => {
+                return Ok(None);
+            }
             Err(error) => return Err(damaged(&error)),
         };
         let size = u64::try_from(header.size()).unwrap_or(u64::MAX);

@@ -107,8 +107,14 @@ fn damage_is_reported_and_not_hidden() {
     outcome.expect("dumped");
     assert!(out.ends_with(&format!("Found 70 invalid bytes at the end of {LOG}\n")), "{out}");
 
+    let mut busy = log_bytes();
+    busy.extend_from_slice(&[0; 100]);
+    let (outcome, out, _) = dump(&[(LOG, busy)], &[]);
+    outcome.expect("dumped");
+    assert!(out.ends_with(&format!("Found 100 invalid bytes at the end of {LOG}\n")), "{out}");
+
     let mut strange = log_bytes();
-    strange.extend_from_slice(&[0; 100]);
+    strange.extend_from_slice(&[0xff; 100]);
     let (outcome, _, _) = dump(&[(LOG, strange)], &[]);
     let failure = outcome.expect_err("not a batch");
     assert!(failure.message().contains(&format!("at position {whole}")), "{}", failure.message());
