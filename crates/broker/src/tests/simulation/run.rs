@@ -181,12 +181,43 @@ impl World {
         self.oracle.finish(&self.slots, &clients.history())
     }
 
+    /// A request of an operator.
+    fn ask<R: keld_wire::Rpc + Send + 'static>(&self, request: R) -> Result<R::Response, String>
+    where
+        R::Response: Send + 'static,
+    {
+        let env = self.client.env().clone();
+        let call = async move {
+            let address = keld_env::Address { host: host(1), port: 9092 };
+            let peer = keld_transport::Peer::new(&env, "admin", address);
+            peer.call(request, Duration::from_secs(5)).await
+        };
+        let answer = self.simulation.run(&self.client, call).map_err(|stall| stall.to_string())?;
+        answer.map_err(|error| error.to_string())
+    }
+
+    /// As in a cluster that `keld storage format` has made. Without them the last member of an ISR leads
+    /// again though it has lost its power, and what is not synced with it.
+    fn keep_eligible_replicas(&self) -> Result<(), String> {
+        let update = wire::update_features_request::FeatureUpdateKey {
+            feature: "eligible.leader.replicas.version".into(),
+            max_version_level: 1,
+            upgrade_type: 1,
+            ..Default::default()
+        };
+        let request =
+            wire::UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        let answer = self.ask(request)?;
+        answer.error_code.is_none().then_some(()).ok_or_else(|| format!("{answer:?}"))
+    }
+
     /// Every node is there, and the topics are.
     fn come_up(&mut self) -> Result<(), String> {
         self.wait("all nodes are active", |world| {
             world.oracle.image().brokers.values().filter(|broker| broker.is_active()).count()
                 == NODES as usize
         })?;
+        self.keep_eligible_replicas()?;
         use wire::create_topics_request as request;
         let config = |name: &str, value: &str| request::CreatableTopicConfig {
             name: name.into(),
@@ -217,15 +248,7 @@ impl World {
             timeout_ms: 5000,
             ..Default::default()
         };
-        let env = self.client.env().clone();
-        let create = async move {
-            let address = keld_env::Address { host: host(1), port: 9092 };
-            let peer = keld_transport::Peer::new(&env, "admin", address);
-            peer.call(request, Duration::from_secs(5)).await
-        };
-        let answer =
-            self.simulation.run(&self.client, create).map_err(|stall| stall.to_string())?;
-        let answer: wire::CreateTopicsResponse = answer.map_err(|error| error.to_string())?;
+        let answer = self.ask(request)?;
         for topic in &answer.topics {
             if topic.error_code != ErrorCode::NONE {
                 return Err(format!("{}: {:?}", topic.name.as_str(), topic.error_message));
