@@ -49,6 +49,21 @@ fn who_produces_too_much_is_told_and_waits() {
 }
 
 #[test]
+fn a_changed_limit_holds_for_a_connection_that_is_open() {
+    let world = World::new(&[]);
+    world.create("t", 1, &[]);
+    world.talk(|env| async move {
+        let mut client = Client::connect(&env).await;
+        let value = "x".repeat(1_500);
+        for (limit, must_wait) in [(1e6, false), (100.0, true), (1e6, false)] {
+            limit_every(&env, "client-id", "producer_byte_rate", limit).await;
+            let answer = client.call(named("t", batch(&[&value])), 9).await;
+            assert_eq!(answer.throttle_time_ms > 0, must_wait, "at {limit}");
+        }
+    });
+}
+
+#[test]
 fn requests_that_are_appended_together_count_one_by_one() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);

@@ -142,7 +142,7 @@ fn directory(disk: &Arc<ScarceDisk>) -> LogDirectory {
     LogDirectory::open(shared, PathBuf::from(DIR)).unwrap()
 }
 
-fn open_nth(directory: &LogDirectory, index: i32) -> PartitionLog {
+pub(crate) fn open_nth(directory: &LogDirectory, index: i32) -> PartitionLog {
     open_with(directory, index, LogConfig { segment_bytes: 1_000, ..LogConfig::default() })
 }
 

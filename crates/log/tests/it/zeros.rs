@@ -1,5 +1,6 @@
 //! Zeros ahead of a segment: who gets them, that they go again, and that no crash minds them.
 
+use crate::descriptors::open_nth;
 use crate::support::*;
 use keld_env::sim::{Crash, SimDisk};
 use keld_log::{LogConfig, LogDirectory, PartitionLog};
@@ -70,14 +71,14 @@ fn a_file_that_was_closed_behind_a_clean_start_is_not_taken_for_changed() {
     assert!(directory.close_logs(vec![log], NOW).is_empty());
     directory.close_cleanly(BrokerEpoch::new(1)).unwrap();
     drop(directory);
+    disk.set_open_files_max(32);
     let directory = open_directory(&disk);
     let mut log = open_log(&directory, &config()).unwrap();
     write(&mut log, EARNING, (2100, 0));
     assert!(zeros(&disk) > 0);
-    // No descriptor is left for a while.
-    disk.set_open_files_max(0);
-    log.roll(NOW).unwrap_err();
-    disk.set_open_files_max(100);
+    // Their files take its place.
+    let mut others: Vec<_> = (0..100).map(|index| open_nth(&directory, index)).collect();
+    others.iter_mut().for_each(|other| write(other, 1, (1, 0)));
     write(&mut log, 1, (2100, 0));
     assert_eq!(read_values(&mut log).unwrap().len(), EARNING + 2);
 }
