@@ -8,6 +8,7 @@
 //! and cuts what the leader does not have. The leader of a mirror does the same with what comes from
 //! another cluster (`mirror`). Nothing here knows of a network.
 
+mod alarm;
 mod append;
 mod commit;
 mod error;
@@ -31,6 +32,7 @@ mod verifications;
 mod waiter;
 mod whole;
 
+pub use alarm::Alarm;
 pub use append::{Append, Appended, Committed, HeldUpBy};
 pub use commit::Committers;
 pub use error::PartitionError;

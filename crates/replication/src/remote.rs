@@ -3,6 +3,7 @@
 //! Invariants: at most one [`RemoteReplica`] an id, none of the leader itself; what a fetch said is
 //! taken only from a broker's newest incarnation.
 
+use crate::alarm::Alarms;
 use crate::isr::IsrChange;
 use crate::other_brokers::{BrokerStatus, OtherBrokers};
 use crate::waiter::Waiters;
@@ -61,6 +62,8 @@ pub(crate) struct Followers {
     pub(crate) pending: Option<Arc<IsrChange>>,
     /// Followers that wait at the log's end.
     pub(crate) waiters: Waiters,
+    /// Followers that do not read it until something happens.
+    pub(crate) alarms: Alarms,
     /// Appends above the high watermark: where each ended, and its bytes.
     uncommitted: VecDeque<(Offset, usize)>,
 }
@@ -285,6 +288,7 @@ impl Followers {
         if !self.waiters.is_empty() {
             self.waiters.add(bytes, woken);
         }
+        self.alarms.ring(|waker| woken.push(waker));
     }
 
     /// How many bytes became readable with a high watermark, at least: an append that is partly

@@ -268,6 +268,7 @@ impl State {
     pub(crate) fn wake_all(&mut self) {
         self.waiters.complete();
         self.followers.waiters.complete();
+        self.followers.alarms.ring(Waker::wake);
         let slots = self.commits.drain(..).chain(self.durables.drain(..));
         for (_, slot) in slots.chain(self.deletions.drain(..)) {
             if let Some(waker) = slot.waker().take() {

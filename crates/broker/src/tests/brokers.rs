@@ -8,6 +8,7 @@ mod lease;
 mod racks;
 mod refusals;
 mod replication;
+mod resting;
 mod throttles;
 mod transactions;
 

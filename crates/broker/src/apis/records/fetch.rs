@@ -17,7 +17,7 @@ use crate::reply::{FileRange, Ranged, Reply};
 use keld_env::Monotonic;
 use keld_log::{ColdSpot, LogError};
 use keld_replication::{
-    Allowance, Changes, FollowerFetch, NearerReplica, Partition, PartitionError, ReadFrom,
+    Alarm, Allowance, Changes, FollowerFetch, NearerReplica, Partition, PartitionError, ReadFrom,
     ReadRequest, ServedBy, Waiter, Waiting,
 };
 use keld_security::acl::{AclOperation, ResourceType};
@@ -40,6 +40,9 @@ const WARM_TRIES_MAX: usize = 64;
 /// From this version on consumers read from followers too, and may be sent to one (KIP-392).
 const FOLLOWERS_SERVE_SINCE: i16 = 11;
 
+/// So often a follower's partitions that rest are read within `replica.lag.time.max.ms`.
+const SWEEPS: u32 = 10;
+
 /// A fetch whose session is settled.
 struct Fetch {
     api: Arc<RecordsApi>,
@@ -51,6 +54,8 @@ struct Fetch {
     rack: Option<Str>,
     /// The replica that fetches, if one does.
     follower: Option<FollowerFetch>,
+    /// Rung by partitions of its session that rest, where some may.
+    alarm: Option<Arc<Alarm>>,
     bytes_min: usize,
     bytes_max: usize,
     /// When it began to look for records.
@@ -97,7 +102,10 @@ pub(crate) fn handle(
         replica_id >= 0 || (replica_id == CONSUMER && version < FOLLOWERS_SERVE_SINCE);
     let is_sent_to_its_rack = !only_leader && config.replication.selects_replica_by_rack;
     let since = api.facts.env.clock.monotonic();
+    let lag_max_ms = u64::try_from(config.replication.replica_lag_time_max_ms).unwrap_or(0);
+    let sweep = || session.sweep(since, Duration::from_millis(lag_max_ms) / SWEEPS);
     let mut fetch = Fetch {
+        alarm: if replica_id >= 0 { sweep() } else { None },
         api: Arc::clone(api),
         context: context.clone(),
         session,
@@ -215,11 +223,13 @@ impl Fetch {
     /// Reads all partitions in order, until the bytes of the request are used up. Partitions that
     /// do not exist come last, as in Kafka.
     fn read(&self, interests: Vec<Interest>) -> Round {
-        let mut round = Round {
-            results: Vec::with_capacity(interests.len()),
-            allowance: self.allowance(),
-            ..Round::default()
-        };
+        let mut round = Round { allowance: self.allowance(), ..Round::default() };
+        self.read_more(&mut round, interests);
+        round
+    }
+
+    fn read_more(&self, round: &mut Round, interests: Vec<Interest>) {
+        round.results.reserve(interests.len());
         let mut missing = Vec::new();
         for interest in interests {
             let found = match self.find(&interest) {
@@ -233,12 +243,11 @@ impl Fetch {
             let read = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             round.results.push(Outcome { interest, partition: found, read, nearer: None });
             let place = round.results.len() - 1;
-            self.read_place(&mut round, place, Waiting::Refused);
+            self.read_place(round, place, Waiting::Refused);
         }
         // Kafka answers at once only when nothing is left to wait for.
-        round.must_answer |= round.results.is_empty();
+        round.must_answer |= round.results.is_empty() && self.alarm.is_none();
         round.results.extend(missing);
-        round
     }
 
     /// Reads the partition at a place of the round, within what the others leave.
@@ -415,6 +424,7 @@ impl Fetch {
                 tokio::select! {
                     biased;
                     () = &*waiter => {}
+                    () = self.until_rung() => {}
                     () = &mut timer => {}
                     () = self.until_allowed(&held_back) => {}
                 }
@@ -427,11 +437,39 @@ impl Fetch {
             // The last answer tells of log starts too, which move without a word to anybody.
             changes.all |= is_late;
             round = self.read_changed(round, changes);
+            if self.alarm.is_some() {
+                match self.session.take_woken() {
+                    Some(woken) => self.read_more(&mut round, woken),
+                    None => round.must_answer = true,
+                }
+            }
             self.warm_up(&mut round).await;
             if is_late || self.api.facts.is_stopping() || self.is_enough(&round) {
                 return self.answer(round);
             }
         }
+    }
+
+    async fn until_rung(&self) {
+        match &self.alarm {
+            Some(alarm) => (&**alarm).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Lets the partitions rest of which the follower has all.
+    fn let_rest(&self, round: &Round) {
+        let Some(follower) = self.follower.filter(|_| self.alarm.is_some()) else { return };
+        self.session.let_rest(round.results.iter().filter_map(|outcome| {
+            let (partition, read) = (outcome.partition.as_ref()?, outcome.read.as_ref().ok()?);
+            let leave = move |alarm: &Arc<Alarm>, place| {
+                partition.leave_with(alarm, place, follower.id, read.seen)
+            };
+            let has_all = read.data.is_some()
+                && outcome.interest.fetch_offset == read.seen.end
+                && read.offsets.high_watermark == read.seen.end;
+            has_all.then_some((&outcome.interest, leave))
+        }));
     }
 
     /// Waits until what is held back may be sent; for ever where nothing is.
@@ -470,6 +508,7 @@ impl Fetch {
             let now = self.api.facts.env.clock.monotonic();
             self.api.throttles.leader.record(round.throttled_bytes, now);
         }
+        self.let_rest(&round);
         let mut ranges = Vec::new();
         let mut endpoints = LeaderEndpoints::default();
         let mut results = Vec::with_capacity(round.results.len());

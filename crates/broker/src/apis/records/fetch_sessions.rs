@@ -6,6 +6,9 @@
 //! goes to the end of the order, so that none starves. At most `slots` sessions exist; a new one may
 //! replace one that was silent for two minutes, or an older and smaller one.
 
+mod rest;
+
+use self::rest::Rest;
 use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -114,6 +117,8 @@ pub(crate) struct Session {
     partitions: BTreeMap<u64, Cached>,
     places: HashMap<Key, u64>,
     next_place: u64,
+    /// `None` where all of them are read each time.
+    rest: Option<Rest>,
 }
 
 #[derive(Debug)]
@@ -267,6 +272,7 @@ impl FetchSessions {
             partitions: BTreeMap::new(),
             places: HashMap::new(),
             next_place: 0,
+            rest: None,
         };
         for (interest, data) in results {
             session.push(Cached {
@@ -314,7 +320,7 @@ fn without_duplicates(interests: Vec<Interest>) -> Vec<Interest> {
 }
 
 impl FetchContext {
-    /// The partitions to read, in order; those of one request are given away once. Names that were
+    /// The partitions to read, in order, without those that rest; those of one request are given away once. Names that were
     /// not known when the session learnt of them are looked up again.
     pub(crate) fn take_interests(
         &mut self,
@@ -326,14 +332,16 @@ impl FetchContext {
             }
             Self::Incremental { session, .. } => {
                 let mut session = lock(session);
-                let cached = session.partitions.values_mut().map(|cached| {
+                let Session { partitions, rest, .. } = &mut *session;
+                let named = |cached: &mut Cached| {
                     let interest = &mut cached.interest;
                     if interest.topic.is_none() {
                         interest.topic = resolve(interest.topic_id);
                     }
                     interest.clone()
-                });
-                cached.collect()
+                };
+                let Some(rest) = rest else { return partitions.values_mut().map(named).collect() };
+                rest.awake.iter().filter_map(|place| partitions.get_mut(place).map(named)).collect()
             }
         }
     }
@@ -356,11 +364,26 @@ impl Session {
         self.next_place += 1;
         self.places.insert(cached.interest.key(), place);
         self.partitions.insert(place, cached);
+        self.wake(place);
+    }
+
+    fn wake(&mut self, place: u64) {
+        if let Some(rest) = &mut self.rest {
+            rest.awake.insert(place);
+        }
+    }
+
+    fn take(&mut self, place: u64) -> Option<Cached> {
+        if let Some(rest) = &mut self.rest {
+            rest.awake.remove(&place);
+        }
+        self.partitions.remove(&place)
     }
 
     fn update(&mut self, interest: &Interest) {
-        let place = self.places.get(&interest.key());
-        match place.and_then(|place| self.partitions.get_mut(place)) {
+        let place = self.places.get(&interest.key()).copied();
+        place.into_iter().for_each(|place| self.wake(place));
+        match place.and_then(|place| self.partitions.get_mut(&place)) {
             Some(cached) => {
                 let topic = cached.interest.topic.take();
                 cached.interest = interest.clone();
@@ -374,7 +397,7 @@ impl Session {
 
     fn remove(&mut self, key: &Key) {
         if let Some(place) = self.places.remove(key) {
-            self.partitions.remove(&place);
+            self.take(place);
         }
     }
 
@@ -393,7 +416,7 @@ impl Session {
             || is_diverging(data);
         cached.log_start = data.log_start_offset;
         cached.high_watermark = told_high_watermark(data);
-        if has_records && let Some(cached) = self.partitions.remove(&place) {
+        if has_records && let Some(cached) = self.take(place) {
             self.push(cached);
         }
         must_answer

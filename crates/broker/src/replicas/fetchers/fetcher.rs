@@ -3,7 +3,8 @@
 //! A partition is asked for unless it backs off after an error. Before a request is sent everything
 //! it tells of is durable where only that counts, so that a fetch offset means "flushed" then. An
 //! answer that is late, or corrupt, changes nothing. A partition that comes in while the leader
-//! holds a request back ends that request: nobody waits for another partition's long poll.
+//! holds a request back ends that request: nobody waits for another partition's long poll. Between two
+//! requests only those partitions are looked at that something has happened to.
 
 use super::request::{self, Terms};
 use super::session::{self, Session, Wish};
@@ -19,7 +20,7 @@ use keld_transport::{Peer, PeerError};
 use keld_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchRequest, FetchResponse};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -97,16 +98,33 @@ struct Tracked {
     failures: u32,
 }
 
+impl Tracked {
+    /// Whether it is asked for as it was, whatever the time and the throttle.
+    fn is_settled(&self, now: Monotonic) -> bool {
+        self.until <= now && self.is_in_sync && !self.position.awaits_durability
+    }
+}
+
 /// What is asked for in one request.
 #[derive(Default)]
 struct Wanted {
-    positions: BTreeMap<Key, FollowerPosition>,
+    /// Of those that are unsettled; `None` for one that is not asked for.
+    positions: Vec<(Key, Option<FollowerPosition>)>,
+    /// Those that are fetched, but not now.
+    left_out: BTreeSet<Key>,
     /// Most bytes of the throttled ones.
     throttled: BTreeMap<Key, i32>,
     /// Others are left out because of the throttle for so long.
     pause: Option<Duration>,
     /// The largest lag of all, asked for or not.
     lag_max: i64,
+}
+
+impl Wanted {
+    fn leave_out(&mut self, key: Key) {
+        self.positions.push((key, None));
+        self.left_out.insert(key);
+    }
 }
 
 /// What a fetcher's task has.
@@ -117,6 +135,8 @@ struct Task {
     peer: Option<Peer>,
     session: Session<Key, FollowerPosition>,
     tracked: BTreeMap<Key, Tracked>,
+    /// All that came, changed or went since the last request, or are not settled.
+    unsettled: BTreeSet<Key>,
     interrupted_at: Monotonic,
     /// Nobody listened when it was asked last.
     is_refused: bool,
@@ -142,6 +162,7 @@ pub(super) async fn run(shared: Arc<Shared>, fetcher: Arc<Fetcher>) {
         peer: None,
         session: Session::default(),
         tracked: BTreeMap::new(),
+        unsettled: BTreeSet::new(),
         interrupted_at,
         is_refused: false,
     };
@@ -173,16 +194,22 @@ impl Task {
         self.take_moves();
         self.flush().await;
         let now = self.now();
-        let wanted = self.wanted(now);
+        let peer = self.peer();
+        if self.session.is_new() {
+            self.unsettled = self.tracked.keys().copied().collect();
+        }
+        let mut wanted = self.wanted(now);
         self.fetcher.lag_max.store(wanted.lag_max, Ordering::Relaxed);
-        if wanted.positions.is_empty() {
+        if wanted.left_out.len() == self.tracked.len() {
             return self.idle(now, wanted.pause).await;
         }
-        let Some(peer) = self.peer() else {
-            self.delay_all(wanted.positions.keys().copied().collect());
+        let Some(peer) = peer else {
+            self.delay_all(&wanted.left_out);
             return true;
         };
-        let wish = self.session.next(&wanted.positions);
+        let wish = self.session.next_of(std::mem::take(&mut wanted.positions));
+        let is_unsettled = |key: &Key| self.tracked.get(key).is_some_and(|it| !it.is_settled(now));
+        self.unsettled.retain(is_unsettled);
         let terms = self.terms(&wanted);
         match self.ask(&peer, wish, terms).await {
             Outcome::Stopping => return false,
@@ -195,7 +222,7 @@ impl Task {
                 self.note_refusal(&error);
                 peer.disconnect();
                 self.session.restart();
-                self.delay_all(wanted.positions.into_keys().collect());
+                self.delay_all(&wanted.left_out);
             }
             Outcome::Answered(response) => {
                 if std::mem::take(&mut self.is_refused) {
@@ -224,9 +251,14 @@ impl Task {
     fn wanted(&self, now: Monotonic) -> Wanted {
         let mut wanted = Wanted::default();
         let allowance = self.shared.throttles.follower.allowance(now);
-        for (key, tracked) in &self.tracked {
+        for key in &self.unsettled {
+            let Some(tracked) = self.tracked.get(key) else {
+                wanted.positions.push((*key, None));
+                continue;
+            };
             wanted.lag_max = wanted.lag_max.max(tracked.lag);
             if tracked.until > now {
+                wanted.leave_out(*key);
                 continue;
             }
             let is_throttled = allowance != Allowance::Unlimited
@@ -234,9 +266,10 @@ impl Task {
                 && tracked.partition.is_throttled_following();
             if is_throttled && let Some(pause) = allowance.pause() {
                 wanted.pause = Some(pause);
+                wanted.leave_out(*key);
                 continue;
             }
-            wanted.positions.insert(*key, tracked.position);
+            wanted.positions.push((*key, Some(tracked.position)));
             if is_throttled {
                 wanted.throttled.insert(*key, 0);
             }
@@ -258,6 +291,7 @@ impl Task {
                 }
                 Move::Remove(key) => {
                     self.tracked.remove(&key);
+                    self.unsettled.insert(key);
                 }
             }
         }
@@ -266,6 +300,7 @@ impl Task {
     /// Has a partition fetched from where it is, unless it follows somebody else by now.
     fn track(&mut self, partition: Arc<Partition>, until: Monotonic) {
         let key = key_of(&partition);
+        self.unsettled.insert(key);
         match partition.follower_position() {
             Ok(Some(position)) if position.leader == self.fetcher.leader => {
                 let is_in_sync = self.tracked.get(&key).is_some_and(|held| {
@@ -302,19 +337,20 @@ impl Task {
         self.refresh(key, until);
     }
 
-    fn delay_all(&mut self, keys: Vec<Key>) {
+    fn delay_all(&mut self, but: &BTreeSet<Key>) {
+        let keys: Vec<Key> =
+            self.tracked.keys().filter(|key| !but.contains(key)).copied().collect();
         keys.iter().for_each(|key| self.delay(key));
     }
 
     /// Has durable what the next request tells of, where only that counts.
     async fn flush(&mut self) {
-        let waiting = self.tracked.values().filter(|tracked| tracked.position.awaits_durability);
-        let flushes: Vec<_> = waiting
-            .map(|tracked| {
-                let FollowerPosition { fetch_offset, leader_epoch, .. } = tracked.position;
-                tracked.partition.durable(fetch_offset, leader_epoch)
-            })
-            .collect();
+        let waiting = self.unsettled.iter().filter_map(|key| {
+            let Tracked { partition, position, .. } = self.tracked.get(key)?;
+            let durable = || partition.durable(position.fetch_offset, position.leader_epoch);
+            position.awaits_durability.then(|| (*key, durable()))
+        });
+        let (keys, flushes): (Vec<Key>, Vec<_>) = waiting.unzip();
         if flushes.is_empty() {
             return;
         }
@@ -323,8 +359,6 @@ impl Task {
             () = self.facts.stopped() => return,
             _ = join_all(flushes) => {}
         }
-        let waiting = self.tracked.iter().filter(|(_, tracked)| tracked.position.awaits_durability);
-        let keys: Vec<Key> = waiting.map(|(key, _)| *key).collect();
         for key in keys {
             self.refresh(&key, Duration::ZERO);
         }
@@ -437,7 +471,7 @@ impl Task {
             let code = response.error_code;
             if !session::is_lost(code) {
                 tracing::warn!(leader = %self.fetcher.leader, ?code, "fetch refused");
-                self.delay_all(self.tracked.keys().copied().collect());
+                self.delay_all(&BTreeSet::new());
             }
             return;
         }
@@ -483,6 +517,7 @@ impl Task {
                     // Those in sync count too: the limit is for all that is fetched.
                     self.shared.throttles.follower.record(appended.bytes, self.now());
                 }
+                self.unsettled.insert(*key);
                 if let Some(tracked) = self.tracked.get_mut(key) {
                     tracked.position = appended.next;
                     tracked.is_in_sync = fetched.high_watermark <= appended.next.fetch_offset;

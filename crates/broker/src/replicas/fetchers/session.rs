@@ -35,26 +35,37 @@ impl<K, P> Default for Session<K, P> {
 impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
     /// The next request, for all that is wanted now.
     pub(crate) fn next(&mut self, wanted: &BTreeMap<K, P>) -> Wish<K, P> {
-        let is_new = |key: &K, at: &P| self.told.get(key) != Some(at);
-        let is_full = self.epoch == INITIAL_EPOCH;
-        let (session_id, epoch) = (self.id, self.epoch);
-        let mut wish = Wish { session_id, epoch, named: Vec::new(), forgotten: Vec::new() };
-        for (key, at) in wanted {
-            if is_full || is_new(key, at) {
-                wish.named.push((key.clone(), at.clone()));
-            }
-        }
-        if !is_full {
-            let gone = self.told.keys().filter(|key| !wanted.contains_key(*key));
-            wish.forgotten.extend(gone.cloned());
-        }
-        for key in &wish.forgotten {
-            self.told.remove(key);
-        }
-        if is_full {
+        let gone = self.told.keys().filter(|key| !wanted.contains_key(*key));
+        let gone: Vec<_> = gone.map(|key| (key.clone(), None)).collect();
+        self.next_of(wanted.iter().map(|(key, at)| (key.clone(), Some(at.clone()))).chain(gone))
+    }
+
+    /// Whether the next request names everything.
+    pub(crate) fn is_new(&self) -> bool {
+        self.epoch == INITIAL_EPOCH
+    }
+
+    /// The next request, where all but these are wanted as before; `None` for one that is not wanted.
+    /// While the session [`is_new`](Self::is_new), these are all.
+    pub(crate) fn next_of(
+        &mut self,
+        wishes: impl IntoIterator<Item = (K, Option<P>)>,
+    ) -> Wish<K, P> {
+        if self.is_new() {
             self.told.clear();
         }
-        self.told.extend(wish.named.iter().cloned());
+        let (session_id, epoch) = (self.id, self.epoch);
+        let mut wish = Wish { session_id, epoch, named: Vec::new(), forgotten: Vec::new() };
+        for (key, at) in wishes {
+            match at {
+                Some(at) if self.told.get(&key) == Some(&at) => {}
+                Some(at) => {
+                    self.told.insert(key.clone(), at.clone());
+                    wish.named.push((key, at));
+                }
+                None => wish.forgotten.extend(self.told.remove(&key).map(|_| key)),
+            }
+        }
         wish
     }
 
