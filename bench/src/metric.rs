@@ -83,6 +83,7 @@ pub(crate) const METRICS: &[Metric] = &[
     lower("start_s", "start, empty, to the first acknowledgement s", 3),
     lower("seconds_until_led", "s until all have leaders", 3),
     lower("create_s", "partitions made and led s", 3),
+    lower("metadata_s", "metadata of all of them asked and read s", 3),
     lower("restart_s", "start after a clean stop, to the first acknowledgement s", 3),
     lower("restart_all_s", "start after a clean stop, until all partitions accept s", 3),
     lower("crash_s", "start after kill -9, to the first acknowledgement s", 3),

@@ -35,6 +35,7 @@ const METRICS: &[&str] = &[
     "isr_s",
     "crash_isr_s",
     "create_s",
+    "metadata_s",
     "cpu_s",
     "cpu_percent",
     "rss_mb",
@@ -120,6 +121,9 @@ fn cluster(
     pause(SETTLE);
     let idle = (cluster.cpu()? - before).total() / SETTLE.as_secs_f64();
     figures.insert("cpu_percent".to_owned(), idle * 100.0);
+    let (mut client, began) = (cluster.client()?, now());
+    client.metadata(&names, false)?;
+    put(&mut figures, "metadata_s", began.elapsed());
 
     let id = cluster.other_than(cluster.controller()?)?;
     put(&mut figures, "stop_s", cluster.node_mut(id)?.stop()?);

@@ -4,6 +4,7 @@
 //! the advertised range (but for ApiVersions, which is answered at version 0), a body that does not
 //! parse. The log says which, whose, and what would help.
 
+mod account;
 mod advice;
 mod metered;
 mod several;

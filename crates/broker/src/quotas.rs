@@ -5,14 +5,12 @@
 //! so long. Where no quota is set, nothing is counted, and one look says so.
 //! The same look says whether somebody wants to know what is asked for ([`Watching`]).
 
-mod account;
 mod limits;
 mod topics;
 mod usage;
 mod witnesses;
 
 use crate::facts::Facts;
-pub(crate) use account::Account;
 use arc_swap::ArcSwap;
 use keld_config::{QuotaConfig, QuotaWindow};
 use keld_env::Monotonic;
@@ -132,7 +130,7 @@ impl Measure {
 
 /// A limit, and what those have used who share it.
 #[derive(Debug)]
-struct Line {
+pub(crate) struct Line {
     quota: &'static str,
     limit: f64,
     window: QuotaWindow,
@@ -148,7 +146,7 @@ impl Line {
     }
 
     /// Counts what was taken; how long whoever took it is to wait.
-    fn charge(&self, kind: Kind, amount: f64, now: Monotonic) -> Pause {
+    pub(crate) fn charge(&self, kind: Kind, amount: f64, now: Monotonic) -> Pause {
         let longest = match kind {
             // The thread is free again at once.
             Kind::Time => Duration::from_secs(self.window.sample_seconds.into()),
@@ -255,8 +253,13 @@ impl Quotas {
         topics.of(kind, name.as_str()).map(|_| name)
     }
 
+    /// How often the limits of clients have changed: a [`Line`] holds until then.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
     /// Where something is counted, if it has a limit.
-    fn line(&self, kind: Kind, taker: Taker<'_>) -> Option<Line> {
+    pub(crate) fn line(&self, kind: Kind, taker: Taker<'_>) -> Option<Line> {
         let (quota, limit, whose) = match taker {
             Taker::Client(who) => {
                 let limits = self.limits.load();

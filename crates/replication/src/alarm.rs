@@ -1,10 +1,6 @@
 //! Partitions that a follower has all of need not be read for it again until something happens to them:
 //! they are left with the alarm of its fetch session, which outlives its requests.
 
-use crate::partition::Partition;
-use crate::state::Role;
-use crate::waiter::Seen;
-use keld_types::BrokerId;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
@@ -49,7 +45,7 @@ impl Future for &Alarm {
 pub(crate) struct Alarms(Vec<(Weak<Alarm>, u64)>);
 
 impl Alarms {
-    fn set(&mut self, alarm: &Arc<Alarm>, place: u64) {
+    pub(crate) fn set(&mut self, alarm: &Arc<Alarm>, place: u64) {
         self.0.retain(|(held, _)| held.strong_count() > 0 && held.as_ptr() != Arc::as_ptr(alarm));
         self.0.reserve_exact(1);
         self.0.push((Arc::downgrade(alarm), place));
@@ -65,31 +61,5 @@ impl Alarms {
             drop(rung);
             waker.into_iter().for_each(&mut wake);
         }
-    }
-}
-
-impl Partition {
-    /// Has the alarm told of the next append or change of role, under the caller's `place`. Only while
-    /// the follower is in sync and has all there is, all is committed, and nothing came since `seen`;
-    /// else false.
-    pub fn leave_with(
-        &self,
-        alarm: &Arc<Alarm>,
-        place: u64,
-        follower: BrokerId,
-        seen: Seen,
-    ) -> bool {
-        let mut state = self.locked();
-        let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log) else { return false };
-        let end = log.log_end_offset();
-        let is_calm = seen == Seen { end, leader_epoch: leadership.epoch }
-            && log.high_watermark() == end
-            && !log.is_failed()
-            && leadership.isr.contains(&follower)
-            && state.followers.get(follower).is_some_and(|replica| replica.log_end == end);
-        if is_calm {
-            state.followers.alarms.set(alarm, place);
-        }
-        is_calm
     }
 }

@@ -1,6 +1,7 @@
 //! This node as the leader of several replicas: fetches of followers, who is in sync, and what all
 //! of them have deleted.
 
+use crate::alarm::Alarm;
 use crate::error::PartitionError;
 use crate::isr::{IsrAnswer, IsrChange, IsrChangeKind, IsrOutcome, Refusal};
 use crate::other_brokers::OtherBrokers;
@@ -9,6 +10,7 @@ use crate::read::{Read, ReadRequest, ServedBy, Waiting};
 use crate::remote::{FollowerFetch, RemoteReplica};
 use crate::state::{CommitSlot, Role, State, take_reached};
 use crate::throttle::{Allowance, Throttled};
+use crate::waiter::Seen;
 use crate::whole::cut_to_whole_batches;
 use keld_log::PartitionLog;
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
@@ -76,6 +78,30 @@ impl Partition {
         woken.into_iter().for_each(Waker::wake);
         self.send(proposal);
         Ok(read)
+    }
+
+    /// Has the alarm told of the next append or change of role, under the caller's `place`. Only while
+    /// the follower is in sync and has all there is, all is committed, and nothing came since `seen`;
+    /// else false.
+    pub fn leave_with(
+        &self,
+        alarm: &Arc<Alarm>,
+        place: u64,
+        follower: BrokerId,
+        seen: Seen,
+    ) -> bool {
+        let mut state = self.locked();
+        let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log) else { return false };
+        let end = log.log_end_offset();
+        let is_calm = seen == Seen { end, leader_epoch: leadership.epoch }
+            && log.high_watermark() == end
+            && !log.is_failed()
+            && leadership.isr.contains(&follower)
+            && state.followers.get(follower).is_some_and(|replica| replica.log_end == end);
+        if is_calm {
+            state.followers.alarms.set(alarm, place);
+        }
+        is_calm
     }
 
     /// What is known of the other replicas; nothing unless this node leads.

@@ -3,11 +3,12 @@
 //! An answer is sent at once and says how long; then nothing is read of the connection for so long
 //! (KIP-219). What nodes ask of each other is not counted.
 
+use super::account::Account;
 use super::{Dispatch, Opened};
 use crate::access::Right;
 use crate::answered::Answered;
 use crate::context::RequestContext;
-use crate::quotas::{Account, Asked, Kind, Pause, Quotas, Taker, Who};
+use crate::quotas::{Asked, Kind, Pause, Quotas, Taker, Who};
 use crate::reply::Reply;
 use bytes::Bytes;
 use keld_env::Monotonic;

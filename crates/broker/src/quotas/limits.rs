@@ -18,7 +18,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Time, Self::Mutations];
+    pub(crate) const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Time, Self::Mutations];
 
     /// Its name in the metadata.
     pub(super) const fn key(self) -> &'static str {

@@ -9,10 +9,13 @@
 mod rest;
 
 use self::rest::Rest;
+use keld_env::Monotonic;
+use keld_replication::Alarm;
 use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// No session.
 pub(crate) const NO_SESSION: i32 = 0;
@@ -320,6 +323,50 @@ fn without_duplicates(interests: Vec<Interest>) -> Vec<Interest> {
 }
 
 impl FetchContext {
+    /// The session, while this is its newest request.
+    fn session(&self) -> Option<MutexGuard<'_, Session>> {
+        let Self::Incremental { request, session } = self else { return None };
+        Some(lock(session)).filter(|session| session.epoch == next_epoch(request.epoch))
+    }
+
+    /// Lets partitions of a follower rest from now on, if they are many, and wakes those that have
+    /// rung or whose turn it is in a sweep that takes `period`. Gives the alarm that the others ring.
+    pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<Alarm>> {
+        let mut session = self.session()?;
+        let Session { rest, partitions, .. } = &mut *session;
+        if rest.is_none() {
+            *rest = Rest::of(partitions, now);
+        }
+        let rest = rest.as_mut()?;
+        rest.wake_rung(partitions);
+        rest.sweep(partitions, now, period);
+        Some(Arc::clone(&rest.alarm))
+    }
+
+    /// Wakes those that have rung while this request waits; `None` when a later one has come.
+    pub(crate) fn take_woken(&self) -> Option<Vec<Interest>> {
+        let mut session = self.session()?;
+        let Session { rest, partitions, .. } = &mut *session;
+        let woken = rest.as_mut()?.wake_rung(partitions).into_iter();
+        Some(woken.map(|cached| cached.interest.clone()).collect())
+    }
+
+    /// Lets those rest that can be left with the alarm under their places.
+    pub(crate) fn let_rest<'a, L: FnOnce(&Arc<Alarm>, u64) -> bool>(
+        &self,
+        calm: impl Iterator<Item = (&'a Interest, L)>,
+    ) {
+        let Some(mut session) = self.session() else { return };
+        let Session { rest: Some(rest), places, .. } = &mut *session else { return };
+        for (interest, leave) in calm {
+            if let Some(place) = places.get(&interest.key())
+                && leave(&rest.alarm, *place)
+            {
+                rest.awake.remove(place);
+            }
+        }
+    }
+
     /// The partitions to read, in order, without those that rest; those of one request are given away once. Names that were
     /// not known when the session learnt of them are looked up again.
     pub(crate) fn take_interests(

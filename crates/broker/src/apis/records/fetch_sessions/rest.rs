@@ -6,93 +6,66 @@
 //! does as much as time has passed. So the leader goes on knowing when the follower was last caught up,
 //! and what rings no alarm is late by one sweep at most.
 
-use super::{FetchContext, Interest, Session, lock, next_epoch};
 use keld_env::Monotonic;
 use keld_replication::Alarm;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// All partitions of a smaller session are read each time.
 const PARTITIONS_MIN: usize = 64;
 
-/// Which partitions of a session rest.
+/// Which partitions of a session rest. It knows them by their places.
 #[derive(Debug)]
 pub(super) struct Rest {
-    alarm: Arc<Alarm>,
-    /// The places of the others.
+    pub(super) alarm: Arc<Alarm>,
+    /// The others.
     pub(super) awake: BTreeSet<u64>,
-    /// Places that the sweep has still to go over, and when it last went on.
+    /// What the sweep has still to go over, and when it last went on.
     sweep: Range<u64>,
     swept: Monotonic,
 }
 
-impl FetchContext {
-    /// The session, while this is its newest request.
-    fn session(&self) -> Option<MutexGuard<'_, Session>> {
-        let Self::Incremental { request, session } = self else { return None };
-        Some(lock(session)).filter(|session| session.epoch == next_epoch(request.epoch))
+impl Rest {
+    /// With all awake; `None` where they are too few.
+    pub(super) fn of<T>(partitions: &BTreeMap<u64, T>, now: Monotonic) -> Option<Self> {
+        (partitions.len() >= PARTITIONS_MIN).then(|| {
+            let awake = partitions.keys().copied().collect();
+            Self { alarm: Arc::default(), awake, sweep: 0..0, swept: now }
+        })
     }
 
-    /// Lets partitions of a follower rest from now on, if they are many, and wakes those whose turn it
-    /// is in a sweep that takes `period`. Gives the alarm that the others ring.
-    pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<Alarm>> {
-        let mut session = self.session()?;
-        let Session { rest, partitions, next_place, .. } = &mut *session;
-        if rest.is_none() && partitions.len() < PARTITIONS_MIN {
-            return None;
-        }
-        let rest = rest.get_or_insert_with(|| {
-            let awake = partitions.keys().copied().collect();
-            Rest { alarm: Arc::default(), awake, sweep: 0..0, swept: now }
-        });
-        let rung = rest.alarm.take().into_iter();
-        rest.awake.extend(rung.filter(|place| partitions.contains_key(place)));
-        let passed = now.saturating_sub(rest.swept).as_nanos();
+    /// Wakes those that have rung, and gives those of them that rested.
+    pub(super) fn wake_rung<'a, T>(&mut self, partitions: &'a BTreeMap<u64, T>) -> Vec<&'a T> {
+        let rung = self.alarm.take().into_iter();
+        rung.filter_map(|place| partitions.get(&place).filter(|_| self.awake.insert(place)))
+            .collect()
+    }
+
+    /// Wakes those whose turn it is in a sweep that takes `period`.
+    pub(super) fn sweep<T>(
+        &mut self,
+        partitions: &BTreeMap<u64, T>,
+        now: Monotonic,
+        period: Duration,
+    ) {
+        let Some((last, _)) = partitions.last_key_value() else { return };
+        let passed = now.saturating_sub(self.swept).as_nanos();
         let due = passed * partitions.len() as u128 / period.as_nanos().max(1);
         let mut left = usize::try_from(due).unwrap_or(usize::MAX).min(partitions.len());
         if left > 0 {
-            rest.swept = now;
+            self.swept = now;
         }
         while left > 0 {
-            match partitions.range(rest.sweep.clone()).next() {
+            match partitions.range(self.sweep.clone()).next() {
                 Some((place, _)) => {
-                    rest.awake.insert(*place);
-                    rest.sweep.start = place + 1;
+                    self.awake.insert(*place);
+                    self.sweep.start = place + 1;
                     left -= 1;
                 }
                 // Those that get a later place meanwhile were read for that.
-                None => rest.sweep = 0..*next_place,
-            }
-        }
-        Some(Arc::clone(&rest.alarm))
-    }
-
-    /// Wakes those that have rung while this request waits; `None` when a later one has come.
-    pub(crate) fn take_woken(&self) -> Option<Vec<Interest>> {
-        let mut session = self.session()?;
-        let Session { rest, partitions, .. } = &mut *session;
-        let rest = rest.as_mut()?;
-        let woken = rest.alarm.take().into_iter().filter_map(|place| {
-            let cached = partitions.get(&place)?;
-            rest.awake.insert(place).then(|| cached.interest.clone())
-        });
-        Some(woken.collect())
-    }
-
-    /// Lets those rest that can be left with the alarm under their places.
-    pub(crate) fn let_rest<'a, L: FnOnce(&Arc<Alarm>, u64) -> bool>(
-        &self,
-        calm: impl Iterator<Item = (&'a Interest, L)>,
-    ) {
-        let Some(mut session) = self.session() else { return };
-        let Session { rest: Some(rest), places, .. } = &mut *session else { return };
-        for (interest, leave) in calm {
-            if let Some(place) = places.get(&interest.key())
-                && leave(&rest.alarm, *place)
-            {
-                rest.awake.remove(place);
+                None => self.sweep = 0..last + 1,
             }
         }
     }
