@@ -81,6 +81,18 @@ impl Broker {
     }
 }
 
+/// Does something that fills so much memory, which is touched just before and kept with the machine.
+fn with_memory<T>(gigabytes: u64, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    // It ends with its input, and so with this program.
+    let mut memory = Command::new("target/release/keld-bench");
+    memory.args(["memory", &(gigabytes * 1_400_000_000).to_string()]);
+    let mut memory = memory.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    BufReader::new(memory.stdout.take().context("its output")?).read_line(&mut String::new())?;
+    let done = work();
+    ensure!(memory.wait()?.success(), "no memory was kept");
+    done
+}
+
 pub(super) fn run(arguments: &[String]) -> Result<()> {
     let gigabytes = match arguments {
         [] => GIGABYTES,
@@ -89,29 +101,28 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     };
     package::build()?;
     cargo(&["build", "--release", "--quiet", "--package", "keld-bench"])?;
-    // The topic, its file and its copy. It ends with its input, and so with this program.
-    let mut memory = Command::new("target/release/keld-bench");
-    memory.args(["memory", &(gigabytes * 3_200_000_000).to_string()]);
-    let mut memory = memory.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    BufReader::new(memory.stdout.take().context("its output")?).read_line(&mut String::new())?;
     if Path::new(FOLDER).exists() {
         fs::remove_dir_all(FOLDER)?;
     }
     fs::create_dir_all(FOLDER)?;
     let broker = Broker::start()?;
     broker.run("topic create records -p 4 -c retention.ms=-1")?;
-    while broker.bytes("records")? < gigabytes * 1_000_000_000 {
-        broker.run("bench produce -t records --size 1000 --seconds 2 -X acks=1")?;
-    }
+    with_memory(gigabytes, || {
+        while broker.bytes("records")? < gigabytes * 1_000_000_000 {
+            broker.run("bench produce -t records --size 1000 --seconds 2 -X acks=1")?;
+        }
+        // What has left the page cache meanwhile comes back.
+        broker.run("consume records --grep nowhere")
+    })?;
     let bytes = broker.bytes("records")?;
     let file = format!("{FOLDER}/records.keld");
     let mut page = format!(
         "# The tools: a topic saved, loaded and looked through\n\n\
          Made by `cargo xtask bench tools`: one run of each command, from its start to its end, by the binary of the packages.\n\
          The topic has {:.1} GB in four partitions, records of 1,000 bytes, on one broker with its defaults; broker, command and file share the machine and its disk.\n\
-         As in all other runs, the memory that it fills was touched before (`docs/design/bench.md`).\n\
+         As in all other runs, the memory that a command fills was touched just before (`docs/design/bench.md`).\n\
          Before each command that writes, the disk rests for {} s: that of a virtual machine may take some gigabytes fast and then a tenth of that (`docs/design/bench.md`).\n\
-         The search comes first, while the topic is still in the page cache; every record came back with its offset and its time.\n\n\
+         The search is of a topic in the page cache, and the file is loaded from the disk; every record came back with its offset and its time.\n\n\
          | command | s | MB/s | wanted |\n|---|---|---|---|\n",
         bytes as f64 / 1e9,
         REST.as_secs()
@@ -121,11 +132,13 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
         ("topic save", format!("topic save records {file} -o json"), 300.0),
         ("topic load", format!("topic load {file} --as copy -o json"), 300.0),
     ] {
-        if what.starts_with("topic") {
+        let (_, seconds) = if what.starts_with("topic") {
             #[expect(clippy::disallowed_methods, reason = "a real disk takes real time")]
             std::thread::sleep(REST);
-        }
-        let (_, seconds) = broker.run(&line)?;
+            with_memory(gigabytes, || broker.run(&line))?
+        } else {
+            broker.run(&line)?
+        };
         let rate = bytes as f64 / 1e6 / seconds;
         say(&format!("{what:<26} {seconds:>7.2} s {rate:>8.0} MB/s, to be {goal:.0}"));
         page += &format!("| `keld {what}` | {seconds:.1} | {rate:.0} | ≥ {goal:.0} |\n");
@@ -137,6 +150,5 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     say("every record came back with its offset and its time");
     fs::write(PAGE, page).context(PAGE)?;
     drop(broker);
-    ensure!(memory.wait()?.success(), "no memory was kept");
     Ok(fs::remove_dir_all(FOLDER)?)
 }

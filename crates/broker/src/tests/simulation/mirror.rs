@@ -1,8 +1,9 @@
 //! A second cluster, of one node, that mirrors the first by a link while both have faults.
 //!
 //! What must hold at any moment: what is mirrored is, batch for batch, what was committed first; and
-//! everything that was acknowledged before the time that the link announces is here. At the end the
-//! topics are taken from their source, however it does, and clients write behind what came.
+//! everything that was acknowledged before the time that the link announces is here, but for what a
+//! deposed leader that still runs does not know of. At the end the topics are taken from their source,
+//! however it does, and clients write behind what came.
 
 use super::checks::Oracle;
 use super::clients::{ANSWER, Key};
@@ -15,6 +16,7 @@ use keld_env::sim::{Crash, Process, Simulation, SplitMix};
 use keld_env::{Address, Clock as _, Monotonic};
 use keld_links::{MIRROR_OPTIONS, Report};
 use keld_metadata::ConfigResourceType;
+use keld_replication::Role;
 use keld_transport::Peer;
 use keld_types::{ErrorCode, PartitionIndex, TopicName, Uuid};
 use keld_wire::messages as wire;
@@ -99,7 +101,7 @@ impl Mirror {
     /// Looks at what is mirrored, and at what is announced.
     pub(super) fn look(
         &mut self,
-        oracle: &Oracle,
+        (oracle, slots): (&Oracle, &[Slot]),
         acknowledged: &BTreeMap<Key, i64>,
         now: Monotonic,
         looks: u32,
@@ -107,7 +109,11 @@ impl Mirror {
         if !looks.is_multiple_of(LOOK_EVERY) {
             return Ok(());
         }
-        self.acknowledged.push_back((now, acknowledged.clone()));
+        let told = |(key, end): (&Key, &i64)| {
+            let deposed = deposed_end(slots, &oracle.plan.topics[key.0].name, key.1);
+            (*key, deposed.map_or(*end, |deposed| deposed.min(*end)))
+        };
+        self.acknowledged.push_back((now, acknowledged.iter().map(told).collect()));
         if self.acknowledged.len() > REMEMBERED {
             self.acknowledged.pop_front();
         }
@@ -275,4 +281,21 @@ fn write_request((topic, id): (&str, Uuid), index: i32, version: i16) -> wire::P
 
 fn is_altered(answer: wire::IncrementalAlterConfigsResponse) -> bool {
     answer.responses.iter().all(|it| it.error_code.is_none())
+}
+
+/// What a node that runs and takes itself for the leader, beside a later one, tells readers is all.
+fn deposed_end(slots: &[Slot], topic: &str, index: i32) -> Option<i64> {
+    let running = slots.iter().filter(|slot| slot.life().is_some_and(|life| !life.is_paused));
+    let replicas = running
+        .filter_map(|slot| slot.node()?.partitions.partition(topic, PartitionIndex::new(index)));
+    let replicas: Vec<_> = replicas.collect();
+    let epoch_of = |role| match role {
+        Role::Leader(leadership) => leadership.epoch,
+        Role::Follower { epoch, .. } => epoch,
+    };
+    let latest = replicas.iter().map(|replica| epoch_of(replica.role())).max()?;
+    let deposed = replicas.iter().filter(
+        |replica| matches!(replica.role(), Role::Leader(leadership) if leadership.epoch < latest),
+    );
+    deposed.filter_map(|replica| Some(replica.offsets()?.high_watermark.get())).min()
 }

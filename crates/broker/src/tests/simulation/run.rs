@@ -308,7 +308,7 @@ impl World {
         self.oracle.look(&self.slots, history.as_deref(), is_full)?;
         if let (Some(mirror), Some(history)) = (&mut self.mirror, &history) {
             let now = self.simulation.clock().monotonic();
-            mirror.look(&self.oracle, &history.acknowledged_end, now, self.looks)?;
+            mirror.look((&self.oracle, &self.slots), &history.acknowledged_end, now, self.looks)?;
         }
         match history.as_ref().and_then(|history| history.wrong.clone()) {
             Some(wrong) => Err(wrong),
