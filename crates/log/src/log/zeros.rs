@@ -1,7 +1,7 @@
 //! Zeros ahead of an active segment whose writers wait for one small sync after the other.
 //!
-//! A sync of blocks that were written before changes no extent and no length, and so takes about half
-//! the time. Each byte is then written twice, so only a log earns it that has had the disk to itself
+//! A sync of blocks that were written before changes no extent and no length, and so is shorter.
+//! Each byte is then written twice, so only a log earns it that has had the disk to itself
 //! for many such syncs in a short time, and only in space that is taken for it anyway (`ahead`).
 //!
 //! Invariants: zeros stand only behind the last batch of the active segment; they are gone, durably,
