@@ -14,7 +14,8 @@ use keld_wire::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
-use keld_wire::messages::{CreateTopicsRequest, DescribeConfigsRequest};
+use keld_wire::messages::update_features_request::FeatureUpdateKey;
+use keld_wire::messages::{CreateTopicsRequest, DescribeConfigsRequest, UpdateFeaturesRequest};
 use keld_wire::{ApiKey, Decode, Decoder, Encode, Encoder, RequestHeader, ResponseHeader, Rpc};
 use serde_json::Value;
 use std::future::poll_fn;
@@ -318,6 +319,17 @@ pub(super) fn formatted_in(cluster_id: &str, id: i32) -> SimDisk {
     LogDirectory::format(&disk, Path::new("/data"), &meta).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();
     disk
+}
+
+/// Turns eligible leader replicas on, which a node that is [`formatted`] here has not.
+pub(super) fn eligible_replicas_on() -> UpdateFeaturesRequest {
+    let update = FeatureUpdateKey {
+        feature: "eligible.leader.replicas.version".into(),
+        max_version_level: 1,
+        upgrade_type: 1,
+        ..Default::default()
+    };
+    UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }
 }
 
 /// Asks for topic `t` with one partition for each list of replicas.

@@ -367,8 +367,8 @@ impl FetchContext {
         }
     }
 
-    /// The partitions to read, in order, without those that rest; those of one request are given away once. Names that were
-    /// not known when the session learnt of them are looked up again.
+    /// The partitions to read, in order, without those that rest; those of one request are given away
+    /// once. Names that were not known when the session learnt of them are looked up again.
     pub(crate) fn take_interests(
         &mut self,
         resolve: impl Fn(TopicId) -> Option<TopicName>,

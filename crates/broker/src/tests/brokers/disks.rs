@@ -4,7 +4,7 @@
 use super::replication::ALL;
 use super::{Arc, BrokerId, CONTROLLER, Cluster, Duration, ErrorCode, start, wire};
 use crate::tests::data_path::{fetch, partition, values};
-use crate::tests::support::formatted;
+use crate::tests::support::{eligible_replicas_on, formatted};
 use keld_env::Disk as _;
 use keld_env::sim::SimDisk;
 use keld_log::{LogDirectory, MetaProperties};
@@ -46,14 +46,7 @@ fn pair(elr: bool) -> Cluster {
     }
     cluster.wait("both are active", |cluster| cluster.active() == [1, 2]);
     if elr {
-        let update = wire::update_features_request::FeatureUpdateKey {
-            feature: "eligible.leader.replicas.version".into(),
-            max_version_level: 1,
-            upgrade_type: 1,
-            ..Default::default()
-        };
-        let request =
-            wire::UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        let request = eligible_replicas_on();
         assert_eq!(cluster.ask(1, request, 1).error_code, ErrorCode::NONE);
     }
     cluster

@@ -7,6 +7,7 @@ use super::mirror::Mirror;
 use super::nodes::{SECOND, Slot, State, host, slots};
 use super::plan::{Fault, NODES, Plan};
 use super::transactors::Transactors;
+use crate::tests::support::eligible_replicas_on;
 use keld_env::sim::{Crash, DiskOperation, Process, Simulation, SplitMix};
 use keld_env::{Clock as _, Monotonic};
 use keld_types::{ErrorCode, TopicName};
@@ -199,14 +200,7 @@ impl World {
     /// As in a cluster that `keld storage format` has made. Without them the last member of an ISR leads
     /// again though it has lost its power, and what is not synced with it.
     fn keep_eligible_replicas(&self) -> Result<(), String> {
-        let update = wire::update_features_request::FeatureUpdateKey {
-            feature: "eligible.leader.replicas.version".into(),
-            max_version_level: 1,
-            upgrade_type: 1,
-            ..Default::default()
-        };
-        let request =
-            wire::UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        let request = eligible_replicas_on();
         let answer = self.ask(request)?;
         answer.error_code.is_none().then_some(()).ok_or_else(|| format!("{answer:?}"))
     }

@@ -1,9 +1,9 @@
 //! `keld topic load`: brings back what `keld topic save` has kept, into a topic of any cluster.
 //!
 //! The file is read twice: first every sum is checked, so that nothing is written of a damaged file
-//! unless that was asked for. Batches are sent as they are, small ones joined; the last of each partition waits until all
-//! in-sync replicas have it, and with it all before it. The offsets of the answers tell whether
-//! anything was lost on the way, or came in between.
+//! unless that was asked for. Batches are sent as they are, small ones joined; the last of each partition
+//! waits until all in-sync replicas have it, and with it all before it. The offsets of the answers tell
+//! whether anything was lost on the way, or came in between.
 
 mod joining;
 mod sending;
