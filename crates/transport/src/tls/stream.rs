@@ -19,6 +19,10 @@ use std::task::{Context, Poll, ready};
 const RECEIVE_BYTES: usize = 32 * 1024;
 /// How much is encrypted at once.
 pub(super) const SEND_BYTES: usize = 128 * 1024;
+/// Where in its memory a range of a file begins: half a page in. `rustls` copies it to a few bytes
+/// behind the start of a page, and AMD's processors take twenty times as long for a copy whose target
+/// lies less than 32 bytes further into its page than its source.
+const FILE_BYTES_FROM: usize = 2048;
 
 thread_local! {
     /// Where ranges of files are read to on their way into a record.
@@ -240,8 +244,8 @@ impl Stream for TlsStream {
         if self.taken == 0 {
             let tls = &mut self.tls;
             self.taken = FILE_BYTES.with_borrow_mut(|bytes| {
-                bytes.resize(SEND_BYTES, 0);
-                let range = &mut bytes[..length.min(SEND_BYTES)];
+                bytes.resize(FILE_BYTES_FROM + SEND_BYTES, 0);
+                let range = &mut bytes[FILE_BYTES_FROM..][..length.min(SEND_BYTES)];
                 let read = file.read_at(range, position)?;
                 if read == 0 && length > 0 {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
