@@ -1,7 +1,7 @@
-//! Where a broker's processor time goes: P1 and P6 under `perf`, as flame graphs.
+//! Where a broker's processor time goes: some loads under `perf`, as flame graphs.
 //!
 //! `cargo xtask bench profile` builds the release binary once more, with names and frame pointers,
-//! so that call graphs are whole. The graphs are `p1-flame.svg` and `p6-flame.svg`; what each
+//! so that call graphs are whole. The graphs are `p1-flame.svg` and so on; what each
 //! function took by itself goes to `profile.jsonl`, from which the report makes its tables.
 
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ const WARMING: Duration = Duration::from_secs(2);
 const SECONDS: u64 = 8;
 
 /// A flame graph is not to be larger.
-const SVG_BYTES_MAX: u64 = 300_000;
+const SVG_BYTES_MAX: u64 = 200_000;
 
 /// Functions that are named in the tables.
 const FUNCTIONS: usize = 15;
@@ -46,7 +46,7 @@ sysctl kernel.perf_event_paranoid=1 kernel.kptr_restrict=0";
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// What to profile: p1, p6; both without one
+    /// What to profile: p1, p1f, p4, p6, p7; all without one
     scenarios: Vec<String>,
     /// The release binary, with names and frame pointers
     #[arg(long)]
@@ -72,15 +72,17 @@ impl Arguments {
 struct Load {
     id: &'static str,
     title: &'static str,
+    subject: Subject,
     command: fn(&Tools, &Server, u64) -> anyhow::Result<Command>,
 }
 
 const TOPIC: &str = "profiled";
 
-const LOADS: [Load; 2] = [
+const LOADS: [Load; 5] = [
     Load {
         id: "p1",
         title: "P1: raw driver, batches of 63 records of 1 KiB, one connection, five under way, acks=1",
+        subject: Subject::KeldReplicated,
         command: |tools, server, seconds| {
             let mut driver = tools.raw("produce", server.address(), TOPIC)?;
             driver.args(["--records", "63", "--depth", "5", "--seconds", &seconds.to_string()]);
@@ -88,8 +90,25 @@ const LOADS: [Load; 2] = [
         },
     },
     Load {
+        id: "p1f",
+        title: "P1f: librdkafka, 200,000 records of 1 KiB a second in batches of 64 KiB, fsync",
+        subject: Subject::KeldFsync,
+        command: |tools, server, seconds| Ok(in_batches(tools, server, 200_000, seconds)),
+    },
+    Load {
+        id: "p4",
+        title: "P4: raw driver, one record of 100 bytes a request, one connection, one under way",
+        subject: Subject::KeldReplicated,
+        command: |tools, server, seconds| {
+            let mut driver = tools.raw("produce", server.address(), TOPIC)?;
+            driver.args(["--record-size", "100", "--seconds", &seconds.to_string()]);
+            Ok(driver)
+        },
+    },
+    Load {
         id: "p6",
         title: "P6: librdkafka, 10,000 records of 1 KiB a second, produced and consumed one by one",
+        subject: Subject::KeldReplicated,
         command: |tools, server, seconds| {
             let mut client = tools.client("latency", server.address(), TOPIC);
             client.args(["--rate", "10000", "--seconds", &seconds.to_string(), "--size", "1024"]);
@@ -98,7 +117,25 @@ const LOADS: [Load; 2] = [
             Ok(client)
         },
     },
+    Load {
+        id: "p7",
+        title: "P7: librdkafka, idempotent, 100,000 records of 1 KiB a second in batches of 64 KiB, fsync",
+        subject: Subject::KeldFsync,
+        command: |tools, server, seconds| {
+            let mut client = in_batches(tools, server, 100_000, seconds);
+            client.args(["-X", "enable.idempotence=true"]);
+            Ok(client)
+        },
+    },
 ];
+
+/// librdkafka, writing so many records a second with acks=all.
+fn in_batches(tools: &Tools, server: &Server, rate: u64, seconds: u64) -> Command {
+    let mut client = tools.client("rate", server.address(), TOPIC);
+    client.args(["--rate", &rate.to_string(), "--seconds", &seconds.to_string(), "--size", "1024"]);
+    client.args(["-X", "acks=all", "-X", "linger.ms=5", "-X", "batch.size=65536"]);
+    client
+}
 
 /// Profiles and writes graphs and figures.
 pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
@@ -125,7 +162,7 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
         names.is_empty() || names.iter().any(|name| name.eq_ignore_ascii_case(load.id))
     };
     let chosen: Vec<&Load> = LOADS.iter().filter(named).collect();
-    ensure!(!chosen.is_empty(), "there are profiles of p1 and p6");
+    ensure!(!chosen.is_empty(), "there are profiles of p1, p1f, p4, p6 and p7");
     let path = arguments.out.join(FILE);
     let old = fs::read_to_string(&path).unwrap_or_default();
     let is_new =
@@ -150,7 +187,7 @@ fn record(tools: &Tools, load: &Load) -> anyhow::Result<String> {
         Server::start(Program::Keld, tools, &[("log.retention.check.interval.ms", "1000")])?;
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let bounded = [("segment.bytes", "134217728"), ("retention.bytes", "1073741824")];
-    let configs = Subject::KeldReplicated.topic_options().iter().copied().chain(bounded).map(own);
+    let configs = load.subject.topic_options().iter().copied().chain(bounded).map(own);
     let topic = NewTopic {
         name: TOPIC.to_owned(),
         partitions: 1,

@@ -46,7 +46,7 @@ pub(super) fn of(all: &[Results], plots: &[Plot], beside: Beside, notes: &Notes)
     text.push_str(&defaults(all));
     text.push_str("\n## Pages\n\n| scenario | page | raw lines |\n|---|---|---|\n");
     if beside.profiles {
-        text.push_str("| Where the broker's time goes: flame graphs of P1 and P6 | [profiles](profiles.md) | `profile.jsonl` |\n");
+        text.push_str("| Where the broker's time goes: flame graphs | [profiles](profiles.md) | `profile.jsonl` |\n");
     }
     if beside.node {
         text.push_str("| Start, idle memory and processor time, size of the binary | [node](node.md) | `node.jsonl` |\n");

@@ -41,7 +41,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             .memory(raw.bytes()),
     ];
     // Two runs differ by more than what is to be told.
-    cases.map(|case| case.goal("mb_s", 0.98).rounds_at_least(15)).into()
+    cases.map(|case| case.goal("mb_s", 0.98).rounds_at_least(31)).into()
 }
 
 /// Gives the guarded node its ACL and its quotas, which it may have already.

@@ -20,9 +20,9 @@ pub(crate) const P9: Scenario = Scenario {
     title: "P9: compaction",
     about: "One partition, 5,000,000 records of 1,024 bytes with one of 500,000 keys at random, lz4 in batches of 500, segments of \
             64 MiB; written with `cleanup.policy=delete`, which then becomes `compact`. \
-            Bytes are those of the segments on the disk before; the time counts from the first sign of cleaning (a file of its own, or \
-            another size of all segments) to the last; broker CPU from the change of the policy to the last sign. \
-            Both servers look for work every second (`log.cleaner.backoff.ms`).",
+            Bytes are those of the segments on the disk before; time and broker CPU count from the change of the policy to the last \
+            sign of cleaning (a file of its own, or another size of a segment), so the pass over the keys is in both. \
+            Both servers look for work ten times a second (`log.cleaner.backoff.ms`).",
     cases,
 };
 
@@ -58,7 +58,7 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
-    let options = [("log.cleaner.backoff.ms", "1000")];
+    let options = [("log.cleaner.backoff.ms", "100")];
     let mut server = Server::start(subject.program(), arena.tools(), &options)?;
     let mut client = Client::connect(server.address())?;
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
@@ -101,26 +101,24 @@ fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<
     Ok(figures)
 }
 
-/// From the first sign of cleaning to the last: seconds; processor time from now to the last.
+/// Seconds and processor time from now to the last sign of cleaning.
 fn watch(server: &Server) -> anyhow::Result<(f64, Cpu)> {
     let data = server.data_directory();
     let before = server.cpu()?;
     let began = now();
-    let start = sign(&data)?;
-    let mut last = start.clone();
-    let (mut first_at, mut last_at, mut used) = (None, began, Cpu::default());
+    let mut last = sign(&data)?;
+    let (mut last_at, mut used) = (None, Cpu::default());
     loop {
         pause(STEP);
         let seen = sign(&data)?;
         if seen != last {
             last = seen;
-            last_at = now();
-            first_at.get_or_insert(last_at);
+            last_at = Some(now());
             used = server.cpu()? - before;
         }
-        match first_at {
-            Some(first) if last_at.elapsed() > QUIET => {
-                return Ok((last_at.saturating_duration_since(first).as_secs_f64(), used));
+        match last_at {
+            Some(at) if at.elapsed() > QUIET => {
+                return Ok((at.saturating_duration_since(began).as_secs_f64(), used));
             }
             _ => ensure!(began.elapsed() < PATIENCE, "not compacted within {PATIENCE:?}"),
         }
