@@ -8,6 +8,7 @@ use keld_testkit::{Broker, Client, Driver, NodeOptions, TestNode, ask, eventuall
 use keld_wire::messages::ApiVersionsRequest;
 use serde_json::{Value, json};
 use std::fs;
+use std::io::Write as _;
 use std::process::Command;
 use worker::Worker;
 
@@ -72,6 +73,9 @@ fn move_from(first: Broker, end: End) {
         End::Killed => Some(kill_under_load(&mut node, &mut driver)),
     };
     drop(driver);
+    if let Some((topic, _)) = acknowledged.as_ref().filter(|_| first == Broker::Keld) {
+        end_in_zeros(&node, topic);
+    }
 
     let mut node = node.taken_over_by(second).unwrap_or_else(|e| panic!("take over: {e:#}"));
     let mut driver = start(Client::Java, &node.bootstrap());
@@ -164,6 +168,17 @@ fn kill_under_load(node: &mut TestNode, driver: &mut Driver) -> (String, Vec<Val
     let sent = load.join().expect("the load ends");
     assert!(sent.len() >= 250, "only {} acknowledged", sent.len());
     (topic, sent)
+}
+
+/// Leaves the active segment as a busy one of Keld is left, whether or not this disk was quick enough
+/// for zeros ahead.
+fn end_in_zeros(node: &TestNode, topic: &str) {
+    let files = fs::read_dir(node.log_dir().join(format!("{topic}-0"))).expect("the partition");
+    let paths = files.map(|file| file.expect("a file").path());
+    let active = paths.filter(|path| path.extension().is_some_and(|it| it == "log")).max();
+    let mut file =
+        fs::File::options().append(true).open(active.expect("a segment")).expect("opens");
+    file.write_all(&vec![0; 256 << 10]).expect("writes");
 }
 
 /// Everything is as it was.

@@ -1,7 +1,7 @@
 //! Nodes that die, stop, stand still and come back.
 
-use super::{Stage, hold, ok};
-use crate::support::{Member, start, unique, until_assigned};
+use super::{Stage, create, hold, ok};
+use crate::support::{Member, numbered, produce, start, unique, until_assigned};
 use keld_testkit::{Broker, Client, ClusterPlan, NodePlan, Roles, eventually};
 use keld_wire::messages::FindCoordinatorRequest;
 use serde_json::json;
@@ -26,6 +26,31 @@ fn the_leader_is_killed() {
     stage.cluster.restart(leader);
     let silence = stage.finish();
     assert!(silence.length_ms < KILL_SILENCE_MS, "{silence:?}");
+}
+
+/// They are so many that they rest in their followers' sessions: a record and a new leader wake them.
+#[test]
+fn the_leader_of_many_idle_partitions_is_killed() {
+    let mut stage = Stage::start(ClusterPlan::keld(3));
+    let (idle, brokers) = (unique("idle"), stage.cluster.brokers());
+    let leader = brokers[0];
+    create(&stage.cluster, &idle, &vec![brokers; 80], &[]);
+    stage.cluster.await_whole(&idle);
+    let write = |stage: &mut Stage, partition| {
+        let mut driver = start(Client::ConfluentPython, &stage.cluster.bootstrap());
+        stage.flows();
+        produce(&mut driver, &idle, partition, &numbered(2, "rare"))
+    };
+    assert_eq!(write(&mut stage, 70), [0, 1]);
+    let states = ok(stage.cluster.partitions(&idle));
+    assert!(states[70].is_whole(), "acknowledged without a follower: {:?}", states[70]);
+    stage.cluster.kill(leader);
+    stage.cluster.await_leader(&idle, 70, Some(leader));
+    assert_eq!(write(&mut stage, 70), [2, 3]);
+    assert_eq!(write(&mut stage, 71), [0, 1]);
+    stage.cluster.restart(leader);
+    stage.cluster.await_whole(&idle);
+    stage.finish();
 }
 
 #[test]
