@@ -18,6 +18,7 @@ use inferno::collapse::perf::{Folder, Options as FolderOptions};
 use inferno::flamegraph;
 use serde_json::json;
 
+use crate::probe::Reserve;
 use crate::raw::{Client, NewTopic, Replicas};
 use crate::scenarios::Beside;
 use crate::server::{Server, complete, pause};
@@ -33,6 +34,9 @@ const FREQUENCY: &str = "997";
 /// Load before the samples, and how long they are taken.
 const WARMING: Duration = Duration::from_secs(2);
 const SECONDS: u64 = 8;
+
+/// Memory that a load fills until retention takes it back; its first touch would be half of a graph.
+const MEMORY_BYTES: u64 = 5 << 30;
 
 /// A flame graph is not to be larger.
 const SVG_BYTES_MAX: u64 = 200_000;
@@ -169,8 +173,10 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
         |line: &&str| chosen.iter().any(|load| line.contains(&format!("\"id\":\"{}\"", load.id)));
     let mut lines: Vec<String> =
         old.lines().filter(|line| !is_new(line)).map(str::to_owned).collect();
+    let mut reserve = Reserve::default();
     for load in chosen {
         eprintln!("{}: {SECONDS} s", load.title);
+        reserve.take(MEMORY_BYTES, &tools.scratch)?;
         let folded = record(&tools, load)?;
         let svg = arguments.out.join(format!("{}-flame.svg", load.id));
         draw(load, &folded, &svg)?;

@@ -100,7 +100,8 @@ fn number(id: &str) -> (u32, &str) {
 
 /// `P1f`, as the texts have it.
 fn code(results: &Results) -> String {
-    results.scenario.id.replacen('p', "P", 1)
+    let id = results.scenario.id;
+    id.strip_prefix('p').map_or_else(|| id.to_owned(), |rest| format!("P{rest}"))
 }
 
 fn put(path: &Path, text: &str) -> anyhow::Result<()> {
