@@ -38,6 +38,11 @@ fn cases() -> u64 {
     std::env::var("KELD_FUZZ_CASES").map_or(1_000, |cases| cases.parse().expect("KELD_FUZZ_CASES"))
 }
 
+/// For readers that take milliseconds a case, which would else have a long run to themselves.
+fn dear_cases() -> u64 {
+    cases().min(2_000)
+}
+
 /// The case at hand: told when a reader panics over it.
 struct Case<'a> {
     what: &'a str,
@@ -267,8 +272,8 @@ fn unsealed(store: &[u8]) -> Vec<u8> {
 fn stores_of_keys() {
     let read = |bytes: &[u8]| pkcs12::read(bytes, "secret", None).is_ok();
     // Fewer cases, since each hashes its password up to 30,000 times.
-    fuzz_times(cases().div_ceil(20), "PKCS12", &STORES.map(<[u8]>::to_vec), read);
-    fuzz_times(cases().div_ceil(4), "PKCS12 without a seal", &STORES.map(unsealed), read);
+    fuzz_times(dear_cases().div_ceil(20), "PKCS12", &STORES.map(<[u8]>::to_vec), read);
+    fuzz_times(dear_cases().div_ceil(4), "PKCS12 without a seal", &STORES.map(unsealed), read);
 }
 
 #[test]
@@ -303,7 +308,7 @@ fn files_of_people() {
         Login::parse(&String::from_utf8_lossy(bytes)).is_ok()
     });
     let rules = "RULE:^CN=([^,]*).*$/$1/L,RULE:^(.*)$/x$1y/,DEFAULT";
-    fuzz("rules for names", &[rules.into()], |bytes| {
+    fuzz_times(dear_cases(), "rules for names", &[rules.into()], |bytes| {
         let rules = MappingRules::parse(&String::from_utf8_lossy(bytes));
         rules.is_ok_and(|rules| rules.apply("CN=anna,O=b").is_some())
     });
@@ -314,7 +319,7 @@ fn files_of_people() {
         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
         log.retention.hours=1\nmax.connections.per.ip.overrides=127.0.0.1:5,a:6\n\
         # a comment\n! another\na\\ b = \\u0041\\\n  c\nsuper.users=User:a;User:b\n";
-    fuzz("properties", &[properties.into()], |bytes| {
+    fuzz_times(dear_cases(), "properties", &[properties.into()], |bytes| {
         let properties = Properties::read(bytes.to_vec());
         properties.is_ok_and(|properties| NodeConfig::from_properties(&properties).is_ok())
     });
