@@ -293,7 +293,7 @@ mod tests {
     fn a_graph_is_drawn_of_folded_stacks() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("flame.svg");
-        draw(&LOADS[1], FOLDED, &path).unwrap();
+        draw(&LOADS[3], FOLDED, &path).unwrap();
         let svg = fs::read_to_string(path).unwrap();
         assert!(svg.contains("<svg") && svg.contains("copy") && svg.contains("P6: librdkafka"));
     }
