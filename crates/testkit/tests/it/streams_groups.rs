@@ -210,8 +210,11 @@ fn words_are_counted_exactly_once_though_processes_and_coordinators_die() {
         String::from_utf8(output.stdout).expect("UTF-8")
     };
     keld(&format!("{resets} --execute --delete-all-internal-topics"));
-    let topics = driver.call("topics", json!({}));
-    assert!(!topics.to_string().contains("-changelog"), "{topics}");
+    // The controller answers; the broker that the client asks hears of it a moment later.
+    eventually("the application's own topics are gone", || {
+        let topics = driver.call("topics", json!({}));
+        if topics == json!(["counts", "words"]) { Ok(()) } else { Err(topics) }
+    });
     keld(&format!("--delete --group {group}"));
     assert!(!keld("--list").contains(&group));
 }
