@@ -6,7 +6,7 @@ use crate::role::Registry;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use keld_http::{OPEN_METRICS_TYPE, pairs, readiness, unescaped, whole_body};
@@ -59,8 +59,22 @@ async fn call(State(registry): State<Arc<Registry>>, request: Request) -> Respon
     (status, [(header::CONTENT_TYPE, MEDIA_TYPE)], Body::from(body)).into_response()
 }
 
+/// Any page can make a browser send a schema here, even to this machine's own address; the browser then
+/// names the page by `Origin`. That the page is served from here, as by a proxy, is believed only of
+/// `Sec-Fetch-Site`: no page can set it, and none gets it whose name was merely made to mean this machine.
+fn refuse_foreign_page(headers: &HeaderMap) -> Result<(), Refusal> {
+    let is_own = headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin");
+    if is_own || !headers.contains_key(header::ORIGIN) {
+        return Ok(());
+    }
+    let message = "pages of other sites are not answered: serve the page and the registry at one \
+                   address by https, or have the proxy leave out the header Origin";
+    Err(Refusal::new(Reason::ForeignPage, message))
+}
+
 async fn read(request: Request) -> Result<Call, Refusal> {
     let (head, body) = request.into_parts();
+    refuse_foreign_page(&head.headers)?;
     let parts = head.uri.path().split('/').filter(|part| !part.is_empty());
     let path = parts.map(|part| unescaped(part, false)).collect();
     let mut query: BTreeMap<String, String> = BTreeMap::new();

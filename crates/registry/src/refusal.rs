@@ -7,6 +7,8 @@ use std::fmt;
 pub enum Reason {
     /// The request cannot be read.
     BadRequest,
+    /// It comes from a page of another site.
+    ForeignPage,
     /// There is no such path.
     NoSuchPath,
     /// No version of the subject, not even a deleted one.
@@ -60,6 +62,7 @@ impl Reason {
     pub fn code(self) -> u32 {
         match self {
             Self::BadRequest => 400,
+            Self::ForeignPage => 403,
             Self::NoSuchPath => 404,
             Self::NoSubject => 40401,
             Self::NoVersion => 40402,
@@ -92,6 +95,7 @@ impl Reason {
         !matches!(
             self,
             Self::BadRequest
+                | Self::ForeignPage
                 | Self::NoSuchPath
                 | Self::InvalidVersion
                 | Self::InvalidCompatibility

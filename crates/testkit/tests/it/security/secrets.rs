@@ -3,7 +3,7 @@
 
 use super::place::{PASSWORD, Place};
 use crate::console::{ask, http};
-use crate::registry::call;
+use crate::registry::{call, registry};
 use keld_security::base64;
 use keld_testkit::{Broker, NodeOptions, TestNode, eventually, free_port, setup};
 use serde_json::{Value, json};
@@ -77,6 +77,30 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
         let status = asked("GET", "/connectors/broken/status", Value::Null).1.to_string();
         if status.contains("is no URL") { Ok(()) } else { Err(status) }
     });
+}
+
+#[test]
+fn pages_of_other_sites_register_no_schemas() {
+    let options = NodeOptions::default().with("keld.registry.listeners", "http://127.0.0.1:0");
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    let at = registry(&node);
+    for (subject, host, origin, site, wanted) in [
+        ("elsewhere", &*at, "https://evil.example", "\r\nSec-Fetch-Site: cross-site", "403"),
+        ("sandboxed", &at, "null", "", "403"),
+        // A name that was made to mean this machine.
+        ("renamed", "evil.example", "http://evil.example", "", "403"),
+        ("proxied", &at, "https://tools.example", "\r\nSec-Fetch-Site: same-origin", "200"),
+    ] {
+        // Plain text is sent without asking first.
+        let head = format!(
+            "POST /subjects/{subject}/versions HTTP/1.1\r\nHost: {host}\r\n\
+             Content-Type: text/plain\r\nOrigin: {origin}{site}"
+        );
+        let (status, body) = ask(&at, &head, r#"{"schema":"\"int\""}"#);
+        assert!(status.contains(wanted), "{subject}: {status} {body}");
+    }
+    let subjects = call(&at, "GET", "/subjects", &Value::Null).expect("an answer");
+    assert_eq!(subjects, (200, json!(["proxied"])));
 }
 
 #[test]
