@@ -18,8 +18,9 @@ use inferno::collapse::perf::{Folder, Options as FolderOptions};
 use inferno::flamegraph;
 use serde_json::json;
 
+use crate::cluster::Cluster;
 use crate::probe::Reserve;
-use crate::raw::{Client, NewTopic, Replicas};
+use crate::raw::{NewTopic, Replicas};
 use crate::scenarios::Beside;
 use crate::server::{Server, complete, pause};
 use crate::subject::{Program, Subject};
@@ -50,7 +51,7 @@ sysctl kernel.perf_event_paranoid=1 kernel.kptr_restrict=0";
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// What to profile: p1, p1f, p4, p6, p7; all without one
+    /// What to profile: p1, p1f, p2, p4, p6, p7; all without one
     scenarios: Vec<String>,
     /// The release binary, with names and frame pointers
     #[arg(long)]
@@ -77,16 +78,18 @@ struct Load {
     id: &'static str,
     title: &'static str,
     subject: Subject,
+    nodes: usize,
     command: fn(&Tools, &Server, u64) -> anyhow::Result<Command>,
 }
 
 const TOPIC: &str = "profiled";
 
-const LOADS: [Load; 5] = [
+const LOADS: [Load; 6] = [
     Load {
         id: "p1",
         title: "P1: raw driver, batches of 63 records of 1 KiB, one connection, five under way, acks=1",
         subject: Subject::KeldReplicated,
+        nodes: 1,
         command: |tools, server, seconds| {
             let mut driver = tools.raw("produce", server.address(), TOPIC)?;
             driver.args(["--records", "63", "--depth", "5", "--seconds", &seconds.to_string()]);
@@ -97,12 +100,25 @@ const LOADS: [Load; 5] = [
         id: "p1f",
         title: "P1f: librdkafka, 200,000 records of 1 KiB a second in batches of 64 KiB, fsync",
         subject: Subject::KeldFsync,
+        nodes: 1,
         command: |tools, server, seconds| Ok(in_batches(tools, server, 200_000, seconds)),
+    },
+    Load {
+        id: "p2",
+        title: "P2: librdkafka, 250,000 records of 1 KiB a second in batches of 1 MB, three nodes together",
+        subject: Subject::KeldReplicated,
+        nodes: 3,
+        command: |tools, server, seconds| {
+            let mut client = in_batches(tools, server, 250_000, seconds);
+            client.args(["-X", "batch.size=1000000"]);
+            Ok(client)
+        },
     },
     Load {
         id: "p4",
         title: "P4: raw driver, one record of 100 bytes a request, one connection, one under way",
         subject: Subject::KeldReplicated,
+        nodes: 1,
         command: |tools, server, seconds| {
             let mut driver = tools.raw("produce", server.address(), TOPIC)?;
             driver.args(["--record-size", "100", "--seconds", &seconds.to_string()]);
@@ -113,6 +129,7 @@ const LOADS: [Load; 5] = [
         id: "p6",
         title: "P6: librdkafka, 10,000 records of 1 KiB a second, produced and consumed one by one",
         subject: Subject::KeldReplicated,
+        nodes: 1,
         command: |tools, server, seconds| {
             let mut client = tools.client("latency", server.address(), TOPIC);
             client.args(["--rate", "10000", "--seconds", &seconds.to_string(), "--size", "1024"]);
@@ -125,6 +142,7 @@ const LOADS: [Load; 5] = [
         id: "p7",
         title: "P7: librdkafka, idempotent, 100,000 records of 1 KiB a second in batches of 64 KiB, fsync",
         subject: Subject::KeldFsync,
+        nodes: 1,
         command: |tools, server, seconds| {
             let mut client = in_batches(tools, server, 100_000, seconds);
             client.args(["-X", "enable.idempotence=true"]);
@@ -166,7 +184,7 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
         names.is_empty() || names.iter().any(|name| name.eq_ignore_ascii_case(load.id))
     };
     let chosen: Vec<&Load> = LOADS.iter().filter(named).collect();
-    ensure!(!chosen.is_empty(), "there are profiles of p1, p1f, p4, p6 and p7");
+    ensure!(!chosen.is_empty(), "there are profiles of p1, p1f, p2, p4, p6 and p7");
     let path = arguments.out.join(FILE);
     let old = fs::read_to_string(&path).unwrap_or_default();
     let is_new =
@@ -189,30 +207,32 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
 
 /// Stacks and how long they were seen, in ns of processor time, one a line.
 fn record(tools: &Tools, load: &Load) -> anyhow::Result<String> {
-    let mut server =
-        Server::start(Program::Keld, tools, &[("log.retention.check.interval.ms", "1000")])?;
+    let options = [("log.retention.check.interval.ms", "1000")];
+    let cluster = Cluster::start(Program::Keld, tools, load.nodes, &options)?;
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let bounded = [("segment.bytes", "134217728"), ("retention.bytes", "1073741824")];
-    let configs = load.subject.topic_options().iter().copied().chain(bounded).map(own);
+    let configs = load.subject.topic_options().iter().chain(cluster.topic_options());
+    let configs = configs.copied().chain(bounded).map(own);
     let topic = NewTopic {
         name: TOPIC.to_owned(),
         partitions: 1,
-        replicas: Replicas::Count(1),
+        replicas: Replicas::Count(cluster.replicas()),
         configs: configs.collect(),
     };
-    let mut client = Client::connect(server.address())?;
-    client.create_topics(&[topic])?.none()?;
-    client.wait_until_served(TOPIC, 1, Duration::from_secs(60))?;
-    let working = Beside::start((load.command)(tools, &server, SECONDS + 4)?)?;
+    cluster.client()?.create_topics(&[topic])?.none()?;
+    cluster.wait_until_served(TOPIC, 1, Duration::from_secs(60))?;
+    let working = Beside::start((load.command)(tools, cluster.first(), SECONDS + 4)?)?;
     pause(WARMING);
     let directory = tempfile::tempdir_in(&tools.scratch)?;
     let data = directory.path().join("perf.data");
     let mut perf = Command::new("perf");
     perf.args(["record", "-e", "cpu-clock", "--call-graph", "fp", "-F", FREQUENCY, "-o"]);
-    perf.arg(&data).args(["-p", &server.pid()?.to_string(), "--", "sleep", &SECONDS.to_string()]);
+    let pids = cluster.nodes().iter().map(|node| Ok(node.pid()?.to_string()));
+    let pids = pids.collect::<anyhow::Result<Vec<_>>>()?.join(",");
+    perf.arg(&data).args(["-p", &pids, "--", "sleep", &SECONDS.to_string()]);
     complete(perf).context(PERF_IS_MISSING)?;
     working.finish()?;
-    server.kill()?;
+    drop(cluster);
     fold(&data)
 }
 
@@ -293,8 +313,8 @@ mod tests {
     fn a_graph_is_drawn_of_folded_stacks() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("flame.svg");
-        draw(&LOADS[3], FOLDED, &path).unwrap();
+        draw(&LOADS[0], FOLDED, &path).unwrap();
         let svg = fs::read_to_string(path).unwrap();
-        assert!(svg.contains("<svg") && svg.contains("copy") && svg.contains("P6: librdkafka"));
+        assert!(svg.contains("<svg") && svg.contains("copy") && svg.contains("P1: raw driver"));
     }
 }

@@ -46,7 +46,7 @@ Options:
 Instead of a scenario:
   report         only write tables and plots again, from the raw lines in docs/benchmarks and the
                  texts in docs/benchmarks/notes.md
-  profile        flame graphs of P1, P1f, P4, P6 and P7 (needs perf), by a build of their own
+  profile        flame graphs of P1, P1f, P2, P4, P6 and P7 (needs perf), by a build of their own
   node           the node by itself: start, idle memory, size
   tools          how fast a topic is saved, loaded and looked through; --gigabytes N of it (5)
 
