@@ -28,10 +28,14 @@ const LATENCY: &[&str] = &["p50_ms", "p99_ms", "p999_ms", "cpu_us_record"];
 fn cases(plan: Plan) -> Vec<Case> {
     let records = plan.amount(600_000);
     let bytes = records * 1024;
-    let write = move |arena: &mut Arena, subject| {
-        let properties = ["acks=1", "linger.ms=5", "batch.size=65536"];
-        run(arena, subject, "produce", 0, &["--records", &records.to_string()], &properties)
+    let write = move |nagle: &'static str| {
+        move |arena: &mut Arena, subject| {
+            let properties = ["acks=1", "linger.ms=5", "batch.size=65536", nagle];
+            run(arena, subject, "produce", 0, &["--records", &records.to_string()], &properties)
+        }
     };
+    let (as_it_is, joined) =
+        (write("socket.nagle.disable=true"), write("socket.nagle.disable=false"));
     let read = move |arena: &mut Arena, subject| {
         run(arena, subject, "consume", records, &["--records", &records.to_string()], &[])
     };
@@ -64,7 +68,9 @@ fn cases(plan: Plan) -> Vec<Case> {
             .goal("mb_s", 1.5)
             .rounds_at_least(5)
             .memory(requests << 16),
-        case("written", false, &DEFAULTS, METRICS, write).goal("mb_s", 1.5).memory(bytes),
+        case("written", false, &DEFAULTS, METRICS, as_it_is).goal("mb_s", 1.5).memory(bytes),
+        case("written with Nagle's algorithm", false, &DEFAULTS[..1], METRICS, joined)
+            .memory(bytes),
         case("written by Java's client", false, &DEFAULTS[..1], METRICS, by_java)
             .goal("mb_s", 1.5)
             .takes(15)
