@@ -313,8 +313,9 @@ mod tests {
     fn a_graph_is_drawn_of_folded_stacks() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("flame.svg");
-        draw(&LOADS[0], FOLDED, &path).unwrap();
+        let load = LOADS.iter().find(|load| load.id == "p6").unwrap();
+        draw(load, FOLDED, &path).unwrap();
         let svg = fs::read_to_string(path).unwrap();
-        assert!(svg.contains("<svg") && svg.contains("copy") && svg.contains("P1: raw driver"));
+        assert!(svg.contains("<svg") && svg.contains("copy") && svg.contains("P6: librdkafka"));
     }
 }

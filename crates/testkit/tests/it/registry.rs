@@ -58,7 +58,7 @@ pub(crate) fn call(
     Ok((status, serde_json::from_str(body).unwrap_or(Value::Null)))
 }
 
-fn node_with_registry() -> TestNode {
+pub(crate) fn node_with_registry() -> TestNode {
     let options = NodeOptions::default().with(LISTENERS, "http://127.0.0.1:0");
     TestNode::started(Broker::Keld, options).expect("a node")
 }

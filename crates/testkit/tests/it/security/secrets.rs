@@ -3,7 +3,7 @@
 
 use super::place::{PASSWORD, Place};
 use crate::console::{ask, http};
-use crate::registry::{call, registry};
+use crate::registry::{call, node_with_registry, registry};
 use keld_security::base64;
 use keld_testkit::{Broker, NodeOptions, TestNode, eventually, free_port, setup};
 use serde_json::{Value, json};
@@ -81,8 +81,7 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
 
 #[test]
 fn pages_of_other_sites_register_no_schemas() {
-    let options = NodeOptions::default().with("keld.registry.listeners", "http://127.0.0.1:0");
-    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    let node = node_with_registry();
     let at = registry(&node);
     for (subject, host, origin, site, wanted) in [
         ("elsewhere", &*at, "https://evil.example", "\r\nSec-Fetch-Site: cross-site", "403"),
