@@ -1,5 +1,5 @@
 //! Somebody who looks at the console of a node with many topics and groups: what each page asks for, as
-//! its file in `crates/console/pages` does, and how long that takes.
+//! its file in `crates/tools/console/pages` does, and how long that takes.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -1,5 +1,5 @@
 // Does once what nodes and clients of Apache Kafka do in the suites, so that the JVM can keep the
-// classes that it loads for all later ones (crates/testkit/src/setup.rs).
+// classes that it loads for all later ones (crates/testing/testkit/src/setup.rs).
 
 import java.net.InetAddress;
 import java.net.ServerSocket;

@@ -1,5 +1,5 @@
-//! `cargo xtask codegen [--check]`: writes the Rust of `crates/wire` and `docs/protocol.md` from
-//! the schemas in `crates/wire/schemas`; with `--check` it only compares.
+//! `cargo xtask codegen [--check]`: writes the Rust of `crates/formats/wire` and `docs/protocol.md` from
+//! the schemas in `crates/formats/wire/schemas`; with `--check` it only compares.
 //!
 //! The output is committed, formatted with rustfmt, and a pure function of the schemas.
 
@@ -18,10 +18,9 @@ use anyhow::{Context, bail, ensure};
 
 use crate::schema::Message;
 
-const SCHEMAS: &str = "crates/wire/schemas";
-const SOURCE: &str = "crates/wire/src";
-const HEADER: &str =
-    "// Written by `cargo xtask codegen` from `crates/wire/schemas`; edit the schemas instead.\n";
+const SCHEMAS: &str = "crates/formats/wire/schemas";
+const SOURCE: &str = "crates/formats/wire/src";
+const HEADER: &str = "// Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.\n";
 
 /// Messages by module (`messages`, `metadata_records`, ...) in order of their names.
 type Groups = BTreeMap<String, Vec<Message>>;
@@ -105,7 +104,7 @@ fn generate(groups: &Groups) -> anyhow::Result<BTreeMap<PathBuf, String>> {
     files.insert(source.join("response.rs"), format!("{HEADER}{}", api::response(&apis)));
     files.insert(source.join("shapes.rs"), format!("{HEADER}{}", shapes::shapes(groups)));
     let every = tables::every(groups);
-    files.insert("crates/wire/tests/it/every.rs".into(), format!("{HEADER}{every}"));
+    files.insert("crates/formats/wire/tests/it/every.rs".into(), format!("{HEADER}{every}"));
     files.insert("docs/protocol.md".into(), tables::document(&apis, groups));
     Ok(files)
 }

@@ -1,5 +1,5 @@
 //! `cargo xtask import-schemas [JAR...]`: reads Kafka's message schemas from released jars and
-//! writes their facts to `crates/wire/schemas` in our own form.
+//! writes their facts to `crates/formats/wire/schemas` in our own form.
 //!
 //! Only names, types, versions, nullability, tags, defaults and listeners are taken; sentences and
 //! comments stay behind. Jars are opened with `unzip` or, without it, `jar`. Without arguments the
@@ -36,7 +36,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     } else {
         arguments.iter().map(PathBuf::from).collect()
     };
-    let target = Path::new("crates/wire/schemas");
+    let target = Path::new("crates/formats/wire/schemas");
     let mut written: BTreeMap<PathBuf, String> = BTreeMap::new();
     for jar in &jars {
         let unpacked = std::env::temp_dir().join(format!("keld-schemas-{}", std::process::id()));

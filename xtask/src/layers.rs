@@ -1,13 +1,27 @@
-//! `cargo xtask layers`: a crate depends on crates of strictly lower layers only, and sans-IO
-//! crates on nothing that touches the world. The table below is the one of `ARCHITECTURE.md`.
+//! `cargo xtask layers`: checks the crate layout that `ARCHITECTURE.md` describes.
 //!
-//! Development dependencies are checked too, but for `keld-testkit`, which tests of any crate may
-//! use.
+//! Every crate is in a group directory, and depends only on the groups that its group may use and
+//! on crates of a strictly lower layer. Sans-IO crates depend on nothing that does I/O.
+//! Development dependencies are checked too, except that any test may use the `testing` group.
 
-use anyhow::ensure;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
 use serde_json::Value;
 
 use crate::cargo::packages;
+
+/// Each directory in `crates/`, with the other groups that its crates may depend on.
+pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
+    ("keld", &["tools", "services", "node", "sdk", "runtime", "formats"]),
+    ("tools", &["services", "sdk", "runtime", "formats"]),
+    ("services", &["sdk", "runtime", "formats"]),
+    ("node", &["services", "sdk", "runtime", "formats"]),
+    ("sdk", &["runtime", "formats"]),
+    ("runtime", &["formats"]),
+    ("formats", &[]),
+    ("testing", &["tools", "services", "node", "sdk", "runtime", "formats"]),
+];
 
 /// Each crate with its layer.
 const LAYERS: [(&str, u8); 33] = [
@@ -27,7 +41,7 @@ const LAYERS: [(&str, u8); 33] = [
     ("keld-coordinator", 3),
     ("keld-shares", 3),
     ("keld-links", 1),
-    ("keld-figures", 2),
+    ("keld-diagnostics", 2),
     ("keld-pipes", 2),
     ("keld-tables", 3),
     ("keld-transport", 3),
@@ -49,7 +63,7 @@ const LAYERS: [(&str, u8); 33] = [
 /// Members that stand outside the layers: tools and measurements.
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
-/// Crates that decide and touch nothing: folders below `crates/`.
+/// Sans-IO crates, by directory name.
 pub(crate) const SANS_IO: [&str; 15] = [
     "types",
     "record",
@@ -63,7 +77,7 @@ pub(crate) const SANS_IO: [&str; 15] = [
     "coordinator",
     "shares",
     "links",
-    "figures",
+    "diagnostics",
     "pipes",
     "tables",
 ];
@@ -75,9 +89,55 @@ const WORLDLY: [&str; 9] =
 /// Runs the verb.
 pub(crate) fn run() -> anyhow::Result<()> {
     let packages = packages(&["--no-deps", "--offline"])?;
-    let problems = check(&packages);
+    let problems = [check(&packages), check_groups(&packages)].concat();
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())
+}
+
+/// The directory of every crate in `crates/`, sorted.
+pub(crate) fn crate_directories() -> anyhow::Result<Vec<PathBuf>> {
+    let mut directories = Vec::new();
+    for (group, _) in GROUPS {
+        let group = Path::new("crates").join(group);
+        if group.join("Cargo.toml").is_file() {
+            directories.push(group);
+            continue;
+        }
+        for entry in group.read_dir().with_context(|| format!("read {}", group.display()))? {
+            directories.push(entry?.path());
+        }
+    }
+    directories.sort();
+    Ok(directories)
+}
+
+/// The group of a path in a crate: the component after the last `crates`.
+fn group_of(path: &Value) -> Option<&str> {
+    path.as_str()?.rsplit_once("crates/")?.1.split('/').next()
+}
+
+fn check_groups(packages: &[Value]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for package in packages {
+        let name = package["name"].as_str().unwrap_or_default();
+        if OUTSIDE.contains(&name) {
+            continue;
+        }
+        let own = group_of(&package["manifest_path"]);
+        let Some((own, allowed)) = GROUPS.iter().find(|(group, _)| Some(*group) == own) else {
+            problems.push(format!("{name} is in no group of xtask/src/layers.rs"));
+            continue;
+        };
+        for dependency in package["dependencies"].as_array().into_iter().flatten() {
+            let Some(group) = group_of(&dependency["path"]) else { continue };
+            let for_tests = dependency["kind"].as_str() == Some("dev") && group == "testing";
+            if group != *own && !allowed.contains(&group) && !for_tests {
+                let on = dependency["name"].as_str().unwrap_or_default();
+                problems.push(format!("{name} (in {own}/) may not depend on {on} (in {group}/)"));
+            }
+        }
+    }
+    problems
 }
 
 fn check(packages: &[Value]) -> Vec<String> {
@@ -129,6 +189,23 @@ mod tests {
         assert_eq!(check(&package("keld-log", "keld-env", None)).len(), 0);
         assert_eq!(check(&package("keld-log", "keld-testkit", Some("dev"))).len(), 0);
         assert_eq!(check(&package("keld-log", "keld-testkit", None)).len(), 1);
+    }
+
+    #[test]
+    fn a_crate_depends_only_on_the_groups_its_group_may_use() {
+        let check = |own: &str, on: &str, kind: Option<&str>| {
+            check_groups(&[serde_json::json!({
+                "name": "a",
+                "manifest_path": format!("/crates/{own}/a/Cargo.toml"),
+                "dependencies": [{ "name": "b", "kind": kind, "path": format!("/crates/{on}/b") }],
+            })])
+        };
+        assert_eq!(check("tools", "node", None), ["a (in tools/) may not depend on b (in node/)"]);
+        assert_eq!(check("services", "node", Some("dev")).len(), 1);
+        assert_eq!(check("tools", "sdk", None).len(), 0);
+        assert_eq!(check("formats", "testing", Some("dev")).len(), 0);
+        assert_eq!(check("formats", "testing", None).len(), 1);
+        assert_eq!(check("misc", "sdk", None), ["a is in no group of xtask/src/layers.rs"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ mod package;
 mod rooms;
 mod scenarios;
 mod schema;
-#[path = "../../crates/testkit/src/setup.rs"]
+#[path = "../../crates/testing/testkit/src/setup.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the suites use more of it")]
 mod setup;
 mod supply;

@@ -76,12 +76,9 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 /// Runs the verb.
 pub(crate) fn run() -> anyhow::Result<()> {
     let mut problems = Vec::new();
-    let mut crates: Vec<_> =
-        fs::read_dir("crates").context("read crates")?.collect::<Result<_, _>>()?;
-    crates.sort_by_key(fs::DirEntry::file_name);
-    for entry in crates {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let files = read(&entry.path().join("src"))?;
+    for directory in crate::layers::crate_directories()? {
+        let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let files = read(&directory.join("src"))?;
         problems.extend(check_circles(&name, &files));
         if name == "broker" {
             problems.extend(check_broker(&files));
@@ -275,11 +272,11 @@ fn check_circles(name: &str, files: &BTreeMap<Module, String>) -> Vec<String> {
         .map(|(_, modules, _)| modules.iter().map(|module| (*module).to_owned()).collect())
         .collect();
     let new = found.difference(&known).map(|modules| {
-        format!("crates/{name}: modules import each other in a circle: {}", modules.join(", "))
+        format!("crate `{name}`: modules import each other in a circle: {}", modules.join(", "))
     });
     let gone = known.difference(&found).map(|modules| {
         format!(
-            "crates/{name}: this circle is no more, take it out of xtask/src/rooms.rs: {}",
+            "crate `{name}`: this circle is no more, take it out of xtask/src/rooms.rs: {}",
             modules.join(", ")
         )
     });
@@ -293,12 +290,13 @@ fn check_broker(files: &BTreeMap<Module, String>) -> Vec<String> {
         let file = format!("{}.rs", from.join("/"));
         if code.contains("impl Node ") && !OF_THE_NODE.contains(&file.as_str()) {
             problems.push(format!(
-                "crates/broker/src/{file}: methods of `Node` belong to a part of their own"
+                "crates/node/broker/src/{file}: methods of `Node` belong to a part of their own"
             ));
         }
         let part = from.first().map_or("", String::as_str);
         let Some(own) = place(part) else {
-            problems.push(format!("crates/broker: `{part}` has no place in xtask/src/rooms.rs"));
+            problems
+                .push(format!("crates/node/broker: `{part}` has no place in xtask/src/rooms.rs"));
             continue;
         };
         for path in paths(code) {
@@ -306,7 +304,7 @@ fn check_broker(files: &BTreeMap<Module, String>) -> Vec<String> {
             let used = to.first().map_or("", String::as_str);
             if place(used).is_some_and(|used| used > own) {
                 problems.push(format!(
-                    "crates/broker/src/{file}: `{part}` uses `{path}`, which comes after it"
+                    "crates/node/broker/src/{file}: `{part}` uses `{path}`, which comes after it"
                 ));
             }
         }

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The first line names kind, message and its versions; lines below are its fields; `struct` lines
-//! begin structs that several fields share. Standard library only: `crates/wire`'s tests include
+//! begin structs that several fields share. Standard library only: `crates/formats/wire`'s tests include
 //! this very file to read the same schemas.
 
 #![allow(dead_code, reason = "the code generator and the tests of `wire` use different halves")]

@@ -12,14 +12,19 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use regex::Regex;
 
-use crate::layers::SANS_IO;
+use crate::layers::{GROUPS, SANS_IO};
 
 /// Largest file that is not generated.
 const BYTES_MAX: u64 = 256 * 1024;
 
 /// What may be larger: generated or locked.
-const LARGE: [&str; 5] =
-    ["Cargo.lock", "crates/wire/src/", "crates/wire/schemas/", "docs/config.md", "tests/"];
+const LARGE: [&str; 5] = [
+    "Cargo.lock",
+    "crates/formats/wire/src/",
+    "crates/formats/wire/schemas/",
+    "docs/config.md",
+    "tests/",
+];
 
 /// Words that mark unfinished work or forbidden things, spelt so that this file does not hold them.
 const BANNED: [(&str, &str); 6] = [
@@ -98,8 +103,10 @@ fn check_text(file: &str, text: &str) -> Vec<String> {
     if is_rust && !is_generated && !text.starts_with("//!") {
         problems.push(format!("{file}: must begin with `//!`"));
     }
-    let sans_io = SANS_IO.iter().any(|name| file.starts_with(&format!("crates/{name}/src/")))
-        && is_rust
+    let sans_io = matches!(
+        file.split('/').collect::<Vec<_>>()[..],
+        ["crates", _, name, "src", ..] if SANS_IO.contains(&name)
+    ) && is_rust
         && !is_test_file(file);
     // Unit tests stand at the end of a file; what follows is theirs.
     let tests_at = text.lines().position(|line| line.trim() == "#[cfg(test)]");
@@ -168,8 +175,8 @@ fn check_document(file: &str, text: &str, exists: &dyn Fn(&str) -> bool) -> Vec<
         let own = file
             .strip_prefix("docs/design/")
             .and_then(|page| page.strip_suffix(".md"))
-            .map(|name| format!("crates/{name}/{path}"));
-        if !exists(path) && !own.is_some_and(|own| exists(&own)) {
+            .map(|name| GROUPS.map(|(group, _)| format!("crates/{group}/{name}/{path}")));
+        if !exists(path) && !own.iter().flatten().any(|own| exists(own)) {
             problems.push(format!("{file}: names `{path}`, which does not exist"));
         }
     }
@@ -226,7 +233,7 @@ mod tests {
 
     #[test]
     fn sans_io_crates_name_nothing_worldly_outside_tests() {
-        let file = "crates/raft/src/a.rs";
+        let file = "crates/node/raft/src/a.rs";
         let found = |line: &str| check_text(file, &format!("//! A.\n{line}\n")).len();
         assert_eq!(found("use std::time::Instant;"), 1);
         assert_eq!(found("let x: HashMap<u8, u8>;"), 1);
@@ -234,7 +241,7 @@ mod tests {
         assert_eq!(found("use std::time::Duration;"), 0);
         assert_eq!(found("// Instant is not used"), 0);
         assert_eq!(found("#[cfg(test)]\nuse std::fs;"), 0);
-        assert_eq!(check_text("crates/log/src/a.rs", "//! A.\nuse std::fs;\n").len(), 0);
+        assert_eq!(check_text("crates/node/log/src/a.rs", "//! A.\nuse std::fs;\n").len(), 0);
     }
 
     #[test]
@@ -244,7 +251,7 @@ mod tests {
         assert_eq!(check("# A\n`docs/b.md`\n"), ["a.md: names `docs/b.md`, which does not exist"]);
         let page = |path: &str| {
             check_document("docs/design/log.md", &format!("# A\n`{path}`\n"), &|path| {
-                path == "crates/log/tests/it/a.rs"
+                path == "crates/node/log/tests/it/a.rs"
             })
         };
         assert_eq!((page("tests/it/a.rs").len(), page("tests/it/b.rs").len()), (0, 1));

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use keld_broker::Node;
+use keld_diagnostics::otlp;
 use keld_env::Env;
-use keld_figures::otlp;
 use keld_pipes::Restarts;
 use keld_transport::https::{Endpoint, Request};
 

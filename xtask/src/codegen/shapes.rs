@@ -1,4 +1,4 @@
-//! `crates/wire/src/shapes.rs`: the schemas of records as tables, for those who show any record.
+//! `crates/formats/wire/src/shapes.rs`: the schemas of records as tables, for those who show any record.
 
 use std::fmt::Write as _;
 

@@ -53,7 +53,7 @@ pub(crate) fn every(groups: &Groups) -> String {
 
 /// `docs/protocol.md`.
 pub(crate) fn document(apis: &[Api<'_>], groups: &Groups) -> String {
-    let mut out = "# Protocol\n\nWritten by `cargo xtask codegen` from `crates/wire/schemas`.\n\n## APIs\n\nEvery request and response of Kafka 4.4 that `crates/wire` reads and writes.\nThe last version is marked where it is unstable: it is advertised only when `unstable.api.versions.enable` is set.\n\n| key | API | versions | flexible | listeners |\n|---:|---|---|---|---|\n".to_owned();
+    let mut out = "# Protocol\n\nWritten by `cargo xtask codegen` from `crates/formats/wire/schemas`.\n\n## APIs\n\nEvery request and response of Kafka 4.4 that `crates/formats/wire` reads and writes.\nThe last version is marked where it is unstable: it is advertised only when `unstable.api.versions.enable` is set.\n\n| key | API | versions | flexible | listeners |\n|---:|---|---|---|---|\n".to_owned();
     for api in apis {
         let request = api.request;
         let unstable = if request.unstable {

@@ -1,0 +1,52 @@
+// Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
+//! `ShareGroupCurrentMemberAssignmentKey` versions 0, flexible none.
+
+use crate::{
+    Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
+    VersionRange,
+};
+
+/// `ShareGroupCurrentMemberAssignmentKey`, versions 0.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ShareGroupCurrentMemberAssignmentKey {
+    /// Versions 0.
+    pub group_id: Str,
+    /// Versions 0.
+    pub member_id: Str,
+    /// Tagged fields this release does not know.
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Message for ShareGroupCurrentMemberAssignmentKey {
+    const NAME: &'static str = "ShareGroupCurrentMemberAssignmentKey";
+    const KEY: Option<i16> = Some(14);
+    const VALID_VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const FLEXIBLE_VERSIONS: VersionRange = VersionRange::NONE;
+    const LATEST_VERSION_UNSTABLE: bool = false;
+}
+
+impl Encode for ShareGroupCurrentMemberAssignmentKey {
+    fn encode(&self, out: &mut Encoder, version: i16) -> Result<(), EncodeError> {
+        out.check_version::<Self>(version)?;
+        out.string(&self.group_id, false, "ShareGroupCurrentMemberAssignmentKey.GroupId")?;
+        out.string(&self.member_id, false, "ShareGroupCurrentMemberAssignmentKey.MemberId")?;
+        out.tagged_fields(
+            &self.unknown_tagged_fields,
+            false,
+            "ShareGroupCurrentMemberAssignmentKey",
+            version,
+        )
+    }
+}
+
+impl Decode for ShareGroupCurrentMemberAssignmentKey {
+    const MIN_LENGTH: usize = 4;
+    fn decode(input: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
+        input.check_version::<Self>(version)?;
+        Ok(Self {
+            group_id: input.string(false, "ShareGroupCurrentMemberAssignmentKey.GroupId")?,
+            member_id: input.string(false, "ShareGroupCurrentMemberAssignmentKey.MemberId")?,
+            unknown_tagged_fields: input.tagged_fields(false)?,
+        })
+    }
+}

@@ -1,0 +1,67 @@
+// Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
+//! `StreamsGroupTopologyDescriptionUpdateResponse` versions 0, flexible 0+.
+
+use keld_types::ErrorCode;
+
+use crate::{
+    Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
+    VersionRange,
+};
+
+/// `StreamsGroupTopologyDescriptionUpdateResponse`, versions 0.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct StreamsGroupTopologyDescriptionUpdateResponse {
+    /// Versions 0.
+    pub throttle_time_ms: i32,
+    /// Versions 0.
+    pub error_code: ErrorCode,
+    /// Versions 0, nullable 0, default null.
+    pub error_message: Option<Str>,
+    /// Tagged fields this release does not know.
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Message for StreamsGroupTopologyDescriptionUpdateResponse {
+    const NAME: &'static str = "StreamsGroupTopologyDescriptionUpdateResponse";
+    const KEY: Option<i16> = Some(93);
+    const VALID_VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const FLEXIBLE_VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const LATEST_VERSION_UNSTABLE: bool = false;
+}
+
+impl Encode for StreamsGroupTopologyDescriptionUpdateResponse {
+    fn encode(&self, out: &mut Encoder, version: i16) -> Result<(), EncodeError> {
+        out.check_version::<Self>(version)?;
+        out.i32(self.throttle_time_ms);
+        out.i16(self.error_code.code());
+        out.string_or_null(
+            self.error_message.as_ref(),
+            true,
+            true,
+            "StreamsGroupTopologyDescriptionUpdateResponse.ErrorMessage",
+        )?;
+        out.tagged_fields(
+            &self.unknown_tagged_fields,
+            true,
+            "StreamsGroupTopologyDescriptionUpdateResponse",
+            version,
+        )
+    }
+}
+
+impl Decode for StreamsGroupTopologyDescriptionUpdateResponse {
+    const MIN_LENGTH: usize = 8;
+    fn decode(input: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
+        input.check_version::<Self>(version)?;
+        Ok(Self {
+            throttle_time_ms: input.i32()?,
+            error_code: ErrorCode::from_code(input.i16()?),
+            error_message: input.string_or_null(
+                true,
+                true,
+                "StreamsGroupTopologyDescriptionUpdateResponse.ErrorMessage",
+            )?,
+            unknown_tagged_fields: input.tagged_fields(true)?,
+        })
+    }
+}

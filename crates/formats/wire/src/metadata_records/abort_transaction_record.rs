@@ -1,0 +1,57 @@
+// Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
+//! `AbortTransactionRecord` versions 0, flexible 0+.
+
+use crate::{
+    Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
+    VersionRange,
+};
+
+/// `AbortTransactionRecord`, versions 0.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct AbortTransactionRecord {
+    /// Versions 0, nullable 0, tag 0, default null.
+    pub reason: Option<Str>,
+    /// Tagged fields this release does not know.
+    pub unknown_tagged_fields: TaggedFields,
+}
+
+impl Message for AbortTransactionRecord {
+    const NAME: &'static str = "AbortTransactionRecord";
+    const KEY: Option<i16> = Some(25);
+    const VALID_VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const FLEXIBLE_VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const LATEST_VERSION_UNSTABLE: bool = false;
+}
+
+impl Encode for AbortTransactionRecord {
+    fn encode(&self, out: &mut Encoder, version: i16) -> Result<(), EncodeError> {
+        out.check_version::<Self>(version)?;
+        let mut tags = out.begin_tags(&self.unknown_tagged_fields);
+        if self.reason.is_some() {
+            out.begin_tag(&mut tags, 0)?;
+            out.string_or_null(self.reason.as_ref(), true, true, "AbortTransactionRecord.Reason")?;
+            out.end_tag(&tags)?;
+        }
+        out.end_tags(tags)
+    }
+}
+
+impl Decode for AbortTransactionRecord {
+    const MIN_LENGTH: usize = 1;
+    fn decode(input: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
+        input.check_version::<Self>(version)?;
+        let mut this = Self { reason: None, unknown_tagged_fields: TaggedFields::default() };
+        let mut tags = input.tags(true)?;
+        while let Some((tag, mut value)) = input.next_tag(&mut tags)? {
+            match tag {
+                0 => {
+                    this.reason =
+                        value.string_or_null(true, true, "AbortTransactionRecord.Reason")?
+                }
+                _ => this.unknown_tagged_fields.insert(tag, value.rest()),
+            }
+            input.finish_tag(tag, &value)?;
+        }
+        Ok(this)
+    }
+}

@@ -1,0 +1,379 @@
+//! What requests took: how long those of each API, and how the slowest of the last hour spent their time.
+//!
+//! For a request that is not slow this costs a look at the clock, two additions and two comparisons. All
+//! else is worked out of what those know who wait anyway ([`Waited`]), once somebody wants to know.
+
+mod latency;
+mod traces;
+mod waited;
+
+use crate::context::RequestContext;
+use crate::facts::Facts;
+use keld_diagnostics::{Request, SLOW_MIN, Slowest, Spent};
+use keld_env::Monotonic;
+use keld_types::{TopicId, Uuid};
+use keld_wire::{ApiKey, Response};
+pub(crate) use latency::{BUCKETS, Latency};
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use serde_json::{Map, json};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+pub(crate) use traces::{FirstRange, Place, Traces};
+pub(crate) use waited::Waited;
+
+/// Lines of the log a second: more would only make requests slower.
+const LINES_MAX: u32 = 20;
+
+/// Of so many requests of each API the parts of their time are told at each scrape that asks for them.
+const SAMPLE: u64 = 1_000;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct ApiLabel {
+    pub(crate) api: &'static str,
+}
+
+/// How long requests took.
+#[derive(Debug)]
+pub(crate) struct Times {
+    /// The same, for those who tell of all metrics.
+    pub(crate) seconds: Family<ApiLabel, Latency>,
+    /// By API key.
+    apis: Vec<Option<PerApi>>,
+}
+
+/// Times of the requests of an API.
+#[derive(Debug)]
+pub(crate) struct PerApi {
+    key: ApiKey,
+    /// From their last byte to their answer.
+    pub(crate) total: Latency,
+    /// What of it this node's processor took, and what others did; of a sample.
+    pub(crate) local: Latency,
+    pub(crate) remote: Latency,
+    /// What of it an answer stood behind earlier ones of its connection; of the same sample.
+    pub(crate) queued: Latency,
+    /// From so many nanoseconds on somebody wants to know more of a request.
+    look_from_ns: AtomicU64,
+    /// From so many on it is one of the slowest of the last hour.
+    slow_from_ns: AtomicU64,
+    /// How many more are to be in the sample.
+    wanted: AtomicU64,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Answered {
+    facts: Arc<Facts>,
+    times: Arc<Times>,
+    slowest: Mutex<Slowest>,
+    /// Requests that are told of as spans.
+    pub(crate) traces: Traces,
+    /// From so many nanoseconds on a request is logged.
+    log_from_ns: AtomicU64,
+    logged: Mutex<Logged>,
+}
+
+/// Lines of the present second, and those that were kept back since the last one.
+#[derive(Debug, Default)]
+struct Logged {
+    second: u64,
+    lines: u32,
+    kept_back: u64,
+}
+
+/// A request that is being answered.
+#[derive(Clone, Copy)]
+pub(crate) struct Answering<'a> {
+    pub(crate) answered: &'a Arc<Answered>,
+    /// When its last byte was there.
+    pub(crate) began: Monotonic,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn ns(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+impl Answering<'_> {
+    /// Its answer is made; none is sent for some.
+    #[inline]
+    pub(crate) fn note(
+        self,
+        context: &RequestContext,
+        response: Option<&Response>,
+        (waited, file): (&Waited, Option<FirstRange<'_>>),
+    ) {
+        let now = self.answered.facts.env.clock.monotonic();
+        let Some(api) = self.answered.times.of(context.api_key) else { return };
+        let took_ns = ns(now.saturating_sub(self.began));
+        api.total.observe_ns(took_ns);
+        if let Some(response) = response {
+            self.answered.facts.traffic.answered(context.api_key, response);
+        }
+        if took_ns >= api.look_from_ns.load(Ordering::Relaxed) {
+            let spent = waited.spent(context.api_key, self.began, now);
+            self.look(api, context, (response, file), &spent);
+        }
+    }
+
+    #[cold]
+    fn look(
+        self,
+        api: &PerApi,
+        context: &RequestContext,
+        (response, file): (Option<&Response>, Option<FirstRange<'_>>),
+        spent: &Spent,
+    ) {
+        let Self { answered, began } = self;
+        if api.is_wanted() {
+            api.local.observe(spent.handled);
+            api.queued.observe(spent.queue);
+            api.remote.observe(spent.disk + spent.replicas + spent.others + spent.data);
+        }
+        let own_ns = ns(spent.own());
+        let is_logged = own_ns >= answered.log_from_ns.load(Ordering::Relaxed);
+        let is_slow = is_logged || own_ns >= api.slow_from_ns.load(Ordering::Relaxed);
+        let is_traced = answered.traces.wants(is_slow, &*answered.facts.env.random);
+        if is_slow || is_traced {
+            let mut request = Request {
+                id: (context.connection_id, began),
+                at_ms: answered.wall_ms(began),
+                api: context.api_key.name(),
+                client: context.client_id().to_owned(),
+                user: context.principal.name().to_owned(),
+                host: context.host(),
+                topics: response.map_or_else(Vec::new, |response| answered.topics(response)),
+                spent: *spent,
+            };
+            request.shorten();
+            if is_logged {
+                answered.log(&request);
+            }
+            if is_traced {
+                answered
+                    .traces
+                    .add(request.clone(), response.and_then(|it| traces::place(it, file)));
+            }
+            if is_slow {
+                answered.keep(api, request);
+            }
+        }
+        answered.settle(api);
+    }
+}
+
+impl Times {
+    pub(crate) fn new(apis: impl IntoIterator<Item = ApiKey>) -> Arc<Self> {
+        let (seconds, mut by_key) = (Family::<ApiLabel, Latency>::default(), Vec::new());
+        for key in apis {
+            let total = seconds.get_or_create(&ApiLabel { api: key.name() }).clone();
+            let place = usize::try_from(key.code()).unwrap_or_default();
+            by_key.resize_with(by_key.len().max(place + 1), || None);
+            if let Some(slot) = by_key.get_mut(place) {
+                *slot = Some(PerApi::new(key, total));
+            }
+        }
+        Arc::new(Self { seconds, apis: by_key })
+    }
+
+    pub(crate) fn of(&self, key: ApiKey) -> Option<&PerApi> {
+        self.apis.get(usize::try_from(key.code()).ok()?)?.as_ref()
+    }
+
+    /// Those of each API.
+    pub(crate) fn apis(&self) -> impl Iterator<Item = &PerApi> {
+        self.apis.iter().flatten()
+    }
+}
+
+impl PerApi {
+    pub(crate) fn new(key: ApiKey, total: Latency) -> Self {
+        Self {
+            key,
+            total,
+            local: Latency::default(),
+            remote: Latency::default(),
+            queued: Latency::default(),
+            look_from_ns: AtomicU64::new(ns(SLOW_MIN)),
+            slow_from_ns: AtomicU64::new(ns(SLOW_MIN)),
+            wanted: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &'static str {
+        self.key.name()
+    }
+
+    /// Takes a place in the sample, if one is left.
+    fn is_wanted(&self) -> bool {
+        let less = |wanted: u64| wanted.checked_sub(1);
+        self.wanted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+    }
+}
+
+impl Answered {
+    pub(crate) fn new(facts: Arc<Facts>, times: Arc<Times>) -> Arc<Self> {
+        let answered = Self {
+            facts,
+            times,
+            slowest: Mutex::default(),
+            traces: Traces::default(),
+            log_from_ns: AtomicU64::new(u64::MAX),
+            logged: Mutex::default(),
+        };
+        answered.configure();
+        Arc::new(answered)
+    }
+
+    /// Takes what the options say now.
+    pub(crate) fn configure(&self) {
+        let from = self.facts.config().log_slow_requests;
+        self.log_from_ns.store(from.map_or(u64::MAX, ns), Ordering::Relaxed);
+        self.times.apis().for_each(|api| self.settle(api));
+    }
+
+    /// Has the parts of the times of the next requests noted.
+    pub(crate) fn sample(&self) {
+        for api in self.times.apis() {
+            api.wanted.store(SAMPLE, Ordering::Relaxed);
+            self.settle(api);
+        }
+    }
+
+    /// Has this part of all requests kept as spans, and slow ones, until somebody takes them.
+    pub(crate) fn trace(&self, ratio: f64) {
+        self.traces.begin(ratio);
+        self.times.apis().for_each(|api| self.settle(api));
+    }
+
+    /// Says where requests look whether more is to be known of them.
+    fn settle(&self, api: &PerApi) {
+        let slow = api.slow_from_ns.load(Ordering::Relaxed);
+        let from = match api.wanted.load(Ordering::Relaxed) {
+            0 if !self.traces.draw() => slow.min(self.log_from_ns.load(Ordering::Relaxed)),
+            _ => 0,
+        };
+        api.look_from_ns.store(from, Ordering::Relaxed);
+    }
+
+    /// The time on the wall when something was.
+    pub(crate) fn wall_ms(&self, then: Monotonic) -> i64 {
+        let clock = &self.facts.env.clock;
+        let ago = clock.monotonic().saturating_sub(then);
+        clock.wall_ms() - i64::try_from(ago.as_millis()).unwrap_or_default()
+    }
+
+    fn keep(&self, api: &PerApi, request: Request) {
+        let from = locked(&self.slowest).add(request);
+        api.slow_from_ns.store(ns(from), Ordering::Relaxed);
+    }
+
+    /// A client is told to wait for its quotas after a request.
+    pub(crate) fn paused(&self, key: ApiKey, mut request: Request) {
+        request.shorten();
+        if let Some(api) = self.times.of(key) {
+            self.keep(api, request);
+            self.settle(api);
+        }
+    }
+
+    /// A client took an answer only after so long.
+    pub(crate) fn sent(&self, connection_id: u64, took: Duration) {
+        let since = self.facts.env.clock.monotonic().saturating_sub(took);
+        locked(&self.slowest).sent(connection_id, since, took);
+    }
+
+    /// Forgets what is older than an hour.
+    pub(crate) fn sweep(&self) {
+        let kept = locked(&self.slowest).sweep(self.facts.env.clock.wall_ms());
+        for (name, from) in kept {
+            if let Some(api) = self.times.apis().find(|api| api.name() == name) {
+                api.slow_from_ns.store(ns(from), Ordering::Relaxed);
+                self.settle(api);
+            }
+        }
+    }
+
+    /// The slowest requests of the last hour, each a JSON object.
+    pub(crate) fn slowest(&self) -> Vec<String> {
+        self.sweep();
+        locked(&self.slowest).all().map(told).collect()
+    }
+
+    /// Topics that an answer is about, as far as it names them.
+    fn topics(&self, response: &Response) -> Vec<String> {
+        let image = self.facts.image_now();
+        let name = |name: &str, id: Uuid| match id {
+            Uuid::ZERO => name.to_owned(),
+            id => {
+                let topic = image.topic_by_id(TopicId::new(id));
+                topic.map_or_else(|| id.to_string(), |topic| topic.name.as_str().to_owned())
+            }
+        };
+        macro_rules! names {
+            ($topics:expr, |$topic:ident| $name:expr) => {
+                $topics.iter().take(keld_diagnostics::TOPICS_MAX).map(|$topic| $name).collect()
+            };
+        }
+        match response {
+            Response::Produce(it) => {
+                names!(it.responses, |topic| name(&topic.name, topic.topic_id))
+            }
+            Response::Fetch(it) => names!(it.responses, |topic| name(&topic.topic, topic.topic_id)),
+            Response::ListOffsets(it) => names!(it.topics, |topic| topic.name.to_string()),
+            Response::OffsetCommit(it) => {
+                names!(it.topics, |topic| name(&topic.name, topic.topic_id))
+            }
+            Response::CreateTopics(it) => names!(it.topics, |topic| topic.name.to_string()),
+            Response::CreatePartitions(it) => names!(it.results, |topic| topic.name.to_string()),
+            _ => Vec::new(),
+        }
+    }
+
+    fn log(&self, request: &Request) {
+        let kept_back = {
+            let mut logged = locked(&self.logged);
+            let second = self.facts.env.clock.monotonic().as_secs();
+            if logged.second != second {
+                (logged.second, logged.lines) = (second, 0);
+            }
+            if logged.lines >= LINES_MAX {
+                logged.kept_back += 1;
+                return;
+            }
+            logged.lines += 1;
+            std::mem::take(&mut logged.kept_back)
+        };
+        let parts = request.spent.parts().into_iter().filter(|(_, time)| !time.is_zero());
+        let spent: Vec<_> =
+            parts.map(|(name, time)| format!("{name} {:.1} ms", ms(time))).collect();
+        tracing::warn!(
+            api = request.api, client_id = request.client, user = request.user, host = %request.host,
+            topics = request.topics.join(","), ms = ms(request.spent.made()),
+            spent = spent.join(", "), kept_back = (kept_back > 0).then_some(kept_back),
+            "slow request"
+        );
+    }
+}
+
+/// Milliseconds with their thousandths.
+fn ms(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e6).round() / 1e3
+}
+
+fn told(request: &Request) -> String {
+    let Request { id: _, at_ms, api, client, user, host, topics, spent } = request;
+    let parts = spent.parts().into_iter().filter(|(_, time)| !time.is_zero());
+    let parts: Map<_, _> = parts.map(|(name, time)| (name.to_owned(), json!(ms(time)))).collect();
+    let took = spent.made() + spent.quota + spent.sent;
+    json!({
+        "at_ms": at_ms, "api": api, "client": client, "user": user, "host": host, "topics": topics,
+        "took_ms": ms(took), "spent_ms": parts,
+    })
+    .to_string()
+}

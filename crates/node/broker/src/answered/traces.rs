@@ -1,0 +1,123 @@
+//! Requests that are told of as spans: some of all, drawn by lot, and those that were slow. They wait here
+//! until somebody takes them, who looks at what their records say of traces (`crates/node/broker/src/observe.rs`).
+
+use keld_diagnostics::Request;
+use keld_env::{File, Random};
+use keld_types::{Offset, PartitionIndex, Uuid};
+use keld_wire::{Records, RecordsPart, Response, Str};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use tokio::sync::Notify;
+
+/// Spans that wait to be taken: what comes beyond is counted.
+const WAITING_MAX: usize = 2_048;
+
+/// From so many on they are to be taken soon.
+const MANY: usize = WAITING_MAX / 4;
+
+/// The first batch of a request: its topic by name or id, its partition and its offset.
+pub(crate) type Place = (Str, Uuid, PartitionIndex, Offset);
+
+/// The first range of a file that an answer has: the file, and where it begins.
+pub(crate) type FirstRange<'a> = (&'a dyn File, u64);
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Traces {
+    is_on: AtomicBool,
+    /// A number that is drawn below this one wins.
+    wins_below: AtomicU64,
+    waiting: Mutex<Vec<(Request, Option<Place>)>>,
+    dropped: AtomicU64,
+    many: Notify,
+}
+
+impl Traces {
+    /// Has this part of all requests noted from now on, and slow ones.
+    pub(super) fn begin(&self, ratio: f64) {
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates")]
+        let wins_below = (ratio * u64::MAX as f64) as u64;
+        self.wins_below.store(wins_below, Ordering::Relaxed);
+        self.is_on.store(true, Ordering::Release);
+    }
+
+    /// Whether every request takes part in the draw.
+    pub(super) fn draw(&self) -> bool {
+        self.wins_below.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether a request is to be told of.
+    pub(super) fn wants(&self, is_slow: bool, random: &dyn Random) -> bool {
+        self.is_on.load(Ordering::Acquire)
+            && (is_slow
+                || (self.draw() && random.next_u64() <= self.wins_below.load(Ordering::Relaxed)))
+    }
+
+    pub(super) fn add(&self, request: Request, place: Option<Place>) {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        if waiting.len() >= WAITING_MAX {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        waiting.push((request, place));
+        if waiting.len() == MANY {
+            self.many.notify_one();
+        }
+    }
+
+    /// Completes when there are many.
+    pub(crate) async fn many(&self) {
+        self.many.notified().await;
+    }
+
+    /// The oldest, `most` of them.
+    pub(crate) fn take(&self, most: usize) -> Vec<(Request, Option<Place>)> {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = most.min(waiting.len());
+        waiting.drain(..count).collect()
+    }
+
+    /// How many had no place.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+}
+
+/// Where the first batch is that a request wrote or read.
+pub(super) fn place(response: &Response, file: Option<FirstRange<'_>>) -> Option<Place> {
+    match response {
+        Response::Produce(answer) => answer.responses.iter().find_map(|topic| {
+            let partitions = topic.partition_responses.iter();
+            let written = partitions.filter(|it| it.error_code.is_none() && it.base_offset >= 0);
+            let first = written.map(|it| (it.index, it.base_offset)).next();
+            first.map(|(index, offset)| placed(&topic.name, topic.topic_id, index, offset))
+        }),
+        Response::Fetch(answer) => answer.responses.iter().find_map(|topic| {
+            let mut partitions = topic.partitions.iter();
+            let (index, offset) = partitions.find_map(|it| {
+                Some((it.partition_index, first_offset(it.records.as_ref()?, file)?))
+            })?;
+            Some(placed(&topic.topic, topic.topic_id, index, offset))
+        }),
+        _ => None,
+    }
+}
+
+fn placed(name: &Str, id: Uuid, index: i32, offset: i64) -> Place {
+    (name.clone(), id, PartitionIndex::new(index), Offset::new(offset))
+}
+
+/// A batch begins with its offset. What is not in memory is not waited for.
+fn first_offset(records: &Records, file: Option<FirstRange<'_>>) -> Option<i64> {
+    let bytes = match records.parts().first()? {
+        RecordsPart::Bytes(bytes) => *bytes.first_chunk()?,
+        RecordsPart::External { handle: 0, .. } => {
+            let (file, position) = file?;
+            let mut bytes = [0; 8];
+            let read = file.read_at_now(&mut bytes, position).ok()?;
+            (read == bytes.len()).then_some(bytes)?
+        }
+        RecordsPart::External { .. } => return None,
+    };
+    Some(i64::from_be_bytes(bytes))
+}

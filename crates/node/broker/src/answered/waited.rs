@@ -1,0 +1,87 @@
+//! What a request waited for, as far as those know who wait anyway; nothing is measured for it.
+
+use keld_diagnostics::Spent;
+use keld_env::Monotonic;
+use keld_replication::{Committed, HeldUpBy};
+use keld_wire::ApiKey;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) enum Waited {
+    /// For nothing: its handler answered at once.
+    Nothing,
+    /// For others, from the beginning on.
+    Others,
+    /// For records to read: its handler had looked for them by `since`, the disk had given what it was
+    /// asked for by `read`, and the last came by `until`.
+    Records { since: Monotonic, read: Monotonic, until: Monotonic },
+    /// For its records to be committed.
+    Commit { since: Monotonic, last: Option<Committed> },
+}
+
+/// Whether an API waits for what its client wants to wait for: members of a group, or records.
+fn is_patient(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::Fetch
+            | ApiKey::ShareFetch
+            | ApiKey::JoinGroup
+            | ApiKey::SyncGroup
+            // What it answers later is looked at for as long as somebody wants.
+            | ApiKey::DescribeConfigs
+    )
+}
+
+impl Waited {
+    /// How the time of a request was spent that came at `began` and is answered now.
+    pub(super) fn spent(&self, api: ApiKey, began: Monotonic, now: Monotonic) -> Spent {
+        let all = now.saturating_sub(began);
+        let mut spent = Spent::default();
+        match self {
+            Self::Nothing => spent.handled = all,
+            Self::Others if is_patient(api) => spent.data = all,
+            Self::Others => spent.others = all,
+            Self::Records { since, read, until } => {
+                spent.disk = read.saturating_sub(*since);
+                spent.data = until.saturating_sub(*read);
+                spent.handled = all.saturating_sub(spent.disk + spent.data);
+            }
+            Self::Commit { since, last } => {
+                let waited = now.saturating_sub(*since);
+                spent.handled = all.saturating_sub(waited);
+                match last.as_ref().map_or(HeldUpBy::Nobody, Committed::held_up_by) {
+                    HeldUpBy::Nobody => spent.queue = waited,
+                    HeldUpBy::Disk => spent.disk = waited,
+                    HeldUpBy::Replicas(from) => {
+                        spent.disk = from.saturating_sub(*since).min(waited);
+                        spent.replicas = waited.saturating_sub(spent.disk);
+                    }
+                }
+            }
+        }
+        spent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_of_a_time_are_all_of_it() {
+        let ms = Monotonic::from_millis;
+        let of = |waited: &Waited, api| {
+            let spent = waited.spent(api, ms(10), ms(100));
+            assert_eq!(spent.made(), ms(90), "{waited:?}");
+            let parts = spent.parts().into_iter().filter(|(_, time)| !time.is_zero());
+            parts.map(|(name, time)| format!("{name} {}", time.as_millis())).collect::<Vec<_>>()
+        };
+        assert_eq!(of(&Waited::Nothing, ApiKey::Produce), ["handled 90"]);
+        assert_eq!(of(&Waited::Others, ApiKey::OffsetCommit), ["others 90"]);
+        assert_eq!(of(&Waited::Others, ApiKey::JoinGroup), ["data 90"]);
+        let records = Waited::Records { since: ms(12), read: ms(20), until: ms(97) };
+        assert_eq!(of(&records, ApiKey::Fetch), ["handled 5", "disk 8", "data 77"]);
+        let commit = Waited::Commit { since: ms(11), last: None };
+        assert_eq!(of(&commit, ApiKey::Produce), ["queue 89", "handled 1"]);
+    }
+}

@@ -1,0 +1,142 @@
+//! What clients wait for, seen as a profiler sees a program: the partitions of a topic are looked at fifty
+//! times a second, and in how many of the looks somebody waited, and for what, is the answer.
+
+use super::Figures;
+use crate::quotas::Whose;
+use keld_diagnostics::Subject;
+use keld_replication::{Glance, Partition};
+use keld_types::BrokerId;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const STEP: Duration = Duration::from_millis(20);
+
+/// Nobody is kept waiting longer.
+const WATCH_MS_MAX: u32 = 10_000;
+
+/// Partitions of a topic that are looked at: those that follow differ little.
+const PARTITIONS_MAX: usize = 1_000;
+
+/// A quota is near its end from here on.
+const QUOTA_RATIO_MIN: f64 = 0.5;
+
+/// What was seen of a partition.
+#[derive(Debug)]
+struct Tally {
+    partition: Arc<Partition>,
+    first: Glance,
+    last: Glance,
+    looks: u32,
+    awaited: u32,
+    disk: u32,
+    replicas: BTreeMap<BrokerId, u32>,
+}
+
+impl Tally {
+    fn new(partition: &Arc<Partition>) -> Option<Self> {
+        let first = partition.glance()?;
+        let last = first.clone();
+        let partition = Arc::clone(partition);
+        let (looks, awaited, disk, replicas) = (0, 0, 0, BTreeMap::new());
+        Some(Self { partition, first, last, looks, awaited, disk, replicas })
+    }
+
+    fn look(&mut self) {
+        let Some(glance) = self.partition.glance() else { return };
+        self.looks += 1;
+        if let Some(awaited) = &glance.awaited {
+            self.awaited += 1;
+            self.disk += u32::from(awaited.is_disk);
+            for id in &awaited.replicas {
+                *self.replicas.entry(*id).or_default() += 1;
+            }
+        }
+        self.last = glance;
+    }
+
+    fn told(&self) -> Value {
+        let Self { first, last, looks, awaited, disk, replicas, .. } = self;
+        let replicas = replicas.iter().map(|(id, looks)| (id.to_string(), json!(looks)));
+        let behind = last.out_of_sync.iter().map(|(id, ms)| (id.to_string(), json!(ms)));
+        json!({
+            "partition": self.partition.topic_partition().partition.get(),
+            "written": last.log_end - first.log_end,
+            "end": last.log_end.get(),
+            "committed": last.high_watermark.get(),
+            "stable": last.last_stable.get(),
+            "looks": looks,
+            "awaited": awaited,
+            "disk": disk,
+            "replicas": replicas.collect::<Map<_, _>>(),
+            "out_of_sync": behind.collect::<Map<_, _>>(),
+        })
+    }
+}
+
+impl Figures {
+    /// Looks for so long; what was seen, one JSON object a line.
+    pub(super) async fn watch(&self, about: Subject, ms: u32) -> Vec<String> {
+        let clock = &self.parts.facts.env.clock;
+        let mut tallies: Vec<Tally> = match &about {
+            Subject::Topic(name) => {
+                let topic = self.parts.partitions.topic(name);
+                let partitions = topic.iter().flat_map(|topic| topic.partitions.values());
+                partitions.take(PARTITIONS_MAX).filter_map(Tally::new).collect()
+            }
+            Subject::Cluster | Subject::Group(_) | Subject::Client(_) => Vec::new(),
+        };
+        let watching = self.parts.quotas.watch(about.clone());
+        let began = clock.monotonic();
+        let until = began + Duration::from_millis(ms.min(WATCH_MS_MAX).into());
+        loop {
+            tallies.iter_mut().for_each(Tally::look);
+            let now = clock.monotonic();
+            if now >= until || self.parts.facts.is_stopping() {
+                break;
+            }
+            clock.sleep_until(until.min(now + STEP)).await;
+        }
+        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let mut lines = vec![json!({ "watched_ms": ms(clock.monotonic() - began) })];
+        lines.extend(tallies.iter().map(Tally::told));
+        for (kind, sum) in watching.witness.seen() {
+            lines.push(json!({
+                "client": kind.client,
+                "user": kind.user,
+                "host": kind.host,
+                "api": kind.api,
+                "topic": kind.topic.as_ref().map(|topic| topic.as_str()),
+                "requests": sum.requests,
+                "bytes": sum.bytes,
+                "took_ms": ms(sum.took),
+                "longest_ms": ms(sum.longest),
+                "paused_ms": ms(sum.paused),
+                "quota": sum.pause.quota,
+                "limit": sum.pause.limit,
+            }));
+        }
+        drop(watching);
+        for (directory, round) in self.parts.committers.rounds() {
+            let round_us = u64::try_from(round.as_micros()).unwrap_or(u64::MAX);
+            lines.push(json!({ "disk": directory.display().to_string(), "round_us": round_us }));
+        }
+        let quotas = self.parts.quotas.figures().into_iter();
+        for figure in quotas.filter(|figure| figure.used_ratio >= QUOTA_RATIO_MIN) {
+            let (user, client) = match &figure.whose {
+                Whose::Client(user, client) => (&**user, &**client),
+                Whose::Topic(_) | Whose::Address(_) => ("", ""),
+            };
+            let topic = match &figure.whose {
+                Whose::Topic(topic) => Some(topic),
+                Whose::Client(..) | Whose::Address(_) => None,
+            };
+            lines.push(json!({
+                "quota": figure.quota, "user": user, "of_client": client, "of_topic": topic,
+                "limit": figure.limit, "percent": (figure.used_ratio * 100.0).round(),
+            }));
+        }
+        lines.iter().map(Value::to_string).collect()
+    }
+}

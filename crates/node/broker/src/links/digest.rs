@@ -1,0 +1,66 @@
+//! What a replica of this node adds up to (`crates/formats/links/src/digest.rs`): read from the disk, with the
+//! checksum of each batch as its bytes are now.
+
+use keld_links::{Digest, DigestQuery, DigestedBatch};
+use keld_log::ReadBounds;
+use keld_record::stored_batches;
+use keld_replication::Partition;
+use keld_types::Offset;
+
+/// Bytes of one look. They are read without the partition's lock.
+const LOOK_BYTES: usize = 8 << 20;
+/// Looks for one answer: a slow disk has read so much before a client gives up.
+const LOOKS_MAX: usize = 32;
+
+/// Looks at a log until the answer is long enough. Blocks.
+pub(super) fn digest(partition: &Partition, query: &DigestQuery) -> Digest {
+    let mut digest = Digest::new(query.from, query.each);
+    for _ in 0..LOOKS_MAX {
+        if digest.is_full() || digest.next >= query.to {
+            break;
+        }
+        match look(partition, query.to, &mut digest) {
+            Ok(true) => {}
+            Ok(false) => break,
+            Err(words) => {
+                digest.damage = Some(words);
+                break;
+            }
+        }
+    }
+    digest
+}
+
+/// Adds what one read brings; whether there may be more.
+fn look(partition: &Partition, to: Offset, digest: &mut Digest) -> Result<bool, String> {
+    let found = partition.with_log(|log| {
+        let bounds = ReadBounds {
+            offset_max: log.high_watermark().min(to),
+            bytes_max: LOOK_BYTES,
+            min_one_batch: true,
+            with_aborted: false,
+        };
+        log.read(digest.next.max(log.log_start_offset()), &bounds)
+    });
+    let found = found.ok_or("the log directory is offline")?.map_err(|error| error.to_string())?;
+    let bytes = found.read_all().map_err(|error| error.to_string())?;
+    let before = digest.next;
+    // The last batch may be cut off.
+    for batch in stored_batches(bytes).map_while(Result::ok) {
+        let header = batch.header();
+        if header.base_offset >= to {
+            return Ok(false);
+        }
+        digest.add(&DigestedBatch {
+            first: header.base_offset,
+            last: header.last_offset(),
+            records: header.record_count,
+            noted: header.crc,
+            computed: batch.computed_crc(),
+        });
+    }
+    if digest.next == before && found.length > 0 {
+        return Err("there is no whole batch".to_owned());
+    }
+    Ok(found.has_more)
+}

@@ -1,0 +1,237 @@
+//! Who wants to know what clients ask for, and for how long they wait.
+//!
+//! While somebody does, requests go the way on which quotas are counted, and are noted there; else
+//! nothing is noted, and no request pays for it. Whoever waits for a quota asks for nothing meanwhile: his
+//! last request is kept for those who begin to look only then.
+
+use super::usage::Pause;
+use keld_diagnostics::Subject;
+use keld_env::Monotonic;
+use keld_types::TopicName;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Clients, APIs and topics that one witness tells apart.
+const SEEN_MAX: usize = 500;
+
+/// From so many waits on those are forgotten that are over.
+const SWEEP_MIN: usize = 256;
+
+/// A request that is answered.
+#[derive(Clone, Debug)]
+pub(crate) struct Asked {
+    pub(crate) connection_id: u64,
+    pub(crate) user: String,
+    pub(crate) client: String,
+    pub(crate) host: IpAddr,
+    pub(crate) api: &'static str,
+    /// With the bytes of records that were written or read.
+    pub(crate) topics: Vec<(TopicName, u64)>,
+    /// From its last byte to its answer.
+    pub(crate) took: Duration,
+    /// How long the client is told to wait.
+    pub(crate) pause: Pause,
+}
+
+/// Whose requests these are, and what they are about.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Kind {
+    pub(crate) client: String,
+    pub(crate) user: String,
+    pub(crate) host: IpAddr,
+    pub(crate) api: &'static str,
+    pub(crate) topic: Option<TopicName>,
+}
+
+/// Several requests of a kind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Sum {
+    pub(crate) requests: u64,
+    pub(crate) bytes: u64,
+    pub(crate) took: Duration,
+    pub(crate) longest: Duration,
+    /// All waits for quotas together, and the longest.
+    pub(crate) paused: Duration,
+    pub(crate) pause: Pause,
+}
+
+/// Notes what is about one thing.
+#[derive(Debug)]
+pub(crate) struct Witness {
+    about: Subject,
+    seen: Mutex<BTreeMap<Kind, Sum>>,
+}
+
+/// Why requests are looked at, and who waits.
+#[derive(Debug, Default)]
+pub(super) struct Reasons {
+    all: Mutex<Held>,
+    are_watched: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    has_limits: bool,
+    witnesses: Vec<Arc<Witness>>,
+    /// What each connection asked last that waits for a quota, and until when it does.
+    waiting: BTreeMap<u64, (Monotonic, Asked)>,
+    sweep_at: usize,
+}
+
+impl Witness {
+    fn note(&self, asked: &Asked) {
+        let is_client = matches!(&self.about, Subject::Client(name)
+            if *name == asked.client || *name == asked.user);
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut add = |topic: Option<&TopicName>, bytes: u64| {
+            let kind = Kind {
+                client: asked.client.clone(),
+                user: asked.user.clone(),
+                host: asked.host,
+                api: asked.api,
+                topic: topic.cloned(),
+            };
+            if seen.len() >= SEEN_MAX && !seen.contains_key(&kind) {
+                return;
+            }
+            let sum = seen.entry(kind).or_default();
+            sum.requests += 1;
+            sum.bytes += bytes;
+            sum.took += asked.took;
+            sum.longest = sum.longest.max(asked.took);
+            sum.paused += asked.pause.wait;
+            sum.pause = sum.pause.max(asked.pause);
+        };
+        if is_client && asked.topics.is_empty() {
+            add(None, 0);
+        }
+        for (topic, bytes) in &asked.topics {
+            if is_client || matches!(&self.about, Subject::Topic(name) if name == topic.as_str()) {
+                add(Some(topic), *bytes);
+            }
+        }
+    }
+
+    /// What was seen so far.
+    pub(crate) fn seen(&self) -> BTreeMap<Kind, Sum> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl Reasons {
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Says it where requests look; under the lock, so that the last change counts.
+    fn settle(&self, held: &Held, must_look: &AtomicBool) {
+        self.are_watched.store(!held.witnesses.is_empty(), Ordering::Relaxed);
+        must_look.store(held.has_limits || !held.witnesses.is_empty(), Ordering::Release);
+    }
+
+    pub(super) fn limit(&self, has_limits: bool, must_look: &AtomicBool) {
+        let mut held = self.held();
+        held.has_limits = has_limits;
+        self.settle(&held, must_look);
+    }
+
+    pub(super) fn add(
+        &self,
+        about: Subject,
+        now: Monotonic,
+        must_look: &AtomicBool,
+    ) -> Arc<Witness> {
+        let witness = Arc::new(Witness { about, seen: Mutex::default() });
+        let mut held = self.held();
+        for (until, asked) in held.waiting.values().filter(|(until, _)| *until > now) {
+            let pause = Pause { wait: *until - now, ..asked.pause };
+            witness.note(&Asked { pause, ..asked.clone() });
+        }
+        held.witnesses.push(Arc::clone(&witness));
+        self.settle(&held, must_look);
+        witness
+    }
+
+    pub(super) fn remove(&self, witness: &Arc<Witness>, must_look: &AtomicBool) {
+        let mut held = self.held();
+        held.witnesses.retain(|other| !Arc::ptr_eq(other, witness));
+        self.settle(&held, must_look);
+    }
+
+    pub(super) fn are_watched(&self) -> bool {
+        self.are_watched.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn tell(&self, asked: Asked, now: Monotonic) {
+        let mut held = self.held();
+        held.witnesses.iter().for_each(|witness| witness.note(&asked));
+        if asked.pause.wait.is_zero() {
+            return;
+        }
+        if held.waiting.len() >= held.sweep_at.max(SWEEP_MIN) {
+            held.waiting.retain(|_, (until, _)| *until > now);
+            held.sweep_at = held.waiting.len() * 2;
+        }
+        held.waiting.insert(asked.connection_id, (now + asked.pause.wait, asked));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(user: &str, client: &str, pause: Pause) -> Asked {
+        Asked {
+            connection_id: 1,
+            user: user.to_owned(),
+            client: client.to_owned(),
+            host: IpAddr::from([10, 0, 0, 1]),
+            api: "Produce",
+            topics: vec![(TopicName::new("a"), 5), (TopicName::new("b"), 7)],
+            took: Duration::from_millis(3),
+            pause,
+        }
+    }
+
+    #[test]
+    fn only_what_is_asked_for_is_noted_and_only_so_long() {
+        let (reasons, must_look) = (Reasons::default(), AtomicBool::new(false));
+        let now = Monotonic::ZERO;
+        let topic = reasons.add(Subject::Topic("b".to_owned()), now, &must_look);
+        let client = reasons.add(Subject::Client("anna".to_owned()), now, &must_look);
+        assert!(must_look.load(Ordering::Relaxed));
+        reasons.tell(asked("anna", "loader", Pause::default()), now);
+        reasons.tell(asked("ben", "other", Pause::default()), now);
+        let bytes = |witness: &Witness| -> Vec<u64> {
+            witness.seen().values().map(|sum| sum.bytes).collect()
+        };
+        assert_eq!((bytes(&topic), bytes(&client)), (vec![7, 7], vec![5, 7]));
+        reasons.remove(&topic, &must_look);
+        reasons.limit(true, &must_look);
+        reasons.remove(&client, &must_look);
+        assert!(must_look.load(Ordering::Relaxed), "there are quotas");
+        reasons.limit(false, &must_look);
+        assert!(!must_look.load(Ordering::Relaxed) && !reasons.are_watched());
+    }
+
+    #[test]
+    fn who_waits_is_seen_by_those_who_begin_to_look_meanwhile() {
+        let (reasons, must_look) = (Reasons::default(), AtomicBool::new(false));
+        let second = Duration::from_secs(1);
+        let pause = Pause { wait: second * 8, quota: "producer_byte_rate", limit: 1_000 };
+        reasons.tell(asked("anna", "loader", pause), second);
+        for (about, now, left) in [
+            (Subject::Client("loader".to_owned()), 3, Some(6)),
+            (Subject::Topic("b".to_owned()), 8, Some(1)),
+            (Subject::Client("other".to_owned()), 3, None),
+            (Subject::Client("loader".to_owned()), 9, None),
+        ] {
+            let seen = reasons.add(about.clone(), second * now, &must_look).seen();
+            let pause = left.map(|left| Pause { wait: second * left, ..pause });
+            assert_eq!(seen.values().next().map(|sum| sum.pause), pause, "{about} at {now} s");
+        }
+    }
+}

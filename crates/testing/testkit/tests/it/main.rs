@@ -1,0 +1,47 @@
+//! Keld seen by the programs that people use with Kafka.
+//!
+//! `KELD_TEST_BROKER=kafka` runs the suites of clients and tools on Apache Kafka instead, which
+//! shows what the suites themselves expect.
+
+mod bad_input;
+mod clients;
+mod cluster;
+mod compaction;
+mod console;
+mod consumer_groups;
+mod dashboards;
+mod differential;
+mod faults_fetch;
+mod fuzz;
+mod groups;
+mod killing;
+mod links;
+mod matrix;
+mod moving;
+mod pipes;
+mod programs;
+mod quorum;
+mod raw;
+mod registry;
+mod released;
+mod rest;
+mod rights;
+#[path = "../../../../../xtask/src/schema.rs"]
+mod schema;
+mod scripts;
+mod security;
+#[path = "../../../../formats/wire/tests/it/seeded.rs"]
+mod seeded;
+mod shares;
+mod steps;
+mod streams_groups;
+mod support;
+#[path = "../../../../keld/tests/it/tasks.rs"]
+mod tasks;
+mod telemetry;
+mod tools;
+mod transactions;
+#[allow(dead_code, reason = "the tests of `wire` use more of it")]
+#[path = "../../../../formats/wire/tests/it/value.rs"]
+mod value;
+mod why;

@@ -1,0 +1,349 @@
+//! `keld link verify`: every record of a mirror held against its source.
+//!
+//! Brokers of Keld say what their logs add up to (`crates/formats/links/src/digest.rs`), so that only stretches
+//! are read that differ. Batches that are equal in place, length and checksum are equal. Where compaction
+//! made others of them, their records are compared, and one side may lack some.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use clap::Args;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use keld_client::{Admin, ClientError, SharedLog};
+use keld_env::Env;
+use keld_links::{Digest, DigestQuery};
+use keld_record::{Record, RecordBatch};
+use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
+use serde_json::json;
+
+use super::look;
+use crate::console::Console;
+use crate::failure::{Failure, Outcome};
+use crate::files;
+use crate::output::Rows;
+use crate::shared::{admin, client_config};
+use crate::verbs::{Connect, Shown, Topics};
+
+/// Partitions that are read at the same time.
+const READERS_MAX: usize = 4;
+/// Records that are held while two sides do not have the same batches.
+const HELD_MAX: usize = 1_000_000;
+/// Offsets in a stretch that has one sum: what is read because of one changed byte.
+const STRETCH: i64 = 16_384;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Asks both clusters from here, so it needs to reach and to log in to both. Between clusters of Keld only sums travel, and what differs; of others every record is read.\nExample:\n  keld link verify west orders --from-config west.properties"
+)]
+pub(in crate::verbs) struct Verify {
+    /// The link.
+    link: String,
+    #[command(flatten)]
+    topics: Topics,
+    /// Brokers of the source [default: those of the link].
+    #[arg(long, value_name = "SERVERS")]
+    from: Option<String>,
+    /// Properties file with how clients of the source connect and log in.
+    #[arg(long, value_name = "FILE")]
+    from_config: Option<String>,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: Shown,
+}
+
+/// What came of a partition.
+struct Compared {
+    mirror: TopicPartition,
+    records: i64,
+    /// The first record that differs, or is on one side only.
+    difference: Option<Offset>,
+}
+
+pub(super) async fn run(console: &mut Console, env: &Env, verify: Verify) -> Outcome {
+    let own = verify.connect.admin(env)?;
+    let options = look::link(&own, &verify.link).await?;
+    let prefix = options.get("prefix").cloned().unwrap_or_default();
+    let settings = files::properties(verify.from_config.as_deref())?;
+    let servers = verify.from.as_deref().or(settings.get("bootstrap.servers"));
+    let servers = servers.or(options.get("bootstrap.servers").map(String::as_str));
+    let source = admin(env, client_config(servers.unwrap_or_default(), &settings, "keld")?);
+    let mirrors = look::mirrors(&own).await?;
+    let named: BTreeSet<TopicName> = verify.topics.any()?.into_iter().collect();
+    let is_meant = |(name, link): &(&TopicName, &String)| {
+        **link == verify.link && (named.is_empty() || named.contains(*name))
+    };
+    let names: Vec<TopicName> = mirrors.iter().filter(is_meant).map(|(it, _)| it.clone()).collect();
+    if names.is_empty() {
+        return Err(Failure::failed("there is no such mirror")
+            .with_hint(format!("see `keld link describe {}`", verify.link)));
+    }
+    let mut pairs = Vec::new();
+    for (name, topic) in own.describe_topics(&names).await? {
+        let is_compacted = is_compacted(&own, &name).await?;
+        let there = TopicName::new(name.as_str().strip_prefix(&*prefix).unwrap_or(name.as_str()));
+        for partition in topic?.partitions {
+            pairs.push((there.clone(), name.clone(), partition.index, is_compacted));
+        }
+    }
+    let compare =
+        |(there, here, index, is_compacted): (TopicName, TopicName, PartitionIndex, bool)| {
+            let (source, own) = (source.clone(), own.clone());
+            async move {
+                let pair = Pair {
+                    source,
+                    own,
+                    there: TopicPartition::new(there, index),
+                    here: TopicPartition::new(here, index),
+                    is_compacted,
+                };
+                pair.compare().await
+            }
+        };
+    let compared: Vec<Compared> =
+        stream::iter(pairs).map(compare).buffer_unordered(READERS_MAX).try_collect().await?;
+    let by_partition: BTreeMap<TopicPartition, Compared> =
+        compared.into_iter().map(|one| (one.mirror.clone(), one)).collect();
+    let mut rows = Rows::new(&["topic", "partition", "records", "differs_at"]);
+    for (partition, compared) in &by_partition {
+        rows.push(vec![
+            json!(partition.topic.as_str()),
+            json!(partition.partition.get()),
+            json!(compared.records),
+            json!(compared.difference.map(Offset::get)),
+        ]);
+    }
+    rows.print(console, verify.shown.form());
+    if by_partition.values().any(|compared| compared.difference.is_some()) {
+        return Err(Failure::failed("the mirror differs from its source"));
+    }
+    Ok(())
+}
+
+async fn is_compacted(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
+    use keld_client::{ConfigResource, ConfigResourceType};
+    let topic = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
+    let policy = admin.describe_config(&[topic], "cleanup.policy").await?;
+    let value = policy.into_values().next().and_then(|entry| entry.value);
+    Ok(value.is_some_and(|policy| policy.contains("compact")))
+}
+
+/// One cluster's copy of a partition.
+struct Side {
+    log: SharedLog,
+    next: Offset,
+    end: Offset,
+    batches: VecDeque<RecordBatch>,
+}
+
+/// Why two logs are not compared any further.
+enum Stop {
+    /// Something cannot be read, though it is there.
+    Unreadable(Offset),
+    Failed(Failure),
+}
+
+impl From<ClientError> for Stop {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Records { offset, .. } => Self::Unreadable(offset),
+            error => Self::Failed(error.into()),
+        }
+    }
+}
+
+impl Side {
+    async fn first(&mut self) -> Result<Option<&RecordBatch>, ClientError> {
+        while self.batches.is_empty() && self.next < self.end {
+            let read = self.log.stored_batches_for(self.next, IsolationLevel::ReadUncommitted);
+            let read = read.await?;
+            self.next = read.next;
+            self.batches.extend(read.batches);
+        }
+        let end = self.end;
+        Ok(self.batches.front().filter(|batch| batch.header().base_offset < end))
+    }
+}
+
+/// A partition and its mirror.
+struct Pair {
+    source: Admin,
+    own: Admin,
+    there: TopicPartition,
+    here: TopicPartition,
+    is_compacted: bool,
+}
+
+impl Pair {
+    /// Compares what both have.
+    async fn compare(self) -> Result<Compared, Failure> {
+        let logs = [
+            SharedLog::new(self.source.client(), self.there.clone()),
+            SharedLog::new(self.own.client(), self.here.clone()),
+        ];
+        let start = logs[0].start().await?.max(logs[1].start().await?);
+        let end = logs[0].end().await?.min(logs[1].end().await?);
+        let done =
+            |records, difference| Compared { mirror: self.here.clone(), records, difference };
+        let sums = futures_util::future::try_join(
+            sums(&self.source, &self.there, start, end),
+            sums(&self.own, &self.here, start, end),
+        );
+        let (Some(one), Some(other)) = sums.await? else {
+            let (records, difference) = self.read(&logs, start, end).await?;
+            return Ok(done(records, difference));
+        };
+        let records = other.stretches.values().map(|stretch| stretch.records).sum();
+        for number in one.differing(&other) {
+            let from = Offset::new(number.saturating_mul(STRETCH)).max(start);
+            let to = Offset::new(number.saturating_add(1).saturating_mul(STRETCH)).min(end);
+            if let (_, Some(at)) = self.read(&logs, from, to).await? {
+                return Ok(done(records, Some(at)));
+            }
+        }
+        // What cannot be read at all is in no sum.
+        let damage = [&one, &other].into_iter().find(|sums| sums.damage.is_some());
+        Ok(done(records, damage.map(|sums| sums.next)))
+    }
+
+    /// Reads a stretch of both logs: how many records are in it, and the first that differs.
+    async fn read(
+        &self,
+        logs: &[SharedLog; 2],
+        from: Offset,
+        to: Offset,
+    ) -> Result<(i64, Option<Offset>), Failure> {
+        let side = |log: &SharedLog| Side {
+            log: log.clone(),
+            next: from,
+            end: to,
+            batches: VecDeque::new(),
+        };
+        let mut records = 0;
+        match compare(&mut [side(&logs[0]), side(&logs[1])], &mut records, self.is_compacted).await
+        {
+            Ok(difference) => Ok((records, difference)),
+            Err(Stop::Unreadable(offset)) => Ok((records, Some(offset))),
+            Err(Stop::Failed(failure)) => Err(failure),
+        }
+    }
+}
+
+/// What a log adds up to between two offsets, as its leader says; `None` if it does not.
+async fn sums(
+    admin: &Admin,
+    partition: &TopicPartition,
+    start: Offset,
+    end: Offset,
+) -> Result<Option<Digest>, Failure> {
+    let client = admin.client();
+    client.topic(&partition.topic, false).await?;
+    let known = client.partition(&partition.topic, partition.partition);
+    let Some(leader) = known.and_then(|known| known.leader) else { return Ok(None) };
+    let mut sums = Digest::new(start, STRETCH);
+    while sums.next < end && sums.damage.is_none() {
+        let from = sums.next;
+        let query =
+            DigestQuery { partition: partition.clone(), from, to: end, each: STRETCH }.to_string();
+        if !sums.take(&admin.describe_lines(leader, &query).await?) {
+            return Ok(None);
+        }
+        if sums.next == from {
+            break;
+        }
+    }
+    Ok(Some(sums))
+}
+
+async fn compare(
+    sides: &mut [Side; 2],
+    records: &mut i64,
+    is_compacted: bool,
+) -> Result<Option<Offset>, Stop> {
+    let start = sides[0].next;
+    loop {
+        let [one, other] = &mut *sides;
+        let place = |batch: Option<&RecordBatch>| {
+            batch.map(|batch| {
+                let header = batch.header();
+                (header.base_offset, header.last_offset(), header.crc)
+            })
+        };
+        match (place(one.first().await?), place(other.first().await?)) {
+            (None, None) => return Ok(None),
+            (Some(a), Some(b)) if a == b => {
+                let batch = one.batches.pop_front();
+                other.batches.pop_front();
+                *records += batch.map_or(0, |batch| i64::from(batch.header().record_count));
+            }
+            _ => {
+                let [one, other] = until_together(sides).await?;
+                *records += i64::try_from(other.len()).unwrap_or(0);
+                if let Some(at) = difference(&one, &other, start, is_compacted) {
+                    return Ok(Some(at));
+                }
+            }
+        }
+    }
+}
+
+type Records = BTreeMap<Offset, Record>;
+
+/// The records of both sides up to where batches of both end at the same offset again.
+async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Stop> {
+    let mut records = [Records::new(), Records::new()];
+    let mut ends = [Offset::ZERO; 2];
+    loop {
+        let behind = usize::from(ends[1] < ends[0]);
+        let side = &mut sides[behind];
+        match side.first().await? {
+            Some(_) => {
+                let Some(batch) = side.batches.pop_front() else { continue };
+                ends[behind] = batch.header().next_offset();
+                let unreadable = |_| Stop::Unreadable(batch.header().base_offset);
+                for record in batch.records().map_err(unreadable)? {
+                    let record = record.map_err(unreadable)?;
+                    records[behind].insert(record.offset, record);
+                }
+            }
+            None => ends[behind] = Offset::new(i64::MAX),
+        }
+        if ends[0] == ends[1] || records[0].len() + records[1].len() > HELD_MAX {
+            return Ok(records);
+        }
+    }
+}
+
+/// The first offset at which two sides have different records. Compaction may have taken some away.
+fn difference(one: &Records, other: &Records, start: Offset, is_compacted: bool) -> Option<Offset> {
+    let offsets: BTreeSet<&Offset> = one.keys().chain(other.keys()).collect();
+    let differs = |offset: &&&Offset| match (one.get(**offset), other.get(**offset)) {
+        (Some(one), Some(other)) => one != other,
+        _ => !is_compacted,
+    };
+    offsets.iter().filter(|offset| ***offset >= start).find(differs).map(|offset| **offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_differ_are_found_and_compacted_ones_may_be_missing() {
+        let records = |values: &[(i64, &str)]| -> Records {
+            let record = |(offset, value): &(i64, &str)| {
+                let (offset, value) = (Offset::new(*offset), Some(value.to_string().into()));
+                (offset, Record { offset, timestamp: 0, key: None, value, headers: Vec::new() })
+            };
+            values.iter().map(record).collect()
+        };
+        let all = records(&[(3, "a"), (4, "b"), (5, "c")]);
+        let compacted = records(&[(3, "a"), (5, "c")]);
+        let flipped = records(&[(3, "a"), (4, "b"), (5, "d")]);
+        let start = Offset::ZERO;
+        assert_eq!(difference(&all, &all, start, false), None);
+        assert_eq!(difference(&all, &compacted, start, false), Some(Offset::new(4)));
+        assert_eq!(difference(&all, &compacted, start, true), None);
+        assert_eq!(difference(&all, &flipped, start, true), Some(Offset::new(5)));
+        assert_eq!(difference(&all, &compacted, Offset::new(5), false), None);
+    }
+}

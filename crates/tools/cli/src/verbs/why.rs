@@ -1,0 +1,332 @@
+//! `keld why`: what a topic, a group or a client waits for now, in words, since when, and what to do.
+//!
+//! [`seen`] asks nodes for what they saw, [`judge`] concludes and does nothing else, [`day`] tells since
+//! when. Groups are judged by `keld group explain`.
+
+mod day;
+mod judge;
+mod keys;
+mod seen;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use clap::{Args, ValueEnum};
+use futures_util::future::{join, join4};
+use futures_util::stream::{self, StreamExt as _};
+use keld_client::Admin;
+use keld_diagnostics::Subject;
+use keld_env::Env;
+use keld_types::{ErrorCode, GroupId, TopicName};
+use serde_json::{Value, json};
+
+use self::day::Days;
+use self::seen::Seen;
+use super::group::{self, Measure};
+use super::{Connect, Shown};
+use crate::console::Console;
+use crate::failure::{Failure, Outcome};
+use crate::moment;
+use crate::output::{Form, beside};
+use crate::slow;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld why orders                    # the disk, a slow follower, a quota, one partition, a transaction
+  keld why billing                   # a group: who holds it up
+  keld why loader --is client        # a client, by its client.id or its user
+  keld why                           # the cluster's last 24 hours";
+
+/// Groups that are asked about at the same time.
+const ASKED_MAX: usize = 16;
+
+/// Slow requests that are told of.
+const SLOW_MAX: usize = 5;
+
+/// How much longer than the look a broker may take to answer.
+const PATIENCE_S: u32 = 3;
+
+#[derive(Debug, Args)]
+pub(super) struct Why {
+    /// A topic, a group, or a client by its client.id or user; the whole cluster when left out.
+    name: Option<String>,
+    /// What it is, where several things have the name.
+    #[arg(long, value_enum, value_name = "KIND")]
+    is: Option<Kind>,
+    /// How long it is looked at; 0 for its last 24 hours only.
+    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u32).range(..=10))]
+    watch: u32,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: Shown,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Kind {
+    Topic,
+    Group,
+    Client,
+}
+
+/// One thing that is waited for, and what to do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Cause {
+    /// For programs.
+    kind: &'static str,
+    what: String,
+    next: String,
+    /// Since when, in milliseconds since 1970, as far as anybody knows.
+    since_ms: Option<i64>,
+}
+
+/// What there is to say.
+#[derive(Debug)]
+struct Answer {
+    about: Subject,
+    causes: Vec<Cause>,
+    /// How it does where nothing holds it up.
+    summary: String,
+    days: Days,
+    /// The slowest requests of the last hour.
+    slow: Vec<Value>,
+}
+
+pub(super) async fn run(console: &mut Console, env: &Env, why: Why) -> Outcome {
+    // A node that stands still is no reason to wait for it.
+    let patience = ((why.watch + PATIENCE_S) * 1_000).to_string();
+    let patience = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*patience));
+    let admin = why.connect.admin_with(env, &patience)?;
+    admin.client().refresh_topics([], false).await?;
+    let about = subject(&admin, &why).await?;
+    let answer = answer(&admin, about, why.watch).await?;
+    match why.shown.form() {
+        Form::Json => console.json(answer.json()),
+        Form::Table => answer.print(console, env.clock.wall_ms()),
+    }
+    Ok(())
+}
+
+/// What a name stands for.
+async fn subject(admin: &Admin, why: &Why) -> Result<Subject, Failure> {
+    let Some(name) = why.name.clone() else { return Ok(Subject::Cluster) };
+    if let Some(kind) = why.is {
+        return Ok(match kind {
+            Kind::Topic => Subject::Topic(name),
+            Kind::Group => Subject::Group(name),
+            Kind::Client => Subject::Client(name),
+        });
+    }
+    let is_topic = async {
+        let Ok(topic) = name.parse::<TopicName>() else { return Ok(false) };
+        let found = admin.describe_topics(std::slice::from_ref(&topic)).await?;
+        Ok::<_, Failure>(found.get(&topic).is_some_and(Result::is_ok))
+    };
+    let (is_topic, groups) = join(is_topic, admin.list_groups(&[], &[])).await;
+    let (is_topic, groups) = match (is_topic?, groups) {
+        // A broker that does not answer may be the very reason.
+        (true, Err(_)) => (true, Vec::new()),
+        (is_topic, groups) => (is_topic, groups?),
+    };
+    let is_group = groups.iter().any(|group| group.group.as_str() == name);
+    match (is_topic, is_group) {
+        (true, true) => Err(Failure::failed(format!("there are a topic and a group {name}"))
+            .with_hint("say which is meant: --is topic, or --is group")),
+        (true, false) => Ok(Subject::Topic(name)),
+        (false, true) => Ok(Subject::Group(name)),
+        (false, false) => Ok(Subject::Client(name)),
+    }
+}
+
+async fn answer(admin: &Admin, about: Subject, watch: u32) -> Result<Answer, Failure> {
+    let seen = async {
+        match &about {
+            // Whoever may see a group need not see brokers.
+            Subject::Group(_) => Ok(Seen::default()),
+            about => Seen::take(admin, about, watch).await,
+        }
+    };
+    let cluster = async {
+        match &about {
+            Subject::Topic(_) => Days::take(admin, &Subject::Cluster).await,
+            _ => Days::default(),
+        }
+    };
+    // Whoever may not see them is told of the rest.
+    let slow = async { slow::slowest(admin).await.unwrap_or_default() };
+    let (days, cluster, seen, mut slow) =
+        join4(Days::take(admin, &about), cluster, seen, slow).await;
+    let seen = seen?;
+    slow.retain(|request| slow::is_about(request, &about));
+    slow.truncate(SLOW_MAX);
+    let (causes, summary) = match &about {
+        Subject::Cluster => (judge::cluster(&seen, &days), judge::traffic(&days)),
+        Subject::Topic(name) => of_topic(admin, name, (&seen, watch > 0), &cluster).await?,
+        Subject::Group(name) => of_group(admin, name, watch, &days).await?,
+        Subject::Client(name) => of_client(admin, name, watch, &seen, &days).await?,
+    };
+    Ok(Answer { about, causes, summary, days, slow })
+}
+
+async fn of_topic(
+    admin: &Admin,
+    name: &str,
+    (seen, is_watched): (&Seen, bool),
+    cluster: &Days,
+) -> Result<(Vec<Cause>, String), Failure> {
+    let topic = TopicName::new(name);
+    let described = admin.describe_topics(std::slice::from_ref(&topic)).await?.remove(&topic);
+    let described = match described {
+        Some(Ok(described)) => described,
+        Some(Err(error)) if error.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            return Err(error.into());
+        }
+        _ => {
+            return Err(Failure::failed(format!("there is no topic {name}"))
+                .with_hint("`keld topic list` shows them all"));
+        }
+    };
+    let held = seen.held(&topic);
+    let open = match held.is_empty() || !is_watched {
+        true => BTreeMap::new(),
+        false => group::open(admin, &held).await?,
+    };
+    let key = match seen.hot() {
+        Some(hot) => keys::most(admin, &hot.of(&topic)).await?,
+        None => None,
+    };
+    let facts = judge::Facts {
+        topic: &described,
+        seen,
+        open: &open,
+        key: key.as_ref(),
+        wall_ms: admin.client().env().clock.wall_ms(),
+        cluster,
+    };
+    Ok((judge::topic(&facts), judge::writing(seen)))
+}
+
+async fn of_group(
+    admin: &Admin,
+    name: &str,
+    watch: u32,
+    days: &Days,
+) -> Result<(Vec<Cause>, String), Failure> {
+    let measure = Measure::over(watch);
+    let (lag, findings) = group::reasons(admin, GroupId::new(name), &measure).await?;
+    let since_ms = days.since("lag", |lag| lag > 0);
+    let causes = findings.into_iter().map(|finding| Cause {
+        kind: finding.kind,
+        what: finding.what,
+        next: format!("`{}`", finding.next.split("    #").next().unwrap_or_default()),
+        since_ms,
+    });
+    let summary = match lag {
+        0 => "it has read everything".to_owned(),
+        _ => format!("it gets on; records left: {lag}"),
+    };
+    Ok((causes.collect(), summary))
+}
+
+/// A client is held up by its quotas, by the topics that it writes to, and by the groups it is in.
+async fn of_client(
+    admin: &Admin,
+    name: &str,
+    watch: u32,
+    seen: &Seen,
+    days: &Days,
+) -> Result<(Vec<Cause>, String), Failure> {
+    let groups = groups_of(admin, name).await?;
+    if seen.clients.is_empty() && groups.is_empty() && days.is_empty() {
+        return Err(Failure::failed(format!(
+            "there is no topic or group {name}, and no client or user of that name asked for anything in {watch} s"
+        ))
+        .with_hint("`keld topic list` and `keld group list` show names; --watch 10 looks longer"));
+    }
+    let mut causes = judge::quotas(seen, days);
+    if let Some(topic) = seen.slowest_topic() {
+        let slowest = Subject::Topic(topic.clone());
+        let looked = Seen::take(admin, &slowest, watch.min(2)).await?;
+        let cluster = Days::take(admin, &Subject::Cluster).await;
+        let (found, _) = of_topic(admin, &topic, (&looked, true), &cluster).await?;
+        causes.extend(found.into_iter().filter(|cause| cause.kind != "quota"));
+    }
+    for group in groups {
+        let (found, _) = of_group(admin, &group, watch, &Days::default()).await?;
+        causes.extend(found);
+    }
+    Ok((causes, judge::writing(seen)))
+}
+
+/// Groups that a client is a member of.
+async fn groups_of(admin: &Admin, client: &str) -> Result<Vec<String>, Failure> {
+    let groups = admin.list_groups(&[], &[]).await?;
+    let groups = groups.into_iter().filter(|group| !matches!(&*group.state, "Empty" | "Dead"));
+    let asked = stream::iter(groups).map(|group| async move {
+        let found = group::described(admin, &group.group).await.ok()?.ok()?;
+        let is_in = found.members.iter().any(|member| member.client_id == client);
+        is_in.then(|| group.group.as_str().to_owned())
+    });
+    Ok(asked.buffered(ASKED_MAX).filter_map(async |found| found).collect().await)
+}
+
+impl Answer {
+    fn name(&self) -> (&'static str, Option<&str>) {
+        match &self.about {
+            Subject::Cluster => ("cluster", None),
+            Subject::Topic(name) => ("topic", Some(name)),
+            Subject::Group(name) => ("group", Some(name)),
+            Subject::Client(name) => ("client", Some(name)),
+        }
+    }
+
+    fn json(&self) -> Value {
+        let (kind, name) = self.name();
+        let causes = self.causes.iter().map(|cause| {
+            json!({
+                "kind": cause.kind, "what": cause.what, "next": cause.next, "since_ms": cause.since_ms,
+            })
+        });
+        json!({
+            "kind": kind,
+            "name": name,
+            "causes": causes.collect::<Vec<_>>(),
+            "summary": self.summary,
+            "day": self.days.json(),
+            "slow": self.slow,
+        })
+    }
+
+    fn print(&self, console: &mut Console, wall_ms: i64) {
+        let (kind, name) = self.name();
+        let now = moment::now(wall_ms);
+        let columns = console.columns;
+        if self.causes.is_empty() {
+            let name =
+                name.map_or_else(|| "the cluster".to_owned(), |name| format!("{kind} {name}"));
+            console.line(format!("nothing holds up {name}: {}", self.summary));
+        }
+        for cause in &self.causes {
+            let since = cause.since_ms.map(|ms| format!(", since {}", moment::shown(ms, &now)));
+            console.line(format!("{}{}", cause.what, since.unwrap_or_default()));
+            console.line(beside("  do:", &cause.next, columns));
+        }
+        if let Some(slowest) = self.slow.first() {
+            let text = |name: &str| slowest[name].as_str().unwrap_or_default();
+            let at = moment::shown(slowest["at_ms"].as_i64().unwrap_or_default(), &now);
+            let said = format!(
+                "{} of {} took {} ms at {at}: {}",
+                text("api"),
+                text("client"),
+                slowest["took_ms"],
+                slow::spent(slowest)
+            );
+            console.line(beside("slowest of the last hour:", &said, columns));
+        }
+        for line in self.days.lines(&now) {
+            console.line(line);
+        }
+    }
+}

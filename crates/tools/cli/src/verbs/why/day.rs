@@ -1,0 +1,124 @@
+//! The last 24 hours of something, as all nodes together tell of them.
+
+use jiff::Zoned;
+use keld_client::Admin;
+use keld_diagnostics::{Day, MINUTE_MS, Merge, Question, Subject};
+use serde_json::{Value, json};
+
+use crate::figures;
+use crate::moment;
+
+/// Signs of a drawn day, the lowest first.
+const SIGNS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
+/// Signs of a line: half an hour each where all of the day is known.
+const WIDTH: usize = 48;
+
+/// A figure, how nodes' parts of it come together, and what people call it.
+const FIGURES: [(&str, Merge, &str); 7] = [
+    ("written", Merge::Sum, "records a minute"),
+    ("lag", Merge::Largest, "records not read"),
+    ("quota_percent", Merge::Largest, "% of the quota"),
+    ("received", Merge::Sum, "bytes received a minute"),
+    ("sent", Merge::Sum, "bytes sent a minute"),
+    ("sync_us", Merge::Largest, "µs for a sync of the slowest disk"),
+    ("out_of_sync", Merge::Sum, "partitions with replicas out of sync"),
+];
+
+/// See the module's documentation.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Days(pub(super) Vec<Day>);
+
+impl Days {
+    pub(super) async fn take(admin: &Admin, about: &Subject) -> Self {
+        let mut days: Vec<Day> = Vec::new();
+        for (_, lines) in figures::ask(admin, &Question::Day(about.clone())).await {
+            // What a node that is away has seen is missing, as it is itself.
+            for day in lines.unwrap_or_default().iter().filter_map(read) {
+                let how = FIGURES.iter().find(|(name, ..)| *name == day.figure);
+                let how = how.map_or(Merge::Sum, |(_, how, _)| *how);
+                match days.iter_mut().find(|known| known.figure == day.figure) {
+                    Some(known) => known.add(&day, how),
+                    None => days.push(day),
+                }
+            }
+        }
+        Self(days)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn of(&self, figure: &str) -> Option<&Day> {
+        self.0.iter().find(|day| day.figure == figure)
+    }
+
+    /// Since when a figure has been like this.
+    pub(super) fn since(&self, figure: &str, is_so: impl Fn(u64) -> bool) -> Option<i64> {
+        self.of(figure)?.since(is_so)
+    }
+
+    /// What a figure was in the last whole minute, or is in the first one.
+    pub(super) fn last(&self, figure: &str) -> u64 {
+        let values = self.of(figure).map_or(&[][..], |day| &day.values);
+        values.iter().rev().nth(1).or(values.last()).copied().unwrap_or_default()
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let day = |day: &Day| {
+            json!({
+                "figure": day.figure, "unit": unit(&day.figure), "from_ms": day.first * MINUTE_MS,
+                "step_ms": MINUTE_MS, "values": day.values,
+            })
+        };
+        self.0.iter().map(day).collect()
+    }
+
+    /// For people: the curve, and its highest point.
+    pub(super) fn lines(&self, now: &Zoned) -> Vec<String> {
+        let drawn = self.0.iter().filter(|day| day.values.iter().any(|value| *value > 0));
+        drawn.map(|day| line(day, now)).collect()
+    }
+}
+
+fn unit(figure: &str) -> &'static str {
+    FIGURES.iter().find(|(name, ..)| *name == figure).map_or("", |(.., unit)| *unit)
+}
+
+fn read(line: &Value) -> Option<Day> {
+    let values = line["values"].as_array()?.iter().filter_map(Value::as_u64);
+    let figure = line["figure"].as_str()?.to_owned();
+    Some(Day { figure, first: line["first"].as_i64()?, values: values.collect() })
+}
+
+fn line(day: &Day, now: &Zoned) -> String {
+    let most = day.values.iter().copied().max().unwrap_or_default();
+    let at = day.values.iter().position(|value| *value == most).unwrap_or_default();
+    let at = i64::try_from(at).unwrap_or_default();
+    let when = moment::shown((day.first + at) * MINUTE_MS, now);
+    let step = day.values.len().div_ceil(WIDTH).max(1);
+    let sign = |part: &[u64]| {
+        let value = part.iter().copied().max().unwrap_or_default();
+        let place = value.saturating_mul(SIGNS.len() as u64 - 1).div_ceil(most.max(1));
+        SIGNS[usize::try_from(place).unwrap_or_default().min(SIGNS.len() - 1)]
+    };
+    let curve: String = day.values.chunks(step).map(sign).collect();
+    let last = day.values.last().copied().unwrap_or_default();
+    format!("{curve} {}: now {last}, most {most} at {when}", unit(&day.figure))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_day_is_drawn_in_a_line() {
+        let day = Day { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
+        let now = moment::now(0);
+        let line = line(&day, &now);
+        assert!(line.starts_with("▁▂█▅ records a minute: now 35, most 70 at 1970"), "{line}");
+        let read = read(&json!({ "figure": "written", "first": 0, "values": [0, 7, 70, 35] }));
+        assert_eq!(read, Some(day));
+    }
+}

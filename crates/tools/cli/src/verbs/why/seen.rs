@@ -1,0 +1,187 @@
+//! What nodes saw while they looked.
+
+use std::collections::BTreeMap;
+
+use keld_client::Admin;
+use keld_diagnostics::{Question, Subject};
+use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use serde_json::Value;
+
+use crate::failure::Failure;
+use crate::figures;
+
+/// A partition has most of what is written from this part on, and so many times what others have.
+const MOST_PERCENT: i64 = 50;
+const HOT_TIMES: i64 = 4;
+/// Fewer records say nothing.
+const RECORDS_MIN: i64 = 50;
+
+/// A partition, as its leader saw it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct PartitionSeen {
+    pub(super) index: i32,
+    pub(super) leader: i32,
+    pub(super) written: i64,
+    /// In how many looks somebody waited for a commit, of how many.
+    pub(super) looks: i64,
+    pub(super) awaited: i64,
+    /// In how many of these this node's disk had not yet all, and which replicas.
+    pub(super) disk: i64,
+    pub(super) replicas: BTreeMap<i32, i64>,
+    /// Replicas that are not in sync, and for how many milliseconds, if that is known.
+    pub(super) out_of_sync: BTreeMap<i32, Option<i64>>,
+    /// Something is held back from readers of committed records.
+    pub(super) is_held: bool,
+}
+
+/// Requests of one client of one kind.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct ClientSeen {
+    pub(super) client: String,
+    pub(super) user: String,
+    pub(super) host: String,
+    pub(super) api: String,
+    pub(super) topic: Option<String>,
+    pub(super) requests: i64,
+    pub(super) bytes: i64,
+    pub(super) took_ms: i64,
+    /// How long it was told to wait, and for which quota.
+    pub(super) paused_ms: i64,
+    pub(super) quota: String,
+    pub(super) limit: i64,
+}
+
+/// A quota of which much is used.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct QuotaSeen {
+    pub(super) quota: String,
+    pub(super) user: String,
+    pub(super) client: String,
+    pub(super) topic: Option<String>,
+    pub(super) limit: i64,
+    pub(super) percent: i64,
+}
+
+/// See the module's documentation.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Seen {
+    pub(super) watched_ms: i64,
+    pub(super) partitions: Vec<PartitionSeen>,
+    pub(super) clients: Vec<ClientSeen>,
+    pub(super) quotas: Vec<QuotaSeen>,
+    /// How long a round of syncs takes at each broker, in microseconds.
+    pub(super) disks: BTreeMap<i32, i64>,
+}
+
+impl Seen {
+    pub(super) async fn take(
+        admin: &Admin,
+        about: &Subject,
+        seconds: u32,
+    ) -> Result<Self, Failure> {
+        let question = Question::Watch { subject: about.clone(), ms: seconds * 1_000 };
+        let mut seen = Self::default();
+        for (broker, lines) in figures::ask(admin, &question).await {
+            match lines {
+                Ok(lines) => lines.iter().for_each(|line| seen.add(broker, line)),
+                Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+                    return Err(Failure::failed("this login has no right to see what brokers do")
+                        .with_hint(
+                        "let a super user give it: `keld acl add NAME describe-configs --cluster`",
+                    ));
+                }
+                // `keld cluster health` tells of nodes that do not answer.
+                Err(_) => {}
+            }
+        }
+        Ok(seen)
+    }
+
+    pub(super) fn add(&mut self, broker: BrokerId, line: &Value) {
+        let number = |name: &str| line[name].as_i64().unwrap_or_default();
+        let text = |name: &str| line[name].as_str().unwrap_or_default().to_owned();
+        let by_broker = |name: &str| {
+            let members = line[name].as_object().into_iter().flatten();
+            members.filter_map(|(id, value)| Some((id.parse::<i32>().ok()?, value.as_i64())))
+        };
+        if line["partition"].is_i64() {
+            self.partitions.push(PartitionSeen {
+                index: i32::try_from(number("partition")).unwrap_or_default(),
+                leader: broker.get(),
+                written: number("written"),
+                looks: number("looks"),
+                awaited: number("awaited"),
+                disk: number("disk"),
+                replicas: by_broker("replicas")
+                    .map(|(id, looks)| (id, looks.unwrap_or_default()))
+                    .collect(),
+                out_of_sync: by_broker("out_of_sync").collect(),
+                is_held: number("stable") < number("committed"),
+            });
+        } else if line["api"].is_string() {
+            self.clients.push(ClientSeen {
+                client: text("client"),
+                user: text("user"),
+                host: text("host"),
+                api: text("api"),
+                topic: line["topic"].as_str().map(str::to_owned),
+                requests: number("requests"),
+                bytes: number("bytes"),
+                took_ms: number("took_ms"),
+                paused_ms: number("paused_ms"),
+                quota: text("quota"),
+                limit: number("limit"),
+            });
+        } else if line["quota"].is_string() {
+            #[allow(clippy::cast_possible_truncation, reason = "shown to people")]
+            let whole = |name: &str| line[name].as_f64().unwrap_or_default() as i64;
+            self.quotas.push(QuotaSeen {
+                quota: text("quota"),
+                user: text("user"),
+                client: text("of_client"),
+                topic: line["of_topic"].as_str().map(str::to_owned),
+                limit: whole("limit"),
+                percent: whole("percent"),
+            });
+        } else if line["disk"].is_string() {
+            let slowest = self.disks.entry(broker.get()).or_default();
+            *slowest = (*slowest).max(number("round_us"));
+        } else {
+            self.watched_ms = self.watched_ms.max(number("watched_ms"));
+        }
+    }
+
+    /// Partitions where readers of committed records do not get all.
+    pub(super) fn held(&self, topic: &TopicName) -> Vec<TopicPartition> {
+        self.partitions.iter().filter(|it| it.is_held).map(|it| it.of(topic)).collect()
+    }
+
+    /// Records that were written meanwhile.
+    pub(super) fn written(&self) -> i64 {
+        self.partitions.iter().map(|partition| partition.written).sum()
+    }
+
+    /// The one of several partitions that gets most of all records.
+    pub(super) fn hot(&self) -> Option<&PartitionSeen> {
+        let all = self.written();
+        let others = i64::try_from(self.partitions.len()).ok()? - 1;
+        let hot = self.partitions.iter().max_by_key(|partition| partition.written)?;
+        let is_hot = others > 0
+            && all >= RECORDS_MIN
+            && hot.written * 100 >= all * MOST_PERCENT
+            && hot.written >= (all - hot.written) * HOT_TIMES / others;
+        is_hot.then_some(hot)
+    }
+
+    /// The topic whose producers waited longest.
+    pub(super) fn slowest_topic(&self) -> Option<String> {
+        let writes = self.clients.iter().filter(|client| client.api == "Produce");
+        writes.max_by_key(|client| client.took_ms)?.topic.clone()
+    }
+}
+
+impl PartitionSeen {
+    pub(super) fn of(&self, topic: &TopicName) -> TopicPartition {
+        TopicPartition::new(topic.clone(), PartitionIndex::new(self.index))
+    }
+}
