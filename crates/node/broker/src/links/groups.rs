@@ -50,7 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
             biased;
             () = link.stop.cancelled() => return,
             carried = carry(&shared, &link, &source, &mut written) => match carried {
-                Ok(Carried::All) => link.groups_carried(began),
+                Ok(Carried::All) => link.groups_synced(began, BTreeMap::new()),
                 // The coordinator is not ready; soon it will be.
                 Ok(Carried::Some) => pause = SOON,
                 Err(error) => {

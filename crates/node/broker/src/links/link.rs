@@ -4,7 +4,7 @@ use keld_config::LinkConfig;
 use keld_env::Monotonic;
 use keld_links::{LinkState, PartitionReport, Progress, Report};
 use keld_replication::{MirrorPosition, Partition};
-use keld_types::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
+use keld_types::{BrokerId, GroupId, LeaderEpoch, Offset, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -44,6 +44,8 @@ struct State {
     rights: String,
     /// When all committed offsets that are this node's to carry were here.
     groups_at: Option<Monotonic>,
+    /// Groups whose offsets the last sync could not copy, with the reason.
+    group_problems: BTreeMap<GroupId, String>,
     /// Topics that are not followed, if this node looks after topics.
     troubles: BTreeMap<TopicName, String>,
     partitions: BTreeMap<TopicPartition, Followed>,
@@ -148,6 +150,7 @@ impl Link {
                 words: String::new(),
                 rights: String::new(),
                 groups_at: None,
+                group_problems: BTreeMap::new(),
                 troubles: BTreeMap::new(),
                 partitions: BTreeMap::new(),
                 asked: BTreeSet::new(),
@@ -191,8 +194,12 @@ impl Link {
         state.words = words;
     }
 
-    pub(super) fn groups_carried(&self, now: Monotonic) {
-        self.state().groups_at = Some(now);
+    /// Records an offset sync that began at `began` and visited every group that this node
+    /// coordinates. All of them have the source's offsets, except those in `problems`.
+    pub(super) fn groups_synced(&self, began: Monotonic, problems: BTreeMap<GroupId, String>) {
+        let mut state = self.state();
+        state.groups_at = Some(began);
+        state.group_problems = problems;
     }
 
     pub(super) fn rights_carried(&self, carried: Result<(), String>) {
