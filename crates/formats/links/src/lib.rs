@@ -1,23 +1,34 @@
-//! What a link to another cluster does next, how far it is, and how two clusters compare a log
-//! (`docs/design/links.md`).
+//! The decisions of a cluster link: which topics to mirror, how far each mirror lags, when it may be
+//! promoted, and whether two logs are equal (`docs/design/links.md`).
 //!
-//! Sans-IO: what the source and this cluster have goes in, steps and words come out. The broker
-//! carries the steps out (`crates/node/broker/src/links`), the command line reads the words.
+//! Sans-IO. The broker does the I/O (`crates/node/broker/src/links`); the CLI reads its reports.
 
 mod choice;
+mod confirmation;
 mod digest;
 mod epochs;
+mod history;
 mod marks;
 mod progress;
+mod promotion;
 mod report;
+mod status;
 mod topics;
 
 pub use choice::Choice;
+pub use confirmation::{
+    BrokerView, PartitionView, SourceLeader, SourceViews, TopicView, Unconfirmed,
+};
 pub use digest::{Digest, DigestQuery, DigestedBatch, Stretch};
 pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
+pub use history::{History, history_option, parse_history_option};
 pub use marks::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_of_links, stays_home,
 };
-pub use progress::{Lag, Progress};
-pub use report::{LinkState, PartitionReport, Report, link_of_status, status_option};
+pub use progress::{Confirmation, Progress};
+pub use promotion::{Blocker, Promotion};
+pub use report::{
+    LinkState, PartitionReport, ProblemKind, Report, TopicProblem, link_of_status, status_option,
+};
+pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
 pub use topics::{Mirrored, Plan, SourceTopic, Step, Trouble, Wanted, plan};

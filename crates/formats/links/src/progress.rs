@@ -1,65 +1,120 @@
-//! How far a mirrored partition is behind its source: what would be lost if the source were lost now.
+//! Tracks how far one mirror partition is behind its source.
 //!
-//! What is told is a promise: everything older than [`Lag::time`] is here. So it counts from when the
-//! source was asked, not from its answer, which may have been under way for long; and a broker that has
-//! had no whole answer since it leads does not know.
+//! The lag in time is a guarantee: every record that the source acknowledged before that time is
+//! committed here. It rests only on [`Confirmation`]s, never on fetch responses, because a replaced
+//! leader also answers fetches. All times come from the broker's monotonic clock.
 
-use keld_types::Offset;
+use keld_types::{LeaderEpoch, Offset};
+use std::collections::VecDeque;
 use std::time::Duration;
 
-/// What is known of one partition.
+/// Confirmations kept while the mirror catches up. Beyond this, every second one is dropped, which
+/// only makes the lag in time coarser.
+const PENDING_MAX: usize = 32;
+
+/// The source leader's log end offset, confirmed by the other source brokers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Confirmation {
+    /// When the requests were sent. Every record acknowledged before this is below `end`.
+    pub at: Duration,
+    /// When `end` stops counting as current, because the next confirmation is overdue.
+    pub expires: Duration,
+    /// The leader's epoch.
+    pub epoch: LeaderEpoch,
+    /// The leader's log end offset.
+    pub end: Offset,
+}
+
+/// The replication progress of one mirror partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// The end of what is committed at the source, as it last said; [`Offset::NONE`] before.
-    pub source_end: Offset,
-    /// The end here.
-    pub own_end: Offset,
-    /// When the source last answered, or following began, by a clock that does not go back.
+    /// The high watermark in the last fetch response.
+    fetched_end: Option<Offset>,
+    /// The source epoch in which the last fetch found no divergence; `None` after a failed fetch.
+    matched_epoch: Option<LeaderEpoch>,
+    /// When the source last answered a fetch, or tracking began.
     answered: Duration,
-    /// When the source was asked for the last time that everything it had committed came.
+    /// The result of the last attempt to confirm the leader.
+    latest: Option<Confirmation>,
+    /// Confirmations whose end offset is not committed here yet, oldest first.
+    pending: VecDeque<Confirmation>,
+    /// The time of the newest confirmation whose end offset is committed here.
     complete: Option<Duration>,
 }
 
-/// How much would be lost.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Lag {
-    /// Records that the source told of and that are not here: at least so many.
-    pub records: i64,
-    /// Everything older than this is here; `None` while nobody knows.
-    pub time: Option<Duration>,
-}
-
 impl Progress {
-    /// Following begins.
-    pub fn begin(now: Duration, own_end: Offset) -> Self {
-        Self { source_end: Offset::NONE, own_end, answered: now, complete: None }
-    }
-
-    /// The source answered what it was asked at `asked`, and what it sent is here.
-    pub fn answered(
-        &mut self,
-        asked: Duration,
-        now: Duration,
-        source_end: Offset,
-        own_end: Offset,
-    ) {
-        (self.source_end, self.own_end, self.answered) = (source_end, own_end, now);
-        if own_end >= source_end {
-            self.complete = Some(asked);
+    /// Starts tracking; nothing is known about the source yet.
+    pub fn new(now: Duration) -> Self {
+        Self {
+            fetched_end: None,
+            matched_epoch: None,
+            answered: now,
+            latest: None,
+            pending: VecDeque::new(),
+            complete: None,
         }
     }
 
-    /// How long ago the source last answered.
+    /// Records a fetch response from the leader of `epoch` that reported no divergence.
+    pub fn fetched(&mut self, now: Duration, epoch: LeaderEpoch, high_watermark: Offset) {
+        self.answered = now;
+        self.matched_epoch = Some(epoch);
+        self.fetched_end = Some(high_watermark);
+    }
+
+    /// Records that the mirror's log may differ from the source's: a fetch failed or diverged.
+    pub fn interrupted(&mut self) {
+        self.matched_epoch = None;
+    }
+
+    /// The high watermark in the last fetch response.
+    pub fn fetched_end(&self) -> Option<Offset> {
+        self.fetched_end
+    }
+
+    /// Records an attempt to confirm the source leader; `None` if it failed.
+    pub fn confirmed(&mut self, confirmation: Option<Confirmation>) {
+        self.latest = confirmation;
+        let Some(new) = confirmation else { return };
+        self.pending.retain(|old| old.epoch == new.epoch && old.end < new.end);
+        if self.pending.len() >= PENDING_MAX {
+            self.pending = self.pending.iter().step_by(2).copied().collect();
+        }
+        self.pending.push_back(new);
+    }
+
+    /// Records the mirror's own high watermark.
+    pub fn committed(&mut self, high_watermark: Offset) {
+        while let Some(next) = self.pending.front()
+            && Some(next.epoch) == self.matched_epoch
+            && next.end <= high_watermark
+        {
+            self.complete = Some(next.at);
+            self.pending.pop_front();
+        }
+    }
+
+    /// The highest end offset that the source has reported: a lower bound of its real end.
+    pub fn source_end(&self) -> Option<Offset> {
+        self.fetched_end.max(self.latest.map(|latest| latest.end))
+    }
+
+    /// The age of the confirmation behind [`source_end`](Self::source_end); `None` unless the source
+    /// currently answers and confirms its leader.
+    pub fn confirmation_age(&self, now: Duration) -> Option<Duration> {
+        let latest = self.latest?;
+        let is_current = now <= latest.expires && Some(latest.epoch) == self.matched_epoch;
+        is_current.then(|| now.saturating_sub(latest.at))
+    }
+
+    /// Every record acknowledged longer ago than this is committed here; `None` if unknown.
+    pub fn lag(&self, now: Duration) -> Option<Duration> {
+        self.complete.map(|complete| now.saturating_sub(complete))
+    }
+
+    /// How long ago the source last answered a fetch.
     pub fn silence(&self, now: Duration) -> Duration {
         now.saturating_sub(self.answered)
-    }
-
-    /// How much would be lost now.
-    pub fn lag(&self, now: Duration) -> Lag {
-        Lag {
-            records: (self.source_end.get() - self.own_end.get()).max(0),
-            time: self.complete.map(|complete| now.saturating_sub(complete)),
-        }
     }
 }
 
@@ -67,21 +122,57 @@ impl Progress {
 mod tests {
     use super::*;
 
+    const fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn confirmation(seconds: u64, epoch: i32, end: i64) -> Option<Confirmation> {
+        let (epoch, end) = (LeaderEpoch::new(epoch), Offset::new(end));
+        Some(Confirmation { at: at(seconds), expires: at(seconds + 3), epoch, end })
+    }
+
     #[test]
-    fn the_age_of_what_is_missing_grows_until_all_is_here() {
-        let at = Duration::from_secs;
-        let offset = Offset::new;
-        let lag = |records, time: Option<u64>| Lag { records, time: time.map(at) };
-        let mut progress = Progress::begin(at(10), offset(5));
-        assert_eq!(progress.lag(at(12)), lag(0, None), "nobody answered yet");
-        progress.answered(at(12), at(13), offset(9), offset(7));
-        assert_eq!(progress.lag(at(13)), lag(2, None), "nobody knows how old the two are");
-        progress.answered(at(13), at(14), offset(9), offset(9));
-        assert_eq!(progress.lag(at(14)), lag(0, Some(1)));
-        progress.answered(at(14), at(15), offset(20), offset(12));
-        assert_eq!(progress.lag(at(16)), lag(8, Some(3)));
-        progress.answered(at(16), at(17), offset(20), offset(20));
-        assert_eq!(progress.lag(at(60)), lag(0, Some(44)), "the source is not heard of");
-        assert_eq!(progress.silence(at(60)), at(43));
+    fn lag_counts_from_the_last_confirmed_end_that_is_committed_here() {
+        let mut progress = Progress::new(at(10));
+        progress.fetched(at(11), LeaderEpoch::new(1), Offset::new(9));
+        progress.committed(Offset::new(9));
+        assert_eq!(progress.lag(at(12)), None, "a fetch response alone proves nothing");
+        progress.confirmed(confirmation(12, 1, 15));
+        progress.confirmed(confirmation(13, 1, 20));
+        progress.committed(Offset::new(14));
+        assert_eq!(progress.lag(at(14)), None);
+        progress.committed(Offset::new(19));
+        assert_eq!(progress.lag(at(14)), Some(at(2)));
+        assert_eq!(progress.confirmation_age(at(14)), Some(at(1)));
+        progress.committed(Offset::new(20));
+        assert_eq!(progress.lag(at(60)), Some(at(47)), "it grows while the source is silent");
+        assert_eq!(progress.confirmation_age(at(60)), None);
+        assert_eq!(progress.silence(at(60)), at(49));
+    }
+
+    #[test]
+    fn a_longer_log_counts_only_after_a_fetch_in_the_confirmed_epoch() {
+        let mut progress = Progress::new(at(0));
+        progress.fetched(at(1), LeaderEpoch::new(1), Offset::new(50));
+        progress.confirmed(confirmation(2, 2, 40));
+        progress.committed(Offset::new(50));
+        assert_eq!((progress.lag(at(3)), progress.confirmation_age(at(3))), (None, None));
+        progress.fetched(at(3), LeaderEpoch::new(2), Offset::new(40));
+        progress.committed(Offset::new(40));
+        assert_eq!(progress.lag(at(3)), Some(at(1)));
+        progress.interrupted();
+        assert_eq!(progress.confirmation_age(at(3)), None);
+    }
+
+    #[test]
+    fn a_long_catch_up_keeps_few_confirmations() {
+        let mut progress = Progress::new(at(0));
+        progress.fetched(at(0), LeaderEpoch::new(1), Offset::ZERO);
+        for second in 1..=1000 {
+            progress.confirmed(confirmation(second, 1, second.cast_signed()));
+        }
+        assert!(progress.pending.len() <= PENDING_MAX);
+        progress.committed(Offset::new(1000));
+        assert_eq!(progress.lag(at(1000)), Some(Duration::ZERO));
     }
 }

@@ -1,38 +1,43 @@
-//! What a broker says of a link: lines of text that DescribeConfigs carries, as the value of an option
-//! that is there for whoever asks for it by name.
+//! One broker's report on a link: lines of text that DescribeConfigs returns when it is asked for
+//! `keld.link.<name>.status` alone.
 //!
 //! ```text
-//! link       state  cluster-id  groups-ms  words
-//! topic      name  words
-//! partition  topic  index  source-end  own-end  behind-ms  bytes  words
-//! failover   topic  ago-ms  took-ms
+//! link       state  cluster-id  groups-age  problem  topics-age
+//! mirror     topic  partitions
+//! topic      name  problem  kind
+//! group      name  problem
+//! partition  topic  index  source-end  end  lag  bytes  problem  confirmation-age
+//! failover   topic  age  downtime
 //! ```
 //!
-//! Fields have tabs between them; numbers that are not known are −1.
+//! Fields are separated by tabs, times are in milliseconds, and an unknown number is -1. Readers skip
+//! unknown lines and extra fields. Older brokers send no `mirror` and `group` lines and no field after
+//! `problem`.
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
-/// The option that a link's report is the value of.
+/// The option name under which a broker returns its report on `link`.
 pub fn status_option(link: &str) -> String {
     format!("keld.link.{link}.status")
 }
 
-/// The link whose report an option is.
+/// The link that a [`status_option`] names.
 pub fn link_of_status(option: &str) -> Option<&str> {
     option.strip_prefix("keld.link.")?.strip_suffix(".status")
 }
 
-/// How a link does.
+/// The state of a link on one broker, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LinkState {
-    /// The source answers, and what it has is followed.
+    /// The source answers.
     Active,
-    /// Somebody paused it.
+    /// An operator paused the link.
     Paused,
     /// The source has not answered yet.
     Connecting,
-    /// The source does not answer, or is not to be followed.
+    /// The source does not answer, or is not the cluster that the link was created for.
     Failed,
 }
 
@@ -56,113 +61,228 @@ impl FromStr for LinkState {
     }
 }
 
-/// One partition that a broker leads.
+/// The state of one mirror partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionReport {
-    /// The mirror's topic.
+    /// The mirror topic.
     pub topic: String,
-    /// Its number.
+    /// The partition index.
     pub index: i32,
-    /// The end of what is committed at the source.
-    pub source_end: i64,
-    /// The end here.
-    pub own_end: i64,
-    /// Everything older than this is here; −1 while that is not known.
-    pub behind_ms: i64,
-    /// Bytes that came since this broker leads it.
+    /// The last end offset that the source reported.
+    pub source_end: Option<i64>,
+    /// The mirror's high watermark.
+    pub end: Option<i64>,
+    /// Every record acknowledged longer ago than this is committed here.
+    pub lag: Option<Duration>,
+    /// How long ago the source confirmed its end offset; `None` unless it currently does.
+    pub confirmation_age: Option<Duration>,
+    /// Bytes fetched since this broker became the leader.
     pub bytes: i64,
-    /// What is wrong with it, or was.
-    pub words: String,
+    /// Why the partition is not mirrored or not confirmed, and which records it lost; may be empty.
+    pub problem: String,
+}
+
+impl PartitionReport {
+    /// A partition about which nothing is known, because of `problem`.
+    pub fn unknown(topic: &str, index: i32, problem: &str) -> Self {
+        Self {
+            topic: topic.to_owned(),
+            index,
+            source_end: None,
+            end: None,
+            lag: None,
+            confirmation_age: None,
+            bytes: 0,
+            problem: problem.to_owned(),
+        }
+    }
+
+    /// The number of records that are known to be missing; more may be.
+    pub fn missing_min(&self) -> i64 {
+        self.source_end.zip(self.end).map_or(0, |(source, own)| source.saturating_sub(own).max(0))
+    }
+}
+
+/// Why a link does not mirror a topic, or not completely.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TopicProblem {
+    /// Decides whether the problem blocks a promotion.
+    pub kind: ProblemKind,
+    /// The cause and the next step.
+    pub message: String,
+}
+
+/// The kind of a [`TopicProblem`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProblemKind {
+    /// A writable local topic has the name, as after a promotion. It can be failed back.
+    Taken,
+    /// The link leaves the topic out on purpose.
+    Skipped,
+    /// The link should mirror the topic and cannot. Blocks a promotion.
+    Failed,
+}
+
+impl ProblemKind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Taken => "taken",
+            Self::Skipped => "skipped",
+            Self::Failed => "failed",
+        }
+    }
 }
 
 /// One line of a report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// The link, as one broker sees it.
+    /// The link as a whole.
     Link {
-        /// How it does.
+        /// Its state on this broker.
         state: LinkState,
-        /// The source's cluster.
+        /// The source's cluster id; empty if unknown.
         cluster_id: String,
-        /// How long ago this broker had all committed offsets that are its to carry.
-        groups_ms: i64,
-        /// What is wrong.
-        words: String,
+        /// How long ago this broker began its last complete sync of group offsets.
+        groups_age: Option<Duration>,
+        /// How long ago this broker began its last complete sync of topics and their settings. Only
+        /// the broker that manages the link's topics reports it.
+        topics_age: Option<Duration>,
+        /// Why the link does not work; may be empty.
+        problem: String,
     },
-    /// A topic that is not followed, or no more; from the one broker that looks after topics.
+    /// A mirror topic, as this broker's metadata has it.
+    Mirror {
+        /// The topic.
+        topic: String,
+        /// Its partition count.
+        partitions: i32,
+    },
+    /// A topic that is not mirrored, or not completely.
     Topic {
-        /// Its name here.
+        /// Its name in this cluster.
         name: String,
-        /// Why.
-        words: String,
+        /// The reason.
+        problem: TopicProblem,
     },
-    /// A partition.
+    /// A group whose offsets are not synced.
+    Group {
+        /// The group id.
+        name: String,
+        /// The reason.
+        problem: String,
+    },
+    /// A mirror partition.
     Partition(PartitionReport),
-    /// A topic that was taken from its source while this broker led some of it.
+    /// A topic that was promoted or failed over while this broker led a partition of it.
     Failover {
         /// The topic.
         topic: String,
-        /// How long ago.
-        ago_ms: i64,
-        /// How long before that the source was last heard of: nobody could write meanwhile.
-        took_ms: i64,
+        /// How long ago it became writable.
+        age: Duration,
+        /// The time from the source's last response until then.
+        downtime: Duration,
     },
+}
+
+/// Milliseconds, rounded up so that nothing looks more recent than it is.
+fn millis(time: Option<Duration>) -> i64 {
+    time.map_or(-1, |time| i64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX))
+}
+
+/// Makes text safe to use as one field of a line.
+pub(crate) fn field(text: &str) -> String {
+    text.replace(char::is_control, " ")
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plain = |text: &str| text.replace(['\t', '\n', '\r'], " ");
         match self {
-            Self::Link { state, cluster_id, groups_ms, words } => {
-                write!(f, "link\t{state}\t{cluster_id}\t{groups_ms}\t{}", plain(words))
+            Self::Link { state, cluster_id, groups_age, topics_age, problem } => write!(
+                f,
+                "link\t{state}\t{}\t{}\t{}\t{}",
+                field(cluster_id),
+                millis(*groups_age),
+                field(problem),
+                millis(*topics_age)
+            ),
+            Self::Mirror { topic, partitions } => write!(f, "mirror\t{topic}\t{partitions}"),
+            Self::Topic { name, problem: TopicProblem { kind, message } } => {
+                write!(f, "topic\t{}\t{}\t{}", field(name), field(message), kind.name())
             }
-            Self::Topic { name, words } => write!(f, "topic\t{name}\t{}", plain(words)),
+            Self::Group { name, problem } => {
+                write!(f, "group\t{}\t{}", field(name), field(problem))
+            }
             Self::Partition(it) => write!(
                 f,
-                "partition\t{}\t{}\t{}\t{}\t{}\t{}\t{}",
+                "partition\t{}\t{}\t{}\t{}\t{}\t{}\t{}\t{}",
                 it.topic,
                 it.index,
-                it.source_end,
-                it.own_end,
-                it.behind_ms,
+                it.source_end.unwrap_or(-1),
+                it.end.unwrap_or(-1),
+                millis(it.lag),
                 it.bytes,
-                plain(&it.words)
+                field(&it.problem),
+                millis(it.confirmation_age)
             ),
-            Self::Failover { topic, ago_ms, took_ms } => {
-                write!(f, "failover\t{topic}\t{ago_ms}\t{took_ms}")
+            Self::Failover { topic, age, downtime } => {
+                write!(f, "failover\t{topic}\t{}\t{}", millis(Some(*age)), millis(Some(*downtime)))
             }
         }
     }
 }
 
 impl Report {
-    /// Reads a line; `None` for one of a later version.
+    /// Parses a line; `None` for a line that this version does not know.
     pub fn parse(line: &str) -> Option<Self> {
-        let mut fields = line.split('\t');
-        let mut next = || fields.next();
-        let text = |field: Option<&str>| field.map(str::to_owned);
-        let number = |field: Option<&str>| field?.parse::<i64>().ok();
-        Some(match next()? {
-            "link" => Self::Link {
-                state: next()?.parse().ok()?,
-                cluster_id: text(next())?,
-                groups_ms: number(next())?,
-                words: text(next())?,
+        let fields: Vec<&str> = line.split('\t').collect();
+        let offset = |field: &str| field.parse::<i64>().ok().filter(|offset| *offset >= 0);
+        let time = |field: &str| field.parse().ok().map(Duration::from_millis);
+        Some(match fields[..] {
+            ["link", state, cluster_id, groups_age, problem, ref newer @ ..] => Self::Link {
+                state: state.parse().ok()?,
+                cluster_id: cluster_id.to_owned(),
+                groups_age: time(groups_age),
+                topics_age: newer.first().and_then(|age| time(age)),
+                problem: problem.to_owned(),
             },
-            "topic" => Self::Topic { name: text(next())?, words: text(next())? },
-            "partition" => Self::Partition(PartitionReport {
-                topic: text(next())?,
-                index: next()?.parse().ok()?,
-                source_end: number(next())?,
-                own_end: number(next())?,
-                behind_ms: number(next())?,
-                bytes: number(next())?,
-                words: text(next())?,
-            }),
-            "failover" => Self::Failover {
-                topic: text(next())?,
-                ago_ms: number(next())?,
-                took_ms: number(next())?,
+            ["mirror", topic, partitions, ..] => {
+                Self::Mirror { topic: topic.to_owned(), partitions: partitions.parse().ok()? }
+            }
+            ["topic", name, message, ref newer @ ..] => {
+                let kind = match newer.first().copied() {
+                    None | Some("taken") => ProblemKind::Taken,
+                    Some("skipped") => ProblemKind::Skipped,
+                    Some(_) => ProblemKind::Failed,
+                };
+                let problem = TopicProblem { kind, message: message.to_owned() };
+                Self::Topic { name: name.to_owned(), problem }
+            }
+            ["group", name, problem, ..] => {
+                Self::Group { name: name.to_owned(), problem: problem.to_owned() }
+            }
+            ["partition", topic, index, source_end, end, lag, bytes, problem, ref newer @ ..] => {
+                let is_old = newer.is_empty();
+                Self::Partition(PartitionReport {
+                    topic: topic.to_owned(),
+                    index: index.parse().ok()?,
+                    source_end: offset(source_end),
+                    end: offset(end),
+                    lag: time(lag),
+                    confirmation_age: newer.first().and_then(|age| time(age)),
+                    bytes: bytes.parse().ok()?,
+                    problem: match problem {
+                        "" if is_old => {
+                            "its leader cannot confirm end offsets: upgrade that broker"
+                        }
+                        problem => problem,
+                    }
+                    .to_owned(),
+                })
+            }
+            ["failover", topic, age, downtime, ..] => Self::Failover {
+                topic: topic.to_owned(),
+                age: time(age)?,
+                downtime: time(downtime)?,
             },
             _ => return None,
         })
@@ -174,31 +294,52 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again() {
-        let partition = PartitionReport {
-            topic: "t".to_owned(),
-            index: 3,
-            source_end: 10,
-            own_end: 8,
-            behind_ms: 20,
+    fn every_line_survives_a_round_trip() {
+        let ms = Duration::from_millis;
+        let known = PartitionReport {
+            source_end: Some(10),
+            end: Some(8),
+            lag: Some(ms(20)),
+            confirmation_age: Some(ms(3)),
             bytes: 5,
-            words: "a\tb".to_owned(),
+            ..PartitionReport::unknown("t", 3, "")
         };
-        let link = Report::Link {
-            state: LinkState::Failed,
-            cluster_id: String::new(),
-            groups_ms: -1,
-            words: "no".to_owned(),
+        let topic = |kind| Report::Topic {
+            name: "t".to_owned(),
+            problem: TopicProblem { kind, message: "why".to_owned() },
         };
-        let failover = Report::Failover { topic: "t".to_owned(), ago_ms: 5, took_ms: 7 };
-        for line in [link, failover] {
+        for line in [
+            Report::Link {
+                state: LinkState::Failed,
+                cluster_id: String::new(),
+                groups_age: None,
+                topics_age: Some(ms(4)),
+                problem: "no".to_owned(),
+            },
+            Report::Mirror { topic: "t".to_owned(), partitions: 4 },
+            topic(ProblemKind::Taken),
+            topic(ProblemKind::Skipped),
+            topic(ProblemKind::Failed),
+            Report::Group { name: "g".to_owned(), problem: "denied".to_owned() },
+            Report::Partition(known),
+            Report::Partition(PartitionReport::unknown("t", 0, "no leader")),
+            Report::Failover { topic: "t".to_owned(), age: ms(5), downtime: ms(7) },
+        ] {
             assert_eq!(Report::parse(&line.to_string()), Some(line));
         }
-        let read = Report::parse(&Report::Partition(partition.clone()).to_string());
-        let words = "a b".to_owned();
-        assert_eq!(read, Some(Report::Partition(PartitionReport { words, ..partition })));
-        for bad in ["", "link", "link\tnew\t\t1\t", "partition\tt\tx", "group\tg"] {
+        let group = Report::Group { name: "a\tb\x1b".to_owned(), problem: "c\nd".to_owned() };
+        assert_eq!(group.to_string(), "group\ta b \tc d");
+        for bad in ["", "link", "link\tnew\t\t1\t", "partition\tt\tx", "future\tg"] {
             assert_eq!(Report::parse(bad), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn a_line_from_an_older_broker_is_read_but_confirms_nothing() {
+        let Some(Report::Partition(old)) = Report::parse("partition\tt\t0\t9\t9\t20\t5\t") else {
+            panic!("not a partition");
+        };
+        assert_eq!((old.end, old.confirmation_age), (Some(9), None));
+        assert!(old.problem.contains("upgrade"));
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::choice::Choice;
 use crate::epochs::epoch_above;
+use crate::report::{ProblemKind, TopicProblem};
 use keld_types::{LeaderEpoch, TopicId, TopicName};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// A topic of the source.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -85,20 +85,38 @@ pub enum Trouble {
     Gone,
     /// The topic here has more partitions than the source's.
     Larger,
+    /// The name with the link's prefix is not a valid topic name.
+    InvalidName,
 }
 
-impl fmt::Display for Trouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Taken => f.write_str("a topic of this cluster, which clients write to"),
-            Self::OtherLink(link) => write!(f, "a mirror by link {link}"),
-            Self::Recreated => f.write_str(
-                "deleted and created anew at the source; what is here is of the former one: delete it \
-                 to follow the new one, or fail it over",
+impl From<&Trouble> for TopicProblem {
+    fn from(trouble: &Trouble) -> Self {
+        let (kind, message) = match trouble {
+            Trouble::Taken => (ProblemKind::Taken, "a writable topic of this cluster".to_owned()),
+            Trouble::OtherLink(link) => (ProblemKind::Skipped, format!("a mirror of link {link}")),
+            Trouble::Recreated => (
+                ProblemKind::Failed,
+                "deleted and created anew at the source; delete the mirror to follow the new topic, \
+                 or fail it over to keep the old records"
+                    .to_owned(),
             ),
-            Self::Gone => f.write_str("deleted at the source; what is here stays"),
-            Self::Larger => f.write_str("has more partitions here than at the source"),
-        }
+            Trouble::Gone => (
+                ProblemKind::Failed,
+                "deleted at the source, or hidden from the link's user; delete the mirror, or fail \
+                 it over to keep its records"
+                    .to_owned(),
+            ),
+            Trouble::Larger => (
+                ProblemKind::Failed,
+                "has more partitions here than at the source; add partitions at the source".to_owned(),
+            ),
+            Trouble::InvalidName => (
+                ProblemKind::Failed,
+                "not a valid topic name with the link's prefix; exclude the topic or shorten the prefix"
+                    .to_owned(),
+            ),
+        };
+        Self { kind, message }
     }
 }
 
@@ -122,9 +140,10 @@ pub fn plan(
     let mut named = BTreeMap::new();
     for topic in source {
         let name = format!("{}{}", wanted.prefix, topic.name.as_str());
-        // With the prefix it may be too long.
         if let Ok(name) = name.parse::<TopicName>() {
             named.insert(name, topic);
+        } else if wanted.topics.has(topic.name.as_str()) {
+            plan.troubles.insert(TopicName::new(name), Trouble::InvalidName);
         }
     }
     for (name, topic) in &named {
@@ -167,14 +186,15 @@ fn follow(
     if held.source_id.is_some_and(|id| is_told && id != topic.id) {
         return Err(Trouble::Recreated);
     }
+    // Before the source id is recorded, so that a failback that cannot complete truncates nothing.
+    if held.partitions > topic.partitions {
+        return Err(Trouble::Larger);
+    }
     if held.epoch_min <= topic.leader_epoch || (held.source_id.is_none() && is_told) {
         // Above all that was written here until now, too: what comes later and is not the source's is
         // then known by its epoch.
         let next = LeaderEpoch::new(held.leader_epoch.get().saturating_add(1));
         return Ok(Some(Step::Raise { id: topic.id, epoch: epoch.max(next) }));
-    }
-    if held.partitions > topic.partitions {
-        return Err(Trouble::Larger);
     }
     let grows = held.partitions < topic.partitions;
     Ok(grows.then_some(Step::Grow { partitions: topic.partitions }))
@@ -233,6 +253,8 @@ mod tests {
         assert_eq!(outcome("", &[source("orders", 1, 1, 5)], &here), ["orders: Larger"]);
         assert_eq!(outcome("", &[source("orders", 2, 2, 5)], &here), ["orders: Recreated"]);
         assert_eq!(outcome("", &[], &here), ["orders: Gone"]);
+        let long = outcome(&"w".repeat(249), &[source("oil", 3, 1, 0)], &[]);
+        assert!(matches!(&long[..], [only] if only.ends_with("oil: InvalidName")), "{long:?}");
         let failed_over = [source("orders", 1, 2, 1_000_001)];
         assert_eq!(outcome("", &failed_over, &here), ["orders: raise to 2 million"]);
         let new = [source("orders", 1, 2, 5), source("pay", 2, 1, 0), source("oil", 3, 1, 0)];

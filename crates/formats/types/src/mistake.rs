@@ -40,6 +40,14 @@ pub enum Mistake {
     AbortedUntold,
     /// The end of a transaction is given up where a partition does not take it at once.
     MarkerGivenUp,
+    /// A link trusts the source leader's end offset without asking the other source brokers.
+    SourceLeaderTrusted,
+    /// A link confirms a topic that has more partitions at the source than in the mirror.
+    AddedPartitionsIgnored,
+    /// A link's status omits the partitions that no broker is fetching.
+    UnfollowedPartitionsSkipped,
+    /// A link reports unknown lag as zero.
+    UnknownLagIsZero,
 }
 
 #[cfg(debug_assertions)]

@@ -1,24 +1,29 @@
-//! Links to other clusters (`docs/design/links.md`): for each that the metadata names, this node fills
-//! the mirrors it leads, carries the offsets of the groups it coordinates, and one node looks after
-//! topics.
+//! Cluster links (`docs/design/links.md`). For each link, this broker fetches the mirror partitions
+//! that it leads and syncs the offsets of the groups that it coordinates. One broker also syncs topics
+//! and ACLs.
 //!
-//! What a link and a mirror are stands in options of the metadata, so that all nodes hear of a change in
-//! the order in which it was made, and before they may lead by it.
+//! Links and mirrors are options in the cluster metadata, so every broker sees changes in the same
+//! order, and before it can lead a partition that they affect.
 
+mod confirm;
 mod digest;
 mod fetcher;
+mod followed;
 mod groups;
+mod history;
 mod link;
+mod reporting;
 mod rights;
 mod run;
+mod settings;
 mod shared;
 mod source;
 mod topics;
 
-pub(crate) use link::{FailoverFigures, MirrorFigures};
+pub(crate) use reporting::{FailoverStats, MirrorStats};
 
 use crate::brokers::Brokers;
-use crate::controller::{ControllerClient, NewTopics};
+use crate::controller::{ControllerClient, NewTopics, OFFSETS_TOPIC};
 use crate::coordination::Groups;
 use crate::facts::Facts;
 use crate::replicas::partitions::PartitionTable;
@@ -37,7 +42,7 @@ use std::time::Duration;
 /// Between two tries to end what a source left open.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The links of a node.
+/// The cluster links of one broker.
 #[derive(Debug)]
 pub(crate) struct Links {
     shared: Arc<Shared>,
@@ -47,17 +52,17 @@ pub(crate) struct Links {
 #[derive(Debug, Default)]
 struct State {
     links: BTreeMap<String, Arc<Link>>,
-    /// Topics that became ones of this cluster since this process runs, by link and name.
+    /// Topics that were promoted or failed over since this process started, by link and name.
     failovers: BTreeMap<(String, TopicName), Failover>,
 }
 
-/// How a topic was taken from its source.
+/// The promotion or failover of one topic.
 #[derive(Clone, Copy, Debug)]
 struct Failover {
-    /// Since when clients may write.
+    /// When the topic became writable.
     at: Monotonic,
-    /// How long before that the source was last heard of.
-    took: Duration,
+    /// The time from the source's last response until `at`.
+    downtime: Duration,
 }
 
 impl Links {
@@ -78,12 +83,12 @@ impl Links {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Follows the metadata: links and mirrors that came, changed or went.
+    /// Applies a metadata change: starts, stops and wakes links.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         let LoadedDelta { before, after, delta } = loaded;
         let mut state = self.state();
         if delta.changed_configs.contains(&ConfigResource::broker_default()) {
-            self.take_links(&mut state, after);
+            self.restart_changed_links(&mut state, after);
         }
         let mut own = BTreeSet::new();
         for resource in &delta.changed_configs {
@@ -108,6 +113,10 @@ impl Links {
         if !state.links.is_empty() && concerns_mirrors(loaded) {
             state.links.values().for_each(|link| link.changed.notify_one());
         }
+        if moves_coordinators(loaded) {
+            let now = self.shared.facts.env.clock.monotonic();
+            state.links.values().for_each(|link| link.coordinators_changed(now));
+        }
         drop(state);
         let former = delta.changed_partitions.iter().filter_map(|changed| {
             let topic = after.topic_by_id(changed.topic_id)?;
@@ -121,12 +130,12 @@ impl Links {
     fn note_failover(&self, state: &mut State, link: String, name: &TopicName) {
         let now = self.shared.facts.env.clock.monotonic();
         let silence = state.links.get(&link).and_then(|link| link.silence(name, now));
-        if let Some(took) = silence {
-            state.failovers.insert((link, name.clone()), Failover { at: now, took });
+        if let Some(downtime) = silence {
+            state.failovers.insert((link, name.clone()), Failover { at: now, downtime });
         }
     }
 
-    fn take_links(&self, state: &mut State, image: &ClusterImage) {
+    fn restart_changed_links(&self, state: &mut State, image: &ClusterImage) {
         let facts = &self.shared.facts;
         let options = image.config(&ConfigResource::broker_default());
         let mut wanted = options.map(|options| links_of(options)).unwrap_or_default();
@@ -149,11 +158,11 @@ impl Links {
             let config = match LinkConfig::new(&options) {
                 Ok(config) => config,
                 Err(error) => {
-                    tracing::warn!(link = name, %error, "this version does not understand the link");
+                    tracing::warn!(link = name, %error, "invalid link options; the link is not started");
                     continue;
                 }
             };
-            let link = Arc::new(Link::new(&name, config, facts.stop_token()));
+            let link = Arc::new(Link::new(&facts.env, &name, config, facts.stop_token()));
             let task = run::run(Arc::clone(&self.shared), Arc::clone(&link));
             facts.env.spawn.spawn("link", Box::pin(task));
             state.links.insert(name, link);
@@ -177,22 +186,28 @@ impl Links {
         }
     }
 
-    /// What this node knows of a link; `None` if there is none.
+    /// This broker's report on `link`; `None` if there is no such link.
     pub(crate) fn report(&self, link: &str) -> Option<Vec<Report>> {
+        let found = self.state().links.get(link).cloned()?;
+        let mut report = reporting::report(&self.shared, &found);
         let now = self.shared.facts.env.clock.monotonic();
         let state = self.state();
-        let mut report = state.links.get(link)?.report(now);
-        let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         let own = state.failovers.iter().filter(|((name, _), _)| name == link);
         report.extend(own.map(|((_, topic), failover)| Report::Failover {
             topic: topic.to_string(),
-            ago_ms: ms(now.saturating_sub(failover.at)),
-            took_ms: ms(failover.took),
+            age: now.saturating_sub(failover.at),
+            downtime: failover.downtime,
         }));
         Some(report)
     }
 
-    /// What this node's replica of a partition adds up to; nothing where it has none.
+    /// Compares the partitions of `topic` that this broker leads with the source of `link`.
+    pub(crate) async fn history(&self, link: &str, topic: &TopicName) -> Vec<String> {
+        let Some(link) = self.state().links.get(link).cloned() else { return Vec::new() };
+        history::of_topic(&self.shared, &link, topic).await
+    }
+
+    /// The digest of this broker's replica of a partition; empty if it has no replica.
     pub(crate) async fn digest(&self, query: DigestQuery) -> Vec<String> {
         let TopicPartition { topic, partition } = &query.partition;
         let Some(held) = self.shared.partitions.partition(topic.as_str(), *partition) else {
@@ -203,26 +218,38 @@ impl Links {
         digest.map_or_else(Vec::new, |digest| digest.lines())
     }
 
-    /// Topics that were taken from their sources since this process runs.
-    pub(crate) fn failovers(&self) -> Vec<FailoverFigures> {
+    /// The topics that were promoted or failed over since this process started.
+    pub(crate) fn failover_stats(&self) -> Vec<FailoverStats> {
         let state = self.state();
-        let failovers = state.failovers.iter().map(|((link, topic), failover)| FailoverFigures {
+        let failovers = state.failovers.iter().map(|((link, topic), failover)| FailoverStats {
             link: link.clone(),
             topic: topic.to_string(),
-            took: failover.took,
+            downtime: failover.downtime,
         });
         failovers.collect()
     }
 
-    /// The mirrors that this node leads, by topic.
-    pub(crate) fn figures(&self) -> Vec<MirrorFigures> {
-        let now = self.shared.facts.env.clock.monotonic();
-        let links: Vec<_> = self.state().links.values().cloned().collect();
-        links.iter().flat_map(|link| link.figures(now)).collect()
+    /// The lag of the mirror partitions that this broker reports, by topic.
+    pub(crate) fn mirror_stats(&self) -> Vec<MirrorStats> {
+        let links = self.state().links.clone();
+        reporting::mirror_stats(&self.shared, &links)
     }
 }
 
-/// Whether mirrors came, went or moved, or other nodes may have to look after them.
+/// Whether a partition of `__consumer_offsets` has a new leader epoch.
+fn moves_coordinators(loaded: &LoadedDelta) -> bool {
+    let LoadedDelta { before, after, delta } = loaded;
+    let Some(offsets) = after.topic(&TopicName::new(OFFSETS_TOPIC)) else { return false };
+    let mut changed = delta.changed_partitions.iter().filter(|it| it.topic_id == offsets.id);
+    changed.any(|changed| {
+        let epoch = |image: &ClusterImage| {
+            image.partition_of(&offsets.name, changed.partition).map(|it| it.leader_epoch)
+        };
+        epoch(before) != epoch(after)
+    })
+}
+
+/// Whether a mirror was created, removed or moved, or another broker may now manage topics.
 fn concerns_mirrors(loaded: &LoadedDelta) -> bool {
     let LoadedDelta { before, after, delta } = loaded;
     let is_mirror = |image: &ClusterImage, topic: &ConfigResource| {

@@ -9,7 +9,7 @@ mod plain;
 mod quotas;
 
 use crate::answered::{ApiLabel, PerApi, Times};
-use crate::links::{FailoverFigures, MirrorFigures};
+use crate::links::{FailoverStats, MirrorStats};
 use crate::quotas::QuotaFigure;
 use crate::replicas::cleaner::CleanerMetrics;
 use crate::replicas::throttles::ThrottleFigures;
@@ -85,8 +85,8 @@ pub(crate) struct Snapshot {
     /// Transactional ids that are coordinated here, by the state of their transaction.
     pub(crate) transactions: BTreeMap<&'static str, usize>,
     /// Mirrors whose partitions are led here.
-    pub(crate) mirrors: Vec<MirrorFigures>,
-    pub(crate) failovers: Vec<FailoverFigures>,
+    pub(crate) mirrors: Vec<MirrorStats>,
+    pub(crate) failovers: Vec<FailoverStats>,
     /// Of each place of the audit log: events told, and those that it lacks.
     pub(crate) audit: Vec<(&'static str, u64, u64)>,
     /// Those who are nearest to their quotas.

@@ -242,8 +242,8 @@ impl Node {
             throttles: self.throttles.figures(self.facts.env.clock.monotonic()),
             groups,
             transactions,
-            mirrors: self.links.figures(),
-            failovers: self.links.failovers(),
+            mirrors: self.links.mirror_stats(),
+            failovers: self.links.failover_stats(),
             quotas: self.dispatch.quotas.figures(),
             audit: self.audit().iter().flat_map(|audit| audit.counts()).collect(),
             ..Snapshot::default()

@@ -7,9 +7,15 @@ import { badge, button, dialog, table, title, to } from './parts.js';
 
 const state = (row) => badge({ active: 'good', paused: 'quiet' }[row.state] ?? 'critical', row.state);
 
+const missing = (records) => (records === null ? 'unknown' : counted(records, 'record'));
+
 /** What is known of the source is as old as its last answer. */
 const loss = ({ source, topics, behind_records: records, behind_s: seconds }) => {
   if (topics.length === 0) return `Nothing comes from ${source} now.`;
+  if (records === null) {
+    const age = seconds === null ? '' : ` Records older than ${duration(seconds)} are here.`;
+    return `It is not known how many records would be lost if ${source} failed now.${age}`;
+  }
   const later = seconds === null ? 'it has not answered yet' : `this cluster is ${duration(seconds)} behind it`;
   return `If ${source} were lost now, ${counted(records, 'record')} that it has told of would be lost; ${later}.`;
 };
@@ -32,7 +38,7 @@ export const links = () => {
           { name: 'State', of: state },
           { name: 'Source', of: (row) => row.source },
           { name: 'Topics', number: true, of: (row) => count(row.topics) },
-          { name: 'Lost now', number: true, of: (row) => counted(row.behind_records, 'record') },
+          { name: 'Lost now', number: true, of: (row) => missing(row.behind_records) },
           { name: 'Behind', number: true, of: (row) => duration(row.behind_s) },
           { name: '', of: (row) => row.what },
         ],
@@ -50,7 +56,7 @@ export const link = (visit) => {
   const act = async (at, heading, text) => {
     const columns = [
       { name: 'Topic', main: true, of: (row) => row.topic },
-      { name: 'Missing', number: true, of: (row) => counted(row.missing_records, 'record') },
+      { name: 'Missing', number: true, of: (row) => missing(row.missing_records) },
       { name: 'Behind', number: true, of: (row) => duration(row.missing_s) },
     ];
     const would = await post(`links/${at}`, { link: name, dry_run: true, limit: 1000 }).then(

@@ -1,12 +1,15 @@
-//! One task for each broker of the source that leads something this node mirrors: asks it for what is
-//! new, one request at a time, and takes what comes.
+//! The fetcher task of a link. There is one for each source broker that leads a partition mirrored
+//! here, with one request in flight.
 
-use super::link::{Link, Next, Wish};
+use super::followed::PartitionFetch;
+use super::history;
+use super::link::{Link, NextFetch};
 use super::shared::Shared;
-use super::source::{Place, Source};
+use super::source::{self, FetchPosition};
 use crate::replicas::fetchers::session::{self, Session};
+use futures_util::stream::{self, StreamExt};
 use keld_client::{Client, OffsetSpec};
-use keld_env::Monotonic;
+use keld_links::History;
 use keld_log::EpochEndOffset;
 use keld_replication::{Fetched, Partition, PartitionError, Truncated};
 use keld_types::{
@@ -17,126 +20,171 @@ use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Runs until nothing of its broker is mirrored here, or the link ends.
-pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source, leader: BrokerId) {
-    let client = source.client().separate();
-    let session = Session::default();
-    let mut task = Task { shared, link, source, client, leader, session };
-    let mut assigned = task.link.assigned.subscribe();
-    let clock = Arc::clone(&task.shared.facts.env.clock);
-    loop {
-        assigned.borrow_and_update();
-        let wishes = match task.link.next(leader, clock.monotonic()) {
-            Next::Ask(wishes) => wishes,
-            Next::Wait(until) => {
-                tokio::select! {
+/// Runs until source broker `leader` leads nothing that is mirrored here, or the link ends.
+pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, leader: BrokerId) {
+    let client = link.source.client().separate();
+    let (stop, mut assigned) = (link.stop.clone(), link.assigned.subscribe());
+    let clock = Arc::clone(&shared.facts.env.clock);
+    let mut fetcher = Fetcher { shared, link, client, leader, session: Session::default() };
+    let fetching = async {
+        loop {
+            assigned.borrow_and_update();
+            match fetcher.link.next_fetch(leader, clock.monotonic()) {
+                NextFetch::Fetch(fetches) => fetcher.fetch(fetches).await,
+                NextFetch::Wait(until) => tokio::select! {
                     biased;
-                    () = task.link.stop.cancelled() => return,
                     _ = assigned.changed() => {}
                     () = clock.sleep_until(until) => {}
-                }
-                continue;
+                },
+                NextFetch::End => return,
             }
-            Next::End => return,
-        };
-        let stop = task.link.stop.clone();
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => return,
-            () = task.ask(wishes) => {}
         }
-    }
+    };
+    stop.run_until_cancelled(fetching).await;
 }
 
-struct Task {
+struct Fetcher {
     shared: Arc<Shared>,
     link: Arc<Link>,
-    source: Source,
     client: Client,
     leader: BrokerId,
-    /// What its broker was told: the topics that have nothing new cost nobody anything.
-    session: Session<TopicPartition, Place>,
+    /// An incremental fetch session, so that idle partitions cost nothing.
+    session: Session<TopicPartition, FetchPosition>,
 }
 
-impl Task {
-    async fn ask(&mut self, wishes: Vec<Wish>) {
-        let clock = Arc::clone(&self.shared.facts.env.clock);
-        let asked_at = clock.monotonic();
-        let mut asked: BTreeMap<TopicPartition, Wish> =
-            wishes.into_iter().map(|wish| (wish.at_source(), wish)).collect();
-        let places = asked.iter().map(|(at, wish)| {
-            let place = Place { leader_epoch: wish.leader_epoch, position: wish.position };
-            (at.clone(), place)
+impl Fetcher {
+    async fn fetch(&mut self, fetches: Vec<PartitionFetch>) {
+        let (unchecked, mut fetches): (Vec<_>, Vec<_>) =
+            fetches.into_iter().partition(|fetch| fetch.needs_history_check);
+        fetches.extend(self.check_histories(unchecked).await);
+        if fetches.is_empty() {
+            return;
+        }
+        let mut asked: BTreeMap<TopicPartition, PartitionFetch> =
+            fetches.into_iter().map(|fetch| (fetch.at_source(), fetch)).collect();
+        let positions = asked.iter().map(|(name, fetch)| {
+            let position = FetchPosition { leader_epoch: fetch.leader.epoch, own: fetch.position };
+            (name.clone(), position)
         });
-        let told = self.session.next(&places.collect());
-        let response = match Source::fetch(&self.client, self.leader, &told).await {
+        let request = self.session.next(&positions.collect());
+        let response = match source::fetch(&self.client, self.leader, &request).await {
             Ok(response) => response,
             Err(error) => {
                 self.session.restart();
-                return self.delay_all(&asked, error.to_string());
+                return self.fail_all(asked.values(), &error.to_string());
             }
         };
         if !self.session.take(response.error_code, response.session_id) {
             if !session::is_lost(response.error_code) {
-                self.delay_all(&asked, response.error_code.to_string());
+                return self.fail_all(asked.values(), &response.error_code.to_string());
+            }
+            // The broker may have restarted, with another log.
+            for fetch in asked.values() {
+                self.link.with(&fetch.partition, |followed| followed.disconnected());
             }
             return;
         }
         for topic in response.responses {
             let name = TopicName::new(&*topic.topic);
             for data in topic.partitions {
-                let at =
-                    TopicPartition::new(name.clone(), PartitionIndex::new(data.partition_index));
-                if let Some(wish) = asked.remove(&at) {
-                    self.take(wish, data, asked_at).await;
+                let index = PartitionIndex::new(data.partition_index);
+                if let Some(fetch) = asked.remove(&TopicPartition::new(name.clone(), index)) {
+                    self.handle(fetch, data).await;
                 }
             }
         }
-        let unchanged = asked.values().map(|wish| &*wish.partition);
-        if !self.link.unchanged(unchanged, (asked_at, clock.monotonic())) {
-            // One that is followed anew has to be told of again.
-            self.session.restart();
+        // The response omits unchanged partitions. A new leadership here needs their offsets again.
+        let now = self.shared.facts.env.clock.monotonic();
+        for fetch in asked.values() {
+            let unchanged =
+                self.link.with(&fetch.partition, |it| it.fetched(&fetch.leader, None, 0, now));
+            if unchanged == Some(false) {
+                self.session.restart();
+            }
         }
     }
 
-    /// Nobody answered: another broker may lead by now.
-    fn delay_all(&self, wishes: &BTreeMap<TopicPartition, Wish>, words: String) {
-        let now = self.shared.facts.env.clock.monotonic();
-        let news =
-            wishes.values().filter(|wish| self.link.delay(&wish.partition, now, &words)).count();
-        if news > 0 {
+    /// Returns the partitions whose logs have the source's history; the others back off.
+    async fn check_histories(&self, fetches: Vec<PartitionFetch>) -> Vec<PartitionFetch> {
+        let (env, client) = (&self.shared.facts.env, &self.client);
+        let checks = stream::iter(fetches.clone()).map(|fetch| async move {
+            history::compare(env, client, &fetch.partition, &fetch.leader).await
+        });
+        let mut checks = checks.buffered(history::CONCURRENCY);
+        let (mut fetches, mut passed) = (fetches.into_iter(), Vec::new());
+        while let Some((verdict, fetch)) = checks.next().await.zip(fetches.next()) {
+            match verdict {
+                Ok(History::Shared | History::Compatible | History::Disjoint) => {
+                    self.link.with(&fetch.partition, |it| it.history_checked(&fetch.leader));
+                    passed.push(fetch);
+                }
+                Ok(History::Conflict(reason)) => {
+                    let advice = "fail the topic over to keep its records, or delete it to mirror \
+                                  the source's";
+                    self.fail(&fetch, &format!("{reason}; {advice}"));
+                }
+                Ok(History::Unknown(reason)) => {
+                    self.fail(&fetch, &reason);
+                    self.link.changed.notify_one();
+                }
+                Err(error) => {
+                    self.fail_all(
+                        [&fetch].into_iter().chain(fetches.as_slice()),
+                        &error.to_string(),
+                    );
+                    break;
+                }
+            }
+        }
+        passed
+    }
+
+    /// Backs off after the source broker failed to answer. Another broker may lead by now.
+    fn fail_all<'a>(&self, fetches: impl Iterator<Item = &'a PartitionFetch>, reason: &str) {
+        let partitions = fetches.filter(|fetch| self.back_off(fetch, reason)).count();
+        if partitions > 0 {
             let (link, broker) = (&self.link.name, self.leader);
-            tracing::info!(%link, %broker, partitions = news, reason = words, "not followed");
+            tracing::info!(%link, %broker, partitions, reason, "cannot fetch from the source");
         }
         self.link.changed.notify_one();
     }
 
-    async fn take(&self, wish: Wish, data: PartitionData, asked_at: Monotonic) {
+    fn fail(&self, fetch: &PartitionFetch, reason: &str) {
+        if self.back_off(fetch, reason) {
+            let (link, partition) = (&self.link.name, fetch.partition.topic_partition());
+            tracing::info!(%link, %partition, reason, "cannot fetch from the source");
+        }
+    }
+
+    /// Returns whether `reason` is new for the partition.
+    fn back_off(&self, fetch: &PartitionFetch, reason: &str) -> bool {
+        let now = self.shared.facts.env.clock.monotonic();
+        self.link.with(&fetch.partition, |followed| followed.failed(reason, now)).unwrap_or(false)
+    }
+
+    async fn handle(&self, fetch: PartitionFetch, data: PartitionData) {
         match data.error_code {
             ErrorCode::NONE if data.diverging_epoch.epoch >= 0 => {
                 let diverging = EpochEndOffset {
                     leader_epoch: LeaderEpoch::new(data.diverging_epoch.epoch),
                     end_offset: Offset::new(data.diverging_epoch.end_offset),
                 };
-                let (partition, asked) = (Arc::clone(&wish.partition), wish.position);
-                let work = move || partition.truncate_mirror(&asked, diverging);
-                let cut = self.shared.facts.env.block("cut a mirror", work).await;
-                self.was_cut(&wish, cut, "the source's history is another from there on");
+                let (partition, asked) = (Arc::clone(&fetch.partition), fetch.position);
+                let truncate = move || partition.truncate_mirror(&asked, diverging);
+                self.truncate(&fetch, truncate, "the source does not have them").await;
             }
-            ErrorCode::NONE => self.append(&wish, data, asked_at),
-            ErrorCode::OFFSET_OUT_OF_RANGE => self.find_place(&wish).await,
-            ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-                let words = format!("the link's user may not read {} at the source", wish.source);
-                self.delay(&wish, &words);
-            }
+            ErrorCode::NONE => self.append(&fetch, data),
+            ErrorCode::OFFSET_OUT_OF_RANGE => self.handle_out_of_range(&fetch).await,
             code => {
-                self.delay(&wish, &format!("the source says {code}"));
-                self.link.changed.notify_one();
+                self.fail(&fetch, &source::refusal(code, &fetch.leader.topic));
+                if code != ErrorCode::TOPIC_AUTHORIZATION_FAILED {
+                    self.link.changed.notify_one();
+                }
             }
         }
     }
 
-    fn append(&self, wish: &Wish, data: PartitionData, asked_at: Monotonic) {
+    fn append(&self, fetch: &PartitionFetch, data: PartitionData) {
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
         let bytes = records.len();
         let fetched = Fetched {
@@ -145,97 +193,84 @@ impl Task {
             log_start: Offset::new(data.log_start_offset),
         };
         let now = self.shared.facts.env.clock.monotonic();
-        match wish.partition.append_mirrored(&wish.position, &fetched) {
-            Ok(Some(end)) => {
-                let ends = (fetched.high_watermark, end);
-                self.link.answered(&wish.partition, (asked_at, now), ends, bytes);
+        match fetch.partition.append_mirrored(&fetch.position, &fetched) {
+            Ok(Some(_)) => {
+                self.link.with(&fetch.partition, |followed| {
+                    followed.fetched(&fetch.leader, Some(fetched.high_watermark), bytes, now)
+                });
             }
-            Ok(None) if wish.partition.mirror_position() == Some(wish.position) => {
-                self.delay(wish, "it may not be led here now");
+            Ok(None) if fetch.partition.mirror_position() == Some(fetch.position) => {
+                self.fail(fetch, "this broker cannot act as the leader right now");
             }
-            // Another leader was faster.
+            // The log or the leadership changed while the request was in flight.
             Ok(None) => {}
-            Err(error) => self.refused(wish, &error),
+            Err(error) => self.fail(fetch, &error.to_string()),
         }
     }
 
-    fn refused(&self, wish: &Wish, error: &PartitionError) {
-        self.delay(wish, &error.to_string());
-    }
-
-    fn delay(&self, wish: &Wish, reason: &str) {
-        let now = self.shared.facts.env.clock.monotonic();
-        if self.link.delay(&wish.partition, now, reason) {
-            let (link, partition) = (&self.link.name, wish.partition.topic_partition());
-            tracing::info!(%link, %partition, reason, "not followed");
-        }
-    }
-
-    /// The source has nothing at the end of the mirror, and does not say that histories part.
-    async fn find_place(&self, wish: &Wish) {
-        let index = wish.partition.topic_partition().partition;
-        let at = TopicPartition::new(wish.source.clone(), index);
-        let mut ends = [Offset::ZERO; 2];
-        for (end, spec) in ends.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
-            let wanted = BTreeMap::from([(at.clone(), spec)]);
-            let listed = self.source.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted);
-            match listed.await.map(|mut listed| listed.remove(&at)) {
-                Ok(Some(Ok(found))) => *end = found.offset,
-                Ok(Some(Err(error))) => {
-                    return self.delay(wish, &error.to_string());
-                }
-                Ok(None) => return,
-                Err(error) => return self.delay(wish, &error.to_string()),
+    /// The source has nothing at the mirror's end offset, and reports no diverging epoch.
+    async fn handle_out_of_range(&self, fetch: &PartitionFetch) {
+        let name = fetch.at_source();
+        let mut range = [Offset::ZERO; 2];
+        for (bound, spec) in range.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
+            let query = BTreeMap::from([(name.clone(), spec)]);
+            let listed =
+                self.link.source.admin.list_offsets(&query, IsolationLevel::ReadUncommitted);
+            match listed.await.map(|mut listed| listed.remove(&name)) {
+                Ok(Some(Ok(found))) => *bound = found.offset,
+                Ok(Some(Err(error))) => return self.fail(fetch, &error.to_string()),
+                Ok(None) => return self.fail(fetch, "the source lists no offsets"),
+                Err(error) => return self.fail(fetch, &error.to_string()),
             }
         }
-        let [start, end] = ends;
-        let position = wish.position;
+        let ([start, end], position) = (range, fetch.position);
         if start > position.fetch_offset {
-            let partition = Arc::clone(&wish.partition);
-            let work = move || partition.restart_mirror(&position, start);
-            let cut = self.shared.facts.env.block("begin a mirror", work).await;
-            let words =
-                format!("the source deleted its records up to {start} before they were read");
-            self.was_cut(wish, cut, &words);
-            return;
+            let partition = Arc::clone(&fetch.partition);
+            let restart = move || partition.restart_mirror(&position, start);
+            let why = format!("the source deleted its records below {start} before they were read");
+            return self.truncate(fetch, restart, &why).await;
         }
-        let words = format!(
-            "the source has records {start} to {end}, this mirror ends at {}, and the source does not \
-             know its history: nothing is cut; fail the topic over, or delete it to begin anew",
+        let reason = format!(
+            "the source has offsets {start} to {end} and does not know the epoch of this mirror, \
+             which ends at {}; fail the topic over to keep its records, or delete it to mirror the \
+             source's",
             position.fetch_offset
         );
-        self.delay(wish, &words);
+        self.fail(fetch, &reason);
     }
 
-    fn was_cut(
+    /// Runs a truncation or restart of the log, and reports what was lost and `why`.
+    async fn truncate(
         &self,
-        wish: &Wish,
-        cut: Option<Result<Option<Truncated>, PartitionError>>,
+        fetch: &PartitionFetch,
+        work: impl FnOnce() -> Result<Option<Truncated>, PartitionError> + Send + 'static,
         why: &str,
     ) {
-        let position = wish.position;
-        match cut {
-            Some(Ok(Some(cut))) if cut.log_end < position.fetch_offset => {
+        self.link.with(&fetch.partition, |followed| followed.diverged());
+        let position = fetch.position;
+        let loss = match self.shared.facts.env.block("truncate a mirror", work).await {
+            Some(Ok(Some(truncated))) if truncated.log_end < position.fetch_offset => {
                 let last = position.fetch_offset + -1;
-                let words = format!("records {} to {last} were cut: {why}", cut.log_end);
-                self.link.lost(&wish.partition, words);
+                format!("offsets {} to {last} were truncated: {why}", truncated.log_end)
             }
-            // A new mirror of a topic whose first records are gone has lost nothing.
+            // A new mirror of a topic whose first records have expired loses nothing.
             Some(Ok(Some(_))) if position.fetch_offset > position.log_start => {
-                self.link.lost(&wish.partition, format!("{why}: the mirror begins anew"));
+                format!("{why}, so the mirror restarted there")
             }
-            Some(Ok(_)) => {}
-            Some(Err(error)) => self.refused(wish, &error),
-            None => {}
-        }
+            Some(Err(error)) => return self.fail(fetch, &error.to_string()),
+            Some(Ok(_)) | None => return,
+        };
+        let (link, partition) = (&self.link.name, fetch.partition.topic_partition());
+        tracing::warn!(%link, %partition, "{loss}");
+        self.link.with(&fetch.partition, |followed| followed.lost(loss));
     }
 }
 
-/// Prepares partitions to be filled. Blocks.
+/// Prepares partitions for their first fetch. Blocks.
 pub(super) fn prepare(partitions: &[Arc<Partition>]) {
     for partition in partitions {
         if let Err(error) = partition.begin_mirroring() {
-            tracing::warn!(partition = %partition.topic_partition(), %error, "not ready as a mirror");
+            tracing::warn!(partition = %partition.topic_partition(), %error, "cannot prepare the mirror");
         }
     }
 }

@@ -1,35 +1,32 @@
-//! One link as this node has it: its options, what it follows, and how that goes.
+//! One link on this broker: its configuration, its state, and the mirror partitions that it fetches.
 
+use super::followed::{FetchTarget, Followed, PartitionFetch};
+use super::source::Source;
 use keld_config::LinkConfig;
-use keld_env::Monotonic;
-use keld_links::{LinkState, PartitionReport, Progress, Report};
-use keld_replication::{MirrorPosition, Partition};
-use keld_types::{BrokerId, GroupId, LeaderEpoch, Offset, TopicName, TopicPartition};
+use keld_env::{Env, Monotonic};
+use keld_links::{LinkState, Marks, PartitionReport, Report, SourceLeader, TopicProblem};
+use keld_replication::Partition;
+use keld_types::{BrokerId, GroupId, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-/// How long a partition rests after its first failure, and twice as long after each that follows.
-const BACKOFF_FIRST: Duration = Duration::from_millis(50);
-/// The longest rest.
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// Why a mirror is not followed that has records which are not its source's.
-const WRITTEN_HERE: &str = "clients wrote to it while a broker led it that knows no mirrors, such as \
-                            Apache Kafka's: fail it over to keep what they wrote; a failback after that \
-                            cuts it";
+/// Topics that are not mirrored, or not completely, by their names in this cluster.
+pub(super) type TopicProblems = BTreeMap<TopicName, TopicProblem>;
 
-/// See the module.
+/// The state that a link's tasks share. A change of the link's options replaces it.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) name: Arc<str>,
     pub(super) config: LinkConfig,
-    /// Cancelled when the link is changed, deleted, or the node stops.
+    pub(super) source: Source,
+    /// Cancelled when the link is changed or deleted, or the node stops.
     pub(super) stop: CancellationToken,
-    /// Something changed here or at the source: topics and leaders are to be looked at again.
+    /// Wakes the main task to refresh the source's metadata.
     pub(super) changed: Notify,
-    /// Grows when partitions are assigned anew.
+    /// Incremented when a partition gets another source leader.
     pub(super) assigned: watch::Sender<u64>,
     state: Mutex<State>,
 }
@@ -38,123 +35,54 @@ pub(super) struct Link {
 struct State {
     state: LinkState,
     cluster_id: String,
-    /// What is wrong with the whole link.
-    words: String,
-    /// Why rights are not carried along, or not all.
-    rights: String,
-    /// When all committed offsets that are this node's to carry were here.
+    /// Why the link has failed.
+    problem: String,
+    /// Why not all ACLs are synced.
+    acl_problem: String,
+    /// When the last complete sync of group offsets began.
     groups_at: Option<Monotonic>,
+    /// When a partition of `__consumer_offsets` last changed. An earlier sync may have missed groups.
+    coordinators_changed: Monotonic,
     /// Groups whose offsets the last sync could not copy, with the reason.
     group_problems: BTreeMap<GroupId, String>,
-    /// Topics that are not followed, if this node looks after topics.
-    troubles: BTreeMap<TopicName, String>,
+    /// When the last complete sync of topics and their settings began, if this broker manages topics.
+    topics_at: Option<Monotonic>,
+    topic_problems: TopicProblems,
+    /// The mirror partitions that this broker led at the last metadata refresh.
     partitions: BTreeMap<TopicPartition, Followed>,
-    /// Brokers of the source that are asked by a task.
-    asked: BTreeSet<BrokerId>,
+    /// The source brokers that have a fetcher task.
+    fetchers: BTreeSet<BrokerId>,
 }
 
-/// A partition that this node leads and fills from the source.
-#[derive(Debug)]
-struct Followed {
-    partition: Arc<Partition>,
-    target: Target,
-    progress: Progress,
-    bytes: u64,
-    words: String,
-    /// Not asked for before.
-    until: Monotonic,
-    failures: u32,
-}
-
-/// Where a partition's records are.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Target {
-    /// The source's name of the topic.
-    pub(super) topic: TopicName,
-    /// Who leads it there.
-    pub(super) leader: BrokerId,
-    /// In which epoch: one who only follows by now would answer too, and say less than there is.
-    pub(super) leader_epoch: LeaderEpoch,
-    /// No batch of the source has such an epoch.
-    pub(super) epoch_min: LeaderEpoch,
-}
-
-/// A partition that is to be asked for now.
-#[derive(Clone, Debug)]
-pub(super) struct Wish {
-    pub(super) partition: Arc<Partition>,
-    pub(super) source: TopicName,
-    pub(super) leader_epoch: LeaderEpoch,
-    pub(super) position: MirrorPosition,
-}
-
-impl Wish {
-    /// Its partition by the name that the source has for it.
-    pub(super) fn at_source(&self) -> TopicPartition {
-        TopicPartition::new(self.source.clone(), self.partition.topic_partition().partition)
-    }
-}
-
-/// What a fetcher does next.
-pub(super) enum Next {
-    /// Asks for these.
-    Ask(Vec<Wish>),
-    /// Waits, for so long at most.
+/// A fetcher's next action.
+pub(super) enum NextFetch {
+    /// Fetch these partitions.
+    Fetch(Vec<PartitionFetch>),
+    /// All partitions are backing off until this time.
     Wait(Monotonic),
-    /// Nothing is led by its broker any more.
+    /// The source broker leads no mirrored partition any more.
     End,
 }
 
-/// A partition's part in the metrics.
-#[derive(Clone, Debug)]
-pub(crate) struct MirrorFigures {
-    pub(crate) link: Arc<str>,
-    pub(crate) topic: String,
-    pub(crate) records: i64,
-    /// `None` while nobody knows.
-    pub(crate) time: Option<Duration>,
-    pub(crate) bytes: u64,
-}
-
-/// A failover's part in the metrics.
-#[derive(Clone, Debug)]
-pub(crate) struct FailoverFigures {
-    pub(crate) link: String,
-    pub(crate) topic: String,
-    pub(crate) took: Duration,
-}
-
-impl Followed {
-    /// The source answered at the second time what it was asked at the first.
-    fn answered(
-        &mut self,
-        (asked, now): (Monotonic, Monotonic),
-        (source_end, own_end): (Offset, Offset),
-    ) {
-        self.progress.answered(asked, now, source_end, own_end);
-        if self.failures > 0 {
-            self.failures = 0;
-            self.words.clear();
-        }
-    }
-}
-
 impl Link {
-    pub(super) fn new(name: &str, config: LinkConfig, stop: CancellationToken) -> Self {
+    pub(super) fn new(env: &Env, name: &str, config: LinkConfig, stop: CancellationToken) -> Self {
         let state = if config.is_paused { LinkState::Paused } else { LinkState::Connecting };
         Self {
             name: name.into(),
             state: Mutex::new(State {
                 state,
                 cluster_id: config.cluster_id.clone().unwrap_or_default(),
-                words: String::new(),
-                rights: String::new(),
+                problem: String::new(),
+                acl_problem: String::new(),
                 groups_at: None,
+                coordinators_changed: Monotonic::ZERO,
                 group_problems: BTreeMap::new(),
-                troubles: BTreeMap::new(),
+                topics_at: None,
+                topic_problems: BTreeMap::new(),
                 partitions: BTreeMap::new(),
-                asked: BTreeSet::new(),
+                fetchers: BTreeSet::new(),
             }),
+            source: Source::new(env, name, &config),
             config,
             stop,
             changed: Notify::new(),
@@ -166,32 +94,53 @@ impl Link {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The source answered, and is what it should be.
-    pub(super) fn is_active(&self, cluster_id: &str) {
+    /// The source's name for a mirror topic; `None` if the name lacks the link's prefix.
+    pub(super) fn source_name(&self, mirror: &TopicName) -> Option<TopicName> {
+        mirror.as_str().strip_prefix(self.config.prefix.as_str()).map(TopicName::new)
+    }
+
+    /// The id of the source cluster; empty until it is configured or has answered.
+    pub(super) fn cluster_id(&self) -> String {
+        self.state().cluster_id.clone()
+    }
+
+    /// Why the source must not or cannot be contacted: the link is paused or has failed.
+    pub(super) fn inactive_reason(&self) -> Option<String> {
+        let state = self.state();
+        match state.state {
+            LinkState::Paused => Some("the link is paused".to_owned()),
+            LinkState::Failed => Some(state.problem.clone()),
+            LinkState::Active | LinkState::Connecting => None,
+        }
+    }
+
+    /// Records that the expected source cluster answered.
+    pub(super) fn set_active(&self, cluster_id: &str) {
         let mut state = self.state();
         if state.state != LinkState::Active {
-            tracing::info!(link = %self.name, cluster_id, "the link's source answers");
+            tracing::info!(link = %self.name, cluster_id, "connected to the link's source");
         }
         state.state = LinkState::Active;
-        state.words.clear();
+        state.problem.clear();
         cluster_id.clone_into(&mut state.cluster_id);
     }
 
-    /// Others lead all mirrors, and look after topics.
-    pub(super) fn has_nothing_to_do(&self) {
+    /// Records that this broker leads no mirror and does not manage topics, so it has no opinion on
+    /// the source.
+    pub(super) fn set_idle(&self) {
         let mut state = self.state();
         state.state = LinkState::Active;
-        state.words.clear();
+        state.problem.clear();
     }
 
-    /// The source does not answer, or is not to be followed.
-    pub(super) fn failed(&self, words: String) {
+    /// Records that the source does not answer, or is the wrong cluster.
+    pub(super) fn set_failed(&self, problem: String) {
         let mut state = self.state();
-        if state.words != words {
-            tracing::warn!(link = %self.name, reason = words, "the link's source cannot be followed");
+        if state.problem != problem {
+            tracing::warn!(link = %self.name, reason = problem, "the link has failed");
         }
         state.state = LinkState::Failed;
-        state.words = words;
+        state.problem = problem;
     }
 
     /// Records an offset sync that began at `began` and visited every group that this node
@@ -202,225 +151,156 @@ impl Link {
         state.group_problems = problems;
     }
 
-    pub(super) fn rights_carried(&self, carried: Result<(), String>) {
-        let words = carried.err().map(|why| format!("not all rights are carried along: {why}"));
-        let words = words.unwrap_or_default();
+    /// Records that groups may have moved between coordinators.
+    pub(super) fn coordinators_changed(&self, now: Monotonic) {
+        self.state().coordinators_changed = now;
+    }
+
+    /// Records the result of an ACL sync.
+    pub(super) fn acls_synced(&self, result: Result<(), String>) {
+        let problem = result.err().map(|why| format!("not all ACLs are synced: {why}"));
+        let problem = problem.unwrap_or_default();
         let mut state = self.state();
-        if state.rights != words && !words.is_empty() {
-            tracing::warn!(link = %self.name, "{words}");
+        if state.acl_problem != problem && !problem.is_empty() {
+            tracing::warn!(link = %self.name, "{problem}");
         }
-        state.rights = words;
+        state.acl_problem = problem;
     }
 
-    pub(super) fn set_troubles(&self, troubles: BTreeMap<TopicName, String>) {
-        self.state().troubles = troubles;
+    /// Records the result of a topic sync. `complete_at` is when the last one began that covered
+    /// settings and left nothing to do.
+    pub(super) fn topics_synced(&self, complete_at: Option<Monotonic>, problems: TopicProblems) {
+        let mut state = self.state();
+        state.topics_at = complete_at;
+        state.topic_problems = problems;
     }
 
-    /// Follows just these partitions from now on. The source's brokers that need a task to ask them.
+    /// Replaces the set of led partitions, each with its target or the reason why it has none.
+    /// Returns the source brokers that need a new fetcher task.
     pub(super) fn assign(
         &self,
-        targets: Vec<(Arc<Partition>, Target)>,
+        targets: Vec<(Arc<Partition>, Result<FetchTarget, String>)>,
         now: Monotonic,
     ) -> Vec<BrokerId> {
         let mut state = self.state();
         let mut before = std::mem::take(&mut state.partitions);
+        let mut has_changed = false;
         for (partition, target) in targets {
             let name = partition.topic_partition().clone();
-            let held = before.remove(&name).filter(|held| Arc::ptr_eq(&held.partition, &partition));
-            let followed = match held {
-                Some(held) if held.target == target => held,
-                // Another leader may well do what the one before did not.
-                Some(held) => Followed { target, until: now, ..held },
-                None => {
-                    let end = partition.offsets().map_or(Offset::ZERO, |it| it.log_end);
-                    Followed {
-                        partition,
-                        target,
-                        progress: Progress::begin(now, end),
-                        bytes: 0,
-                        words: String::new(),
-                        until: now,
-                        failures: 0,
-                    }
-                }
-            };
+            let known = before.remove(&name).filter(|known| known.is_of(&partition));
+            let mut followed = known.unwrap_or_else(|| Followed::new(partition, now));
+            has_changed |= followed.set_target(target, now);
             state.partitions.insert(name, followed);
         }
-        let leaders: BTreeSet<BrokerId> =
-            state.partitions.values().map(|followed| followed.target.leader).collect();
-        let new = leaders.difference(&state.asked).copied().collect();
-        state.asked.extend(&leaders);
+        let leaders = state.partitions.values().filter_map(|it| Some(it.leader()?.broker));
+        let leaders: BTreeSet<BrokerId> = leaders.collect();
+        let new = leaders.difference(&state.fetchers).copied().collect();
+        state.fetchers.extend(&leaders);
         drop(state);
-        self.assigned.send_modify(|version| *version += 1);
+        if has_changed || !before.is_empty() {
+            self.assigned.send_modify(|version| *version += 1);
+        }
         new
     }
 
-    /// Those that are not followed yet.
-    pub(super) fn new_among(&self, targets: &[(Arc<Partition>, Target)]) -> Vec<Arc<Partition>> {
+    /// Whether `partition` has a source leader to fetch from.
+    pub(super) fn is_fetching(&self, partition: &Arc<Partition>) -> bool {
+        self.with(partition, |it| it.is_of(partition) && it.leader().is_some()).unwrap_or(false)
+    }
+
+    /// Every fetched partition with its source leader.
+    pub(super) fn leaders(&self) -> Vec<(Arc<Partition>, SourceLeader)> {
         let state = self.state();
-        let is_held = |partition: &Arc<Partition>| {
-            let held = state.partitions.get(partition.topic_partition());
-            held.is_some_and(|held| Arc::ptr_eq(&held.partition, partition))
-        };
-        let partitions = targets.iter().map(|(partition, _)| partition);
-        partitions.filter(|partition| !is_held(partition)).cloned().collect()
+        let all = state.partitions.values();
+        all.filter_map(|it| Some((Arc::clone(&it.partition), it.leader()?.clone()))).collect()
     }
 
-    /// What the task that asks `leader` does next.
-    pub(super) fn next(&self, leader: BrokerId, now: Monotonic) -> Next {
+    /// The next action of the fetcher for source broker `leader`.
+    pub(super) fn next_fetch(&self, leader: BrokerId, now: Monotonic) -> NextFetch {
         let mut state = self.state();
-        let (mut wishes, mut rests_until, mut is_any) = (Vec::new(), None::<Monotonic>, false);
-        for (name, followed) in &mut state.partitions {
-            if followed.target.leader != leader {
-                continue;
-            }
-            is_any = true;
-            let position = followed.partition.mirror_position();
-            if position.and_then(|it| it.last_fetched_epoch) >= Some(followed.target.epoch_min) {
-                if followed.words != WRITTEN_HERE {
-                    tracing::warn!(link = %self.name, partition = %name, "{WRITTEN_HERE}");
-                    WRITTEN_HERE.clone_into(&mut followed.words);
+        let (mut fetches, mut retry_at) = (Vec::new(), None::<Monotonic>);
+        for followed in state.partitions.values_mut() {
+            if followed.leader().is_some_and(|it| it.broker == leader) {
+                match followed.next_fetch(&self.name, now) {
+                    Ok(fetch) => fetches.push(fetch),
+                    Err(at) => retry_at = Some(retry_at.map_or(at, |known| known.min(at))),
                 }
-                followed.until = followed.until.max(now + BACKOFF_MAX);
-            }
-            if followed.until > now {
-                rests_until = Some(rests_until.map_or(followed.until, |it| it.min(followed.until)));
-            } else if let Some(position) = position {
-                wishes.push(Wish {
-                    partition: Arc::clone(&followed.partition),
-                    source: followed.target.topic.clone(),
-                    leader_epoch: followed.target.leader_epoch,
-                    position,
-                });
             }
         }
-        if !is_any {
-            state.asked.remove(&leader);
-            return Next::End;
-        }
-        if wishes.is_empty() {
-            Next::Wait(rests_until.unwrap_or(now + BACKOFF_MAX))
-        } else {
-            Next::Ask(wishes)
+        match retry_at {
+            _ if !fetches.is_empty() => NextFetch::Fetch(fetches),
+            Some(at) => NextFetch::Wait(at),
+            None => {
+                state.fetchers.remove(&leader);
+                NextFetch::End
+            }
         }
     }
 
-    fn with<T>(&self, partition: &Partition, change: impl FnOnce(&mut Followed) -> T) -> Option<T> {
+    /// Runs `change` on the state of `partition`; `None` if the partition is not assigned.
+    pub(super) fn with<T>(
+        &self,
+        partition: &Partition,
+        change: impl FnOnce(&mut Followed) -> T,
+    ) -> Option<T> {
         self.state().partitions.get_mut(partition.topic_partition()).map(change)
     }
 
-    /// What a partition's source sent is here.
-    pub(super) fn answered(
-        &self,
-        partition: &Partition,
-        times: (Monotonic, Monotonic),
-        ends: (Offset, Offset),
-        bytes: usize,
-    ) {
-        self.with(partition, |followed| {
-            followed.answered(times, ends);
-            followed.bytes += u64::try_from(bytes).unwrap_or(0);
-        });
-    }
-
-    /// The source has nothing to tell of these since it last did. False when it told nothing yet of
-    /// one of them.
-    pub(super) fn unchanged<'a>(
-        &self,
-        partitions: impl Iterator<Item = &'a Partition>,
-        times: (Monotonic, Monotonic),
-    ) -> bool {
-        let mut state = self.state();
-        let mut are_known = true;
-        for partition in partitions {
-            let Some(followed) = state.partitions.get_mut(partition.topic_partition()) else {
-                continue;
-            };
-            let Progress { source_end, own_end, .. } = followed.progress;
-            if source_end == Offset::NONE {
-                are_known = false;
-            } else {
-                followed.answered(times, (source_end, own_end));
-            }
-        }
-        are_known
-    }
-
-    /// Something was lost that an operator should know of; following goes on.
-    pub(super) fn lost(&self, partition: &Partition, words: String) {
-        tracing::warn!(link = %self.name, partition = %partition.topic_partition(), "{words}");
-        self.with(partition, |followed| followed.words = words);
-    }
-
-    /// A partition could not be followed just now. True when it could before, or for another reason.
-    pub(super) fn delay(&self, partition: &Partition, now: Monotonic, words: &str) -> bool {
-        let delayed = self.with(partition, |followed| {
-            let is_news = followed.words != words;
-            let doubled = 1_u32.checked_shl(followed.failures).unwrap_or(u32::MAX);
-            followed.until = now + BACKOFF_FIRST.saturating_mul(doubled).min(BACKOFF_MAX);
-            followed.failures = followed.failures.saturating_add(1);
-            words.clone_into(&mut followed.words);
-            is_news
-        });
-        delayed.unwrap_or(false)
-    }
-
-    /// How long ago the source was last heard of, by the partition of a topic that heard least of it;
-    /// `None` if none is followed here.
+    /// The longest time since the source answered for a partition of `topic`; `None` if this broker
+    /// leads none.
     pub(super) fn silence(&self, topic: &TopicName, now: Monotonic) -> Option<Duration> {
         let state = self.state();
         let own = state.partitions.iter().filter(|(name, _)| name.topic == *topic);
-        own.map(|(_, followed)| followed.progress.silence(now)).max()
+        own.map(|(_, followed)| followed.silence(now)).max()
     }
 
-    /// Everything an operator may want to know.
-    pub(super) fn report(&self, now: Monotonic) -> Vec<Report> {
+    /// The report on a mirror partition that this broker leads, whether or not it is being fetched.
+    pub(super) fn partition_report(
+        &self,
+        partition: &Arc<Partition>,
+        marks: &Marks,
+        now: Monotonic,
+    ) -> PartitionReport {
+        // Without a source id the topic has just been failed back, and older progress is void.
+        let known = self.with(partition, |followed| {
+            (followed.is_of(partition) && marks.source_id.is_some()).then(|| followed.report(now))
+        });
+        known.flatten().unwrap_or_else(|| {
+            let name = partition.topic_partition();
+            let reason = self.inactive_reason();
+            let reason = reason.as_deref().unwrap_or("the source has not answered yet");
+            PartitionReport {
+                end: partition.offsets().map(|offsets| offsets.high_watermark.get()),
+                ..PartitionReport::unknown(name.topic.as_str(), name.partition.get(), reason)
+            }
+        })
+    }
+
+    /// The report's lines on the link, its topics and its groups.
+    pub(super) fn report(&self, now: Monotonic, has_all_coordinators: bool) -> Vec<Report> {
         let state = self.state();
-        let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        let groups_at = state.groups_at.filter(|at| {
+            self.config.groups.is_empty()
+                || (has_all_coordinators && *at >= state.coordinators_changed)
+        });
         let link = Report::Link {
             state: state.state,
             cluster_id: state.cluster_id.clone(),
-            groups_ms: state.groups_at.map_or(-1, |at| ms(now.saturating_sub(at))),
-            words: match state.words.is_empty() {
-                true => state.rights.clone(),
-                false => state.words.clone(),
+            groups_age: groups_at.map(|at| now.saturating_sub(at)),
+            topics_age: state.topics_at.map(|at| now.saturating_sub(at)),
+            problem: match state.problem.is_empty() {
+                true => state.acl_problem.clone(),
+                false => state.problem.clone(),
             },
         };
-        let troubles = state
-            .troubles
-            .iter()
-            .map(|(name, words)| Report::Topic { name: name.to_string(), words: words.clone() });
-        let partitions = state.partitions.iter().map(|(name, followed)| {
-            Report::Partition(PartitionReport {
-                topic: name.topic.to_string(),
-                index: name.partition.get(),
-                source_end: followed.progress.source_end.get(),
-                own_end: followed.progress.own_end.get(),
-                behind_ms: followed.progress.lag(now).time.map_or(-1, ms),
-                bytes: i64::try_from(followed.bytes).unwrap_or(i64::MAX),
-                words: followed.words.clone(),
-            })
+        let topics = state.topic_problems.iter().map(|(name, problem)| Report::Topic {
+            name: name.to_string(),
+            problem: problem.clone(),
         });
-        [link].into_iter().chain(troubles).chain(partitions).collect()
-    }
-
-    /// The same by topic, as numbers.
-    pub(super) fn figures(&self, now: Monotonic) -> Vec<MirrorFigures> {
-        let state = self.state();
-        let mut topics: BTreeMap<&str, MirrorFigures> = BTreeMap::new();
-        for (name, followed) in &state.partitions {
-            let lag = followed.progress.lag(now);
-            let figures = topics.entry(name.topic.as_str()).or_insert_with(|| MirrorFigures {
-                link: Arc::clone(&self.name),
-                topic: name.topic.to_string(),
-                records: 0,
-                time: Some(Duration::ZERO),
-                bytes: 0,
-            });
-            figures.records += lag.records;
-            figures.time = figures.time.zip(lag.time).map(|(one, other)| one.max(other));
-            figures.bytes += followed.bytes;
-        }
-        topics.into_values().collect()
+        let groups = state.group_problems.iter().map(|(name, problem)| Report::Group {
+            name: name.to_string(),
+            problem: problem.clone(),
+        });
+        [link].into_iter().chain(topics).chain(groups).collect()
     }
 }

@@ -1,185 +1,162 @@
-//! A link's main task: keeps an eye on the source's topics and leaders, and says who follows what.
+//! A link's main task: refreshes the source's metadata, assigns partitions to fetchers, and on one
+//! broker syncs topics and ACLs.
 
-use super::fetcher;
-use super::groups;
-use super::link::{Link, Target};
-use super::rights;
+use super::followed::FetchTarget;
+use super::link::Link;
 use super::shared::Shared;
-use super::source::Source;
-use super::topics;
+use super::topics::TopicSync;
+use super::{confirm, fetcher, groups, rights, source};
 use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;
 use keld_links::Marks;
 use keld_replication::Partition;
-use keld_types::{TopicId, TopicName};
-use std::collections::BTreeMap;
+use keld_types::TopicId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at the source's topics, when nothing happens.
-const EVERY: Duration = Duration::from_secs(3);
-/// The least between two looks: much may happen at once.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Between two looks at the options of its topics.
-const OPTIONS_EVERY: Duration = Duration::from_secs(30);
-/// Between two looks at its rights.
-const RIGHTS_EVERY: Duration = Duration::from_secs(10);
+/// The time between metadata refreshes when nothing triggers one.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+/// The least time between refreshes, which coalesces bursts of changes.
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const ACL_SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
-/// When the node that looks after topics looks again at what changes less often.
+/// The state of the broker that manages a link's topics and ACLs.
 #[derive(Default)]
-struct Due {
-    options: Monotonic,
-    rights: Monotonic,
+struct Manager {
+    topics: TopicSync,
+    acls_due: Monotonic,
 }
 
-/// Runs until the link ends.
+/// Runs until the link is changed or deleted.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
     if link.config.is_paused {
         return;
     }
     let env = &shared.facts.env;
-    let source = Source::new(env, &link.name, &link.config);
-    let carrying = groups::run(Arc::clone(&shared), Arc::clone(&link), source.clone());
-    env.spawn.spawn("groups of a link", Box::pin(carrying));
-    let mut due = Due::default();
-    loop {
-        let began = env.clock.monotonic();
-        tokio::select! {
-            biased;
-            () = link.stop.cancelled() => return,
-            looked = look(&shared, &link, &source, &mut due) => {
-                if let Err(error) = looked {
-                    link.failed(error.to_string());
-                }
+    let offsets = groups::run(Arc::clone(&shared), Arc::clone(&link), link.source.clone());
+    env.spawn.spawn("link group sync", Box::pin(offsets));
+    let confirming = confirm::run(Arc::clone(&shared), Arc::clone(&link));
+    env.spawn.spawn("link confirmation", Box::pin(confirming));
+    let mut manager = Manager::default();
+    let refreshing = async {
+        loop {
+            let began = env.clock.monotonic();
+            if let Err(error) = refresh(&shared, &link, &mut manager).await {
+                link.set_failed(error.to_string());
             }
+            tokio::select! {
+                biased;
+                () = link.changed.notified() => {}
+                () = env.clock.sleep_until(began + REFRESH_INTERVAL) => {}
+            }
+            env.clock.sleep_until(began + REFRESH_INTERVAL_MIN).await;
         }
-        tokio::select! {
-            biased;
-            () = link.stop.cancelled() => return,
-            () = link.changed.notified() => {}
-            () = env.clock.sleep_until(began + EVERY) => {}
-        }
-        tokio::select! {
-            biased;
-            () = link.stop.cancelled() => return,
-            () = env.clock.sleep_until(began + PAUSE) => {}
-        }
-    }
+    };
+    link.stop.run_until_cancelled(refreshing).await;
 }
 
-/// One look at the source, and what follows from it.
-async fn look(
+async fn refresh(
     shared: &Arc<Shared>,
     link: &Arc<Link>,
-    source: &Source,
-    due: &mut Due,
+    manager: &mut Manager,
 ) -> Result<(), ClientError> {
     let clock = &shared.facts.env.clock;
+    let began = clock.monotonic();
+    let is_manager = shared.manages_topics();
+    if !is_manager {
+        *manager = Manager::default();
+        link.topics_synced(None, Default::default());
+    }
     let mirrors = shared.mirrors(&link.name);
-    let led = led(shared, &mirrors);
-    let is_keeper = shared.is_keeper();
-    if led.is_empty() && !is_keeper {
-        link.has_nothing_to_do();
-        assign(shared, link, source, Vec::new());
+    if !is_manager && shared.led(&mirrors).next().is_none() {
+        link.set_idle();
+        assign(shared, link, Vec::new());
         return Ok(());
     }
-    let names = mirrors.keys().filter_map(|name| at_source(link, name));
-    let metadata = match is_keeper {
-        true => source.client().refresh_all().await?,
-        false => source.client().refresh_topics(names, false).await?,
+    let names = mirrors.keys().filter_map(|name| link.source_name(name));
+    let metadata = match is_manager {
+        true => link.source.client().refresh_all().await?,
+        false => link.source.client().refresh_topics(names, false).await?,
     };
-    let cluster_id = metadata.cluster_id.as_deref().unwrap_or_default();
-    if let Some(words) = not_followed(shared, link, cluster_id) {
-        link.failed(words);
-        assign(shared, link, source, Vec::new());
+    if let Some(reason) = wrong_cluster(shared, link, &metadata) {
+        link.set_failed(reason);
+        assign(shared, link, Vec::new());
         return Ok(());
     }
-    link.is_active(cluster_id);
-    let targets = led.into_iter().filter_map(|partition| {
-        let marks = mirrors.get(&partition.topic_partition().topic)?;
-        let target = target(link, &metadata, marks, &partition)?;
-        Some((partition, target))
+    link.set_active(metadata.cluster_id.as_deref().unwrap_or_default());
+    // The request may have taken seconds, in which a topic can be failed over and back.
+    let mirrors = shared.mirrors(&link.name);
+    let targets = shared.led(&mirrors).map(|(partition, marks)| {
+        let target = target(link, &metadata, marks, &partition);
+        (partition, target)
     });
     let targets: Vec<_> = targets.collect();
-    let new = link.new_among(&targets);
+    let new = targets.iter().filter(|(it, target)| target.is_ok() && !link.is_fetching(it));
+    let new: Vec<_> = new.map(|(partition, _)| Arc::clone(partition)).collect();
     if !new.is_empty() {
         shared.facts.env.block("prepare mirrors", move || fetcher::prepare(&new)).await;
     }
-    assign(shared, link, source, targets);
-    if is_keeper {
+    assign(shared, link, targets);
+    if is_manager {
+        manager.topics.run(shared, link, &metadata, began).await?;
+        // Once the last mirror is promoted, the ACLs belong to this cluster and stay as they are.
         let now = clock.monotonic();
-        let with_options = due.options <= now;
-        topics::keep(shared, link, source, &metadata, with_options).await?;
-        if with_options {
-            due.options = now + OPTIONS_EVERY;
-        }
-        // Without a mirror nobody comes from there, or those who came are at home here by now.
-        if due.rights <= now && !link.config.acls.is_empty() && !mirrors.is_empty() {
-            link.rights_carried(rights::carry(shared, link, source).await);
-            due.rights = now + RIGHTS_EVERY;
+        if manager.acls_due <= now && !link.config.acls.is_empty() && !mirrors.is_empty() {
+            link.acls_synced(rights::carry(shared, link, &link.source).await);
+            manager.acls_due = now + ACL_SYNC_INTERVAL;
         }
     }
     Ok(())
 }
 
-/// Why a cluster that answers is not followed.
-fn not_followed(shared: &Shared, link: &Link, cluster_id: &str) -> Option<String> {
+/// Why the cluster that sent `metadata` must not be mirrored.
+pub(super) fn wrong_cluster(
+    shared: &Shared,
+    link: &Link,
+    metadata: &ClusterMetadata,
+) -> Option<String> {
+    let cluster_id = metadata.cluster_id.as_deref().unwrap_or_default();
     if cluster_id == shared.facts.cluster_id.to_string() {
         return Some("the source is this cluster itself".to_owned());
     }
-    let known = link.config.cluster_id.as_ref()?;
-    (known != cluster_id).then(|| {
-        format!("the source is cluster {cluster_id} now, and was {known}: make another link for it")
+    let expected = link.config.cluster_id.as_ref()?;
+    (expected != cluster_id).then(|| {
+        format!("the source is now cluster {cluster_id}, not {expected}; create a new link for it")
     })
 }
 
-/// The mirrored partitions that this node leads.
-fn led(shared: &Shared, mirrors: &BTreeMap<TopicName, Marks>) -> Vec<Arc<Partition>> {
-    let topics = mirrors.keys().filter_map(|name| shared.partitions.topic(name.as_str()));
-    let partitions =
-        topics.flat_map(|topic| topic.partitions.values().cloned().collect::<Vec<_>>());
-    partitions.filter(|partition| partition.mirror_position().is_some()).collect()
-}
-
-/// The source's name of a mirror.
-fn at_source(link: &Link, name: &TopicName) -> Option<TopicName> {
-    name.as_str().strip_prefix(link.config.prefix.as_str()).map(TopicName::new)
-}
-
-/// Where a partition's records are; `None` while it cannot be followed.
+/// Where `partition` fetches from, or why it cannot fetch.
 fn target(
     link: &Link,
     metadata: &ClusterMetadata,
     marks: &Marks,
     partition: &Partition,
-) -> Option<Target> {
+) -> Result<FetchTarget, String> {
+    const STARTING: &str = "the mirror is being set up";
     let name = partition.topic_partition();
-    let topic = metadata.topics.get(&at_source(link, &name.topic)?)?;
-    // Until its id is noted it is not certain whose records are to be cut.
-    let noted = marks.source_id?;
-    if noted != topic.id && noted != TopicId::ZERO && topic.id != TopicId::ZERO {
-        return None;
+    let topic = link.source_name(&name.topic).and_then(|name| metadata.topics.get(&name));
+    let topic = topic.ok_or("the source does not list the topic")?;
+    // The id is recorded together with the raised leader epochs; nothing is truncated before that.
+    let recorded = marks.source_id.ok_or(STARTING)?;
+    if recorded != topic.id && ![recorded, topic.id].contains(&TopicId::ZERO) {
+        return Err("the topic was deleted and created anew at the source".to_owned());
     }
-    let there = topic.partitions.iter().find(|there| there.index == name.partition)?;
-    let own = partition.mirror_position()?.leader_epoch;
-    let target = Target {
-        topic: topic.name.clone(),
-        leader: there.leader?,
-        leader_epoch: there.leader_epoch,
-        epoch_min: marks.epoch_min,
-    };
-    (there.leader_epoch < own).then_some(target)
+    let there = topic.partitions.iter().find(|there| there.index == name.partition);
+    let leader = source::leader_of(topic, there.ok_or("the source has no such partition")?)?;
+    match leader.epoch < partition.leader_and_epoch().1 {
+        true => Ok(FetchTarget { leader, epoch_min: marks.epoch_min }),
+        false => Err(STARTING.to_owned()),
+    }
 }
 
 fn assign(
     shared: &Arc<Shared>,
     link: &Arc<Link>,
-    source: &Source,
-    targets: Vec<(Arc<Partition>, Target)>,
+    targets: Vec<(Arc<Partition>, Result<FetchTarget, String>)>,
 ) {
     let env = &shared.facts.env;
     for leader in link.assign(targets, env.clock.monotonic()) {
-        let task = fetcher::run(Arc::clone(shared), Arc::clone(link), source.clone(), leader);
-        env.spawn.spawn("fetcher of a link", Box::pin(task));
+        let task = fetcher::run(Arc::clone(shared), Arc::clone(link), leader);
+        env.spawn.spawn("link fetcher", Box::pin(task));
     }
 }

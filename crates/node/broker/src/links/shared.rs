@@ -1,4 +1,4 @@
-//! What the tasks of all links work with.
+//! The broker components that the tasks of all links use.
 
 use crate::brokers::Brokers;
 use crate::controller::{ControllerClient, NewTopics};
@@ -7,11 +7,12 @@ use crate::facts::Facts;
 use crate::replicas::partitions::PartitionTable;
 use keld_links::{MIRROR_LINK, Marks};
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType};
+use keld_replication::Partition;
 use keld_types::TopicName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// See the module.
+/// Handles to the broker components that links use.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) facts: Arc<Facts>,
@@ -19,18 +20,25 @@ pub(super) struct Shared {
     pub(super) controller: Arc<ControllerClient>,
     pub(super) groups: Arc<Groups>,
     pub(super) topics: Arc<NewTopics>,
-    /// For the ends of partitions that have no replica here.
+    /// Used to look up the end offsets of partitions that have no replica here.
     pub(super) brokers: Brokers,
 }
 
-/// What a topic of this cluster is as a mirror.
+/// The `keld.mirror.*` settings of a local topic.
 pub(super) fn marks_of(image: &ClusterImage, name: &TopicName) -> Marks {
     Marks::of(image.config(&ConfigResource::topic(name.as_str())).map(|options| &**options))
 }
 
 impl Shared {
-    /// The mirrors of a link.
+    /// The mirror topics of `link`.
     pub(super) fn mirrors(&self, link: &str) -> BTreeMap<TopicName, Marks> {
+        let mut mirrors = self.all_mirrors();
+        mirrors.retain(|_, marks| marks.link.as_deref() == Some(link));
+        mirrors
+    }
+
+    /// The mirror topics of all links, including links that no longer exist.
+    pub(super) fn all_mirrors(&self) -> BTreeMap<TopicName, Marks> {
         let image = self.facts.image();
         let topics = image.configs.iter().filter(|(resource, options)| {
             resource.resource_type == ConfigResourceType::Topic && options.contains_key(MIRROR_LINK)
@@ -39,14 +47,25 @@ impl Shared {
             .map(|(resource, options)| {
                 (TopicName::new(resource.name.as_str()), Marks::of(Some(options)))
             })
-            .filter(|(name, marks)| {
-                marks.link.as_deref() == Some(link) && image.topic(name).is_some()
-            })
+            .filter(|(name, marks)| marks.link.is_some() && image.topic(name).is_some())
             .collect()
     }
 
-    /// Whether this node looks after the topics of links: the first of those that serve.
-    pub(super) fn is_keeper(&self) -> bool {
+    /// The partitions of `mirrors` that this broker leads.
+    pub(super) fn led<'a>(
+        &'a self,
+        mirrors: &'a BTreeMap<TopicName, Marks>,
+    ) -> impl Iterator<Item = (Arc<Partition>, &'a Marks)> {
+        mirrors.iter().flat_map(|(name, marks)| {
+            let topic = self.partitions.topic(name.as_str());
+            let partitions = topic.iter().flat_map(|topic| topic.partitions.values());
+            let led = partitions.filter(|partition| partition.mirror_position().is_some());
+            led.map(|partition| (Arc::clone(partition), marks)).collect::<Vec<_>>()
+        })
+    }
+
+    /// Whether this broker syncs the topics and ACLs of all links: the active broker with the lowest id.
+    pub(super) fn manages_topics(&self) -> bool {
         let image = self.facts.image();
         let first = image.brokers.values().find(|broker| broker.is_active());
         first.is_some_and(|broker| broker.id == self.facts.config().node_id)

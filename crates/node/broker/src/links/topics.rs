@@ -1,16 +1,17 @@
-//! What one node does for the mirrors of all: makes them, lets them grow, carries their options along.
+//! Topic sync, run by one broker per cluster: creates mirrors, adds partitions and copies settings.
 
-use super::link::Link;
+use super::link::{Link, TopicProblems};
+use super::settings::{self, Changes};
 use super::shared::{Shared, marks_of};
-use super::source::Source;
-use keld_client::{ClientError, ClusterMetadata, ConfigEntry, ConfigResource, ConfigResourceType};
-use keld_config::Scope;
-use keld_controller::{Command, Reply};
-use keld_links::{
-    Choice, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, Mirrored, SourceTopic, Step,
-    Wanted, is_of_links, plan, stays_home,
+use keld_client::{
+    ApiResult, ClientError, ClusterMetadata, ConfigEntry, ConfigResource, ConfigResourceType,
 };
-use keld_metadata::ConfigMap;
+use keld_controller::{Command, Reply};
+use keld_env::Monotonic;
+use keld_links::{
+    Choice, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, Mirrored, ProblemKind, SourceTopic,
+    Step, TopicProblem, Wanted, plan, stays_home,
+};
 use keld_types::{ErrorCode, LeaderEpoch, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::create_partitions_request::CreatePartitionsTopic;
@@ -22,64 +23,298 @@ use keld_wire::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest,
 };
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Topics in one request.
 const TOPICS_MAX: usize = 100;
-/// DescribeConfigs' number for what is set on the topic itself.
-const OF_THE_TOPIC: i8 = 1;
+/// The time between syncs of settings is this much per mirror, which bounds the load on the source.
+const SETTINGS_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(30);
+const SETTINGS_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// What stands in the way of topics, by their names here.
-type Troubles = BTreeMap<TopicName, String>;
+/// What the topic sync remembers between passes.
+#[derive(Default)]
+pub(super) struct TopicSync {
+    settings_due: Monotonic,
+    /// The problems that the last sync of settings found.
+    settings_problems: TopicProblems,
+    /// When the last pass began that covered settings and found no topic to create or change.
+    complete_at: Option<Monotonic>,
+}
 
-/// Looks after the topics of a link once.
-pub(super) async fn keep(
-    shared: &Shared,
-    link: &Link,
-    source: &Source,
-    metadata: &ClusterMetadata,
-    with_options: bool,
-) -> Result<(), ClientError> {
-    let there: Vec<SourceTopic> = metadata.topics.values().filter_map(source_topic).collect();
-    let config = &link.config;
-    let topics = Choice::new(&config.topics, &config.topics_exclude);
-    let cluster = shared.facts.cluster_id.to_string();
-    let wanted =
-        Wanted { link: &link.name, cluster: &cluster, topics: &topics, prefix: &config.prefix };
-    let here = here(shared, link, &there);
-    let plan = plan(&wanted, &there, &here);
-    let mut troubles: Troubles =
-        plan.troubles.iter().map(|(name, trouble)| (name.clone(), trouble.to_string())).collect();
-    let mut new = Vec::new();
-    for (name, step) in plan.steps {
-        match step {
-            Step::Create { source, epoch } => new.push((name, source, epoch)),
-            Step::Grow { partitions } => grow(shared, name, partitions, &mut troubles).await,
-            Step::Raise { id, epoch } => {
-                let changes = vec![
-                    (MIRROR_SOURCE_ID, Some(id.to_string())),
-                    (MIRROR_EPOCH, Some(epoch.to_string())),
-                ];
-                alter(shared, vec![(name, owned(changes))], &mut troubles).await;
+impl TopicSync {
+    /// Runs one pass on the source's `metadata`, which was requested at `began`.
+    pub(super) async fn run(
+        &mut self,
+        shared: &Shared,
+        link: &Link,
+        metadata: &ClusterMetadata,
+        began: Monotonic,
+    ) -> Result<(), ClientError> {
+        let mut pass = Pass { shared, link, problems: TopicProblems::new(), has_changed: false };
+        pass.sync_topics(metadata).await?;
+        let Pass { mut problems, has_changed, .. } = pass;
+        let mirrors = shared.mirrors(&link.name);
+        if self.settings_due <= began {
+            // A topic that was recreated at the source must not get the new topic's retention.
+            let healthy = mirrors.keys().filter(|name| !problems.contains_key(*name));
+            let healthy: Vec<TopicName> = healthy.cloned().collect();
+            let mut pass = Pass { shared, link, problems: TopicProblems::new(), has_changed };
+            for mirrors in healthy.chunks(TOPICS_MAX) {
+                pass.sync_settings(mirrors).await?;
+            }
+            self.settings_problems = pass.problems;
+            if !has_changed {
+                self.complete_at = Some(began);
+            }
+            let count = u32::try_from(healthy.len()).unwrap_or(u32::MAX);
+            self.settings_due = began
+                + SETTINGS_INTERVAL_PER_TOPIC.saturating_mul(count).min(SETTINGS_INTERVAL_MAX);
+        }
+        self.settings_problems.retain(|name, _| mirrors.contains_key(name));
+        for (name, problem) in &self.settings_problems {
+            problems.entry(name.clone()).or_insert_with(|| problem.clone());
+        }
+        link.topics_synced(self.complete_at, problems);
+        Ok(())
+    }
+}
+
+struct Pass<'a> {
+    shared: &'a Shared,
+    link: &'a Link,
+    problems: TopicProblems,
+    /// A mirror was created or changed, so this broker's metadata is not up to date yet.
+    has_changed: bool,
+}
+
+impl Pass<'_> {
+    fn fail(&mut self, name: TopicName, message: String) {
+        self.problems.insert(name, TopicProblem { kind: ProblemKind::Failed, message });
+    }
+
+    async fn sync_topics(&mut self, metadata: &ClusterMetadata) -> Result<(), ClientError> {
+        let there: Vec<SourceTopic> = metadata.topics.values().filter_map(source_topic).collect();
+        let config = &self.link.config;
+        let topics = Choice::new(&config.topics, &config.topics_exclude);
+        let cluster = self.shared.facts.cluster_id.to_string();
+        let link = &self.link.name;
+        let wanted = Wanted { link, cluster: &cluster, topics: &topics, prefix: &config.prefix };
+        let plan = plan(&wanted, &there, &local_topics(self.shared, self.link, &there));
+        self.problems.extend(plan.troubles.iter().map(|(name, it)| (name.clone(), it.into())));
+        let mut new = Vec::new();
+        for (name, step) in plan.steps {
+            match step {
+                Step::Create { source, epoch } => new.push((name, source, epoch)),
+                Step::Grow { partitions } => self.grow(name, partitions).await,
+                Step::Raise { id, epoch } => {
+                    let changes = vec![
+                        (MIRROR_SOURCE_ID.to_owned(), Some(id.to_string())),
+                        (MIRROR_EPOCH.to_owned(), Some(epoch.to_string())),
+                    ];
+                    self.alter(vec![(name, changes)]).await;
+                }
+            }
+        }
+        for new in new.chunks(TOPICS_MAX) {
+            self.create(new).await?;
+        }
+        Ok(())
+    }
+
+    async fn create(
+        &mut self,
+        new: &[(TopicName, SourceTopic, LeaderEpoch)],
+    ) -> Result<(), ClientError> {
+        let names: Vec<TopicName> = new.iter().map(|(name, _, _)| name.clone()).collect();
+        let described = self.source_settings(&names).await?;
+        let config = &self.link.config;
+        let mut topics = Vec::new();
+        for (name, topic, epoch) in new {
+            let Some(entries) = described.get(name) else { continue };
+            let is_mirror = |entry: &ConfigEntry| {
+                entry.name == MIRROR_LINK && entry.value.as_ref().is_some_and(|it| !it.is_empty())
+            };
+            if !config.prefix.is_empty() && entries.iter().any(is_mirror) {
+                // With a link in each direction, each cluster would mirror the other's mirrors forever.
+                let message = "a mirror itself, which a link with a prefix leaves out".to_owned();
+                let problem = TopicProblem { kind: ProblemKind::Skipped, message };
+                self.problems.insert(name.clone(), problem);
+                continue;
+            }
+            let mut configs = settings::for_mirror(config, entries);
+            configs.insert(MIRROR_LINK.to_owned(), self.link.name.to_string());
+            configs.insert(MIRROR_SOURCE_ID.to_owned(), topic.id.to_string());
+            configs.insert(MIRROR_EPOCH.to_owned(), epoch.to_string());
+            let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
+                name: name.into(),
+                value: Some(Str::from(value)),
+                ..CreatableTopicConfig::default()
+            });
+            topics.push(CreatableTopic {
+                name: name.as_str().into(),
+                num_partitions: i32::try_from(topic.partitions).unwrap_or(i32::MAX),
+                replication_factor: config.replication_factor,
+                configs: configs.collect(),
+                ..CreatableTopic::default()
+            });
+        }
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<TopicName> = topics.iter().map(|it| TopicName::new(&*it.name)).collect();
+        let timeout_ms = self.shared.facts.config().limits.request_timeout_ms;
+        let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
+        let results = match self.shared.controller.decide(Command::CreateTopics(request)).await {
+            Reply::CreateTopics(response) => {
+                let each = response.topics.into_iter();
+                each.map(|it| (TopicName::new(&*it.name), it.error_code, it.error_message))
+                    .collect()
+            }
+            reply => all_refused(names, &reply),
+        };
+        for (name, code, _) in &results {
+            if code.is_none() {
+                tracing::info!(link = %self.link.name, topic = %name, "mirror created");
+            }
+        }
+        self.note("cannot create the mirror", results);
+        Ok(())
+    }
+
+    async fn grow(&mut self, name: TopicName, partitions: usize) {
+        let request = CreatePartitionsRequest {
+            topics: vec![CreatePartitionsTopic {
+                name: name.as_str().into(),
+                count: i32::try_from(partitions).unwrap_or(i32::MAX),
+                // The default is an empty list, which the controller takes for a manual assignment.
+                assignments: None,
+                ..CreatePartitionsTopic::default()
+            }],
+            timeout_ms: self.shared.facts.config().limits.request_timeout_ms,
+            ..CreatePartitionsRequest::default()
+        };
+        let results = match self.shared.controller.decide(Command::CreatePartitions(request)).await
+        {
+            Reply::CreatePartitions(response) => {
+                let each = response.results.into_iter();
+                each.map(|it| (name.clone(), it.error_code, it.error_message)).collect()
+            }
+            reply => all_refused(vec![name], &reply),
+        };
+        self.note(&format!("cannot grow to {partitions} partitions"), results);
+    }
+
+    async fn alter(&mut self, topics: Vec<(TopicName, Changes)>) {
+        let names: Vec<TopicName> = topics.iter().map(|(name, _)| name.clone()).collect();
+        let resources = topics.into_iter().map(|(topic, changes)| AlterConfigsResource {
+            resource_type: ConfigResourceType::Topic.id(),
+            resource_name: topic.as_str().into(),
+            configs: changes
+                .into_iter()
+                .map(|(name, value)| AlterableConfig {
+                    name: name.into(),
+                    config_operation: if value.is_some() { SET } else { DELETE },
+                    value: value.map(Str::from),
+                    ..AlterableConfig::default()
+                })
+                .collect(),
+            ..AlterConfigsResource::default()
+        });
+        let request = IncrementalAlterConfigsRequest {
+            resources: resources.collect(),
+            ..IncrementalAlterConfigsRequest::default()
+        };
+        let command = Command::IncrementalAlterConfigs(request);
+        let results = match self.shared.controller.decide(command).await {
+            Reply::IncrementalAlterConfigs(response) => {
+                let each = response.responses.into_iter();
+                each.map(|it| (TopicName::new(&*it.resource_name), it.error_code, it.error_message))
+                    .collect()
+            }
+            reply => all_refused(names, &reply),
+        };
+        self.note("cannot apply the source's settings (see the link's configs.exclude)", results);
+    }
+
+    /// Records the controller's results; a refusal becomes a problem that starts with `action`.
+    fn note(&mut self, action: &str, results: Vec<TopicResult>) {
+        for (name, code, message) in results {
+            match code {
+                ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS => self.has_changed = true,
+                code => self.fail(name, format!("{action}: {}", words(code, message.as_ref()))),
             }
         }
     }
-    for new in new.chunks(TOPICS_MAX) {
-        create(shared, link, source, new, &mut troubles).await?;
+
+    /// The source's settings for `mirrors`, by the mirrors' names. A topic that the source does not
+    /// describe gets a problem instead.
+    async fn source_settings(
+        &mut self,
+        mirrors: &[TopicName],
+    ) -> Result<BTreeMap<TopicName, Vec<ConfigEntry>>, ClientError> {
+        let link = self.link;
+        let resource = |mirror: &TopicName| {
+            Some(ConfigResource::new(ConfigResourceType::Topic, link.source_name(mirror)?.as_str()))
+        };
+        let resources: Vec<_> = mirrors.iter().filter_map(resource).collect();
+        let mut described = link.source.admin.describe_configs(&resources, false, false).await?;
+        let mut settings = BTreeMap::new();
+        for mirror in mirrors {
+            let result: Option<ApiResult<_>> =
+                resource(mirror).and_then(|it| described.remove(&it));
+            let reason = match result {
+                Some(Ok(entries)) => {
+                    settings.insert(mirror.clone(), entries);
+                    continue;
+                }
+                Some(Err(error)) if error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                    "grant the link's user DESCRIBE_CONFIGS on the topic".to_owned()
+                }
+                Some(Err(error)) => error.to_string(),
+                None => "the response lacks the topic".to_owned(),
+            };
+            self.fail(mirror.clone(), format!("cannot read its settings at the source: {reason}"));
+        }
+        Ok(settings)
     }
-    if with_options {
-        carry_options(shared, link, source, &mut troubles).await?;
+
+    async fn sync_settings(&mut self, mirrors: &[TopicName]) -> Result<(), ClientError> {
+        let described = self.source_settings(mirrors).await?;
+        let image = self.shared.facts.image();
+        let changed = described.into_iter().filter_map(|(name, entries)| {
+            let own = image.config(&keld_metadata::ConfigResource::topic(name.as_str()))?;
+            // The topic may have been promoted while the request was in flight.
+            let is_mirror = Marks::of(Some(own)).link.as_deref() == Some(&*self.link.name);
+            let changes = settings::changes(&self.link.config, own, &entries);
+            (is_mirror && !changes.is_empty()).then_some((name, changes))
+        });
+        let changed: Vec<_> = changed.collect();
+        if !changed.is_empty() {
+            self.alter(changed).await;
+        }
+        Ok(())
     }
-    link.set_troubles(troubles);
-    Ok(())
+}
+
+/// The controller's error code and message for one topic.
+type TopicResult = (TopicName, ErrorCode, Option<Str>);
+
+/// The results when the controller refused a whole request.
+fn all_refused(names: Vec<TopicName>, reply: &Reply) -> Vec<TopicResult> {
+    let code = match reply {
+        Reply::Refused(error) => error.code,
+        _ => ErrorCode::UNKNOWN_SERVER_ERROR,
+    };
+    names.into_iter().map(|name| (name, code, None)).collect()
 }
 
 fn source_topic(topic: &keld_client::TopicMetadata) -> Option<SourceTopic> {
-    let is_own = topic.is_internal || stays_home(&topic.name);
+    let is_internal = topic.is_internal || stays_home(&topic.name);
     let epochs = topic.partitions.iter().map(|partition| partition.leader_epoch);
-    (!is_own && !topic.partitions.is_empty()).then(|| SourceTopic {
+    (!is_internal && !topic.partitions.is_empty()).then(|| SourceTopic {
         name: topic.name.clone(),
         id: topic.id,
         partitions: topic.partitions.len(),
@@ -87,8 +322,12 @@ fn source_topic(topic: &keld_client::TopicMetadata) -> Option<SourceTopic> {
     })
 }
 
-/// The mirrors of a link, and what has the names of others that it may want.
-fn here(shared: &Shared, link: &Link, there: &[SourceTopic]) -> BTreeMap<TopicName, Mirrored> {
+/// The link's mirrors, and the local topics whose names a new mirror would need.
+fn local_topics(
+    shared: &Shared,
+    link: &Link,
+    there: &[SourceTopic],
+) -> BTreeMap<TopicName, Mirrored> {
     let image = shared.facts.image();
     let prefix = &link.config.prefix;
     let names = there.iter().map(|topic| TopicName::new(format!("{prefix}{}", topic.name)));
@@ -106,194 +345,7 @@ fn here(shared: &Shared, link: &Link, there: &[SourceTopic]) -> BTreeMap<TopicNa
         .collect()
 }
 
-async fn create(
-    shared: &Shared,
-    link: &Link,
-    source: &Source,
-    new: &[(TopicName, SourceTopic, LeaderEpoch)],
-    troubles: &mut Troubles,
-) -> Result<(), ClientError> {
-    let options = options_there(source, new.iter().map(|(_, topic, _)| &topic.name)).await?;
-    let mut topics = Vec::new();
-    for (name, topic, epoch) in new {
-        let Some(entries) = options.get(&topic.name) else { continue };
-        let is_mirror = |entry: &ConfigEntry| {
-            entry.name == MIRROR_LINK && entry.value.as_ref().is_some_and(|link| !link.is_empty())
-        };
-        if !link.config.prefix.is_empty() && entries.iter().any(is_mirror) {
-            // With links in both directions each would mirror the other's mirrors, without an end.
-            let why = "a mirror itself, which links with a prefix leave out";
-            troubles.insert(name.clone(), why.to_owned());
-            continue;
-        }
-        let mut configs = carried(link, entries);
-        configs.insert(MIRROR_LINK.to_owned(), link.name.to_string());
-        configs.insert(MIRROR_SOURCE_ID.to_owned(), topic.id.to_string());
-        configs.insert(MIRROR_EPOCH.to_owned(), epoch.to_string());
-        topics.push(CreatableTopic {
-            name: name.as_str().into(),
-            num_partitions: i32::try_from(topic.partitions).unwrap_or(i32::MAX),
-            replication_factor: link.config.replication_factor,
-            configs: configs
-                .into_iter()
-                .map(|(name, value)| CreatableTopicConfig {
-                    name: name.into(),
-                    value: Some(Str::from(value)),
-                    ..CreatableTopicConfig::default()
-                })
-                .collect(),
-            ..CreatableTopic::default()
-        });
-    }
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let timeout_ms = shared.facts.config().limits.request_timeout_ms;
-    let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
-    match shared.controller.decide(Command::CreateTopics(request)).await {
-        Reply::CreateTopics(response) => {
-            for topic in response.topics {
-                let name = TopicName::new(&*topic.name);
-                if topic.error_code.is_none() {
-                    tracing::info!(link = %link.name, topic = %name, "mirror created");
-                } else if topic.error_code != ErrorCode::TOPIC_ALREADY_EXISTS {
-                    let why = words(topic.error_code, topic.error_message.as_ref());
-                    troubles.insert(name, format!("cannot be created: {why}"));
-                }
-            }
-        }
-        reply => tracing::warn!(link = %link.name, ?reply, "no mirrors created"),
-    }
-    Ok(())
-}
-
-async fn grow(shared: &Shared, name: TopicName, partitions: usize, troubles: &mut Troubles) {
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic {
-            name: name.as_str().into(),
-            count: i32::try_from(partitions).unwrap_or(i32::MAX),
-            ..CreatePartitionsTopic::default()
-        }],
-        timeout_ms: shared.facts.config().limits.request_timeout_ms,
-        ..CreatePartitionsRequest::default()
-    };
-    let refused = match shared.controller.decide(Command::CreatePartitions(request)).await {
-        Reply::CreatePartitions(response) => response
-            .results
-            .into_iter()
-            .find(|result| !result.error_code.is_none())
-            .map(|result| words(result.error_code, result.error_message.as_ref())),
-        Reply::Refused(error) => Some(words(error.code, None)),
-        _other => Some(words(ErrorCode::UNKNOWN_SERVER_ERROR, None)),
-    };
-    if let Some(why) = refused {
-        troubles.insert(name, format!("cannot get {partitions} partitions: {why}"));
-    }
-}
-
-/// Values to set, or to remove.
-type Changes = Vec<(String, Option<String>)>;
-
-fn owned(changes: Vec<(&str, Option<String>)>) -> Changes {
-    changes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
-async fn alter(shared: &Shared, topics: Vec<(TopicName, Changes)>, troubles: &mut Troubles) {
-    let resources = topics.into_iter().map(|(topic, changes)| AlterConfigsResource {
-        resource_type: ConfigResourceType::Topic.id(),
-        resource_name: topic.as_str().into(),
-        configs: changes
-            .into_iter()
-            .map(|(name, value)| AlterableConfig {
-                name: name.into(),
-                config_operation: if value.is_some() { SET } else { DELETE },
-                value: value.map(Str::from),
-                ..AlterableConfig::default()
-            })
-            .collect(),
-        ..AlterConfigsResource::default()
-    });
-    let request = IncrementalAlterConfigsRequest {
-        resources: resources.collect(),
-        ..IncrementalAlterConfigsRequest::default()
-    };
-    match shared.controller.decide(Command::IncrementalAlterConfigs(request)).await {
-        Reply::IncrementalAlterConfigs(response) => {
-            for refused in response.responses.iter().filter(|it| !it.error_code.is_none()) {
-                let why = words(refused.error_code, refused.error_message.as_ref());
-                let name = TopicName::new(&*refused.resource_name);
-                troubles.insert(name, format!("options are not carried along: {why}"));
-            }
-        }
-        reply => tracing::warn!(?reply, "options of mirrors not changed"),
-    }
-}
-
-/// The options of topics at the source.
-async fn options_there(
-    source: &Source,
-    names: impl Iterator<Item = &TopicName>,
-) -> Result<BTreeMap<TopicName, Vec<ConfigEntry>>, ClientError> {
-    let topic = |name: &TopicName| ConfigResource::new(ConfigResourceType::Topic, name.as_str());
-    let resources: Vec<_> = names.map(topic).collect();
-    let described = source.admin.describe_configs(&resources, false, false).await?;
-    let described = described
-        .into_iter()
-        .filter_map(|(resource, entries)| Some((TopicName::new(resource.name), entries.ok()?)));
-    Ok(described.collect())
-}
-
-/// What of a topic's options goes with it: what is set there, known here, and not left out.
-fn carried(link: &Link, entries: &[ConfigEntry]) -> ConfigMap {
-    let goes = |entry: &&ConfigEntry| entry.source == OF_THE_TOPIC && is_carried(link, &entry.name);
-    let options = entries.iter().filter(goes);
-    options.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
-}
-
-fn is_carried(link: &Link, name: &str) -> bool {
-    keld_config::definition(Scope::Topic, name).is_some()
-        && !is_of_links(name)
-        && !link.config.configs_exclude.iter().any(|left_out| left_out == name)
-}
-
-/// Makes the options of mirrors those of their sources. Keld's own that are set here stay, because the
-/// source may not know them.
-async fn carry_options(
-    shared: &Shared,
-    link: &Link,
-    source: &Source,
-    troubles: &mut Troubles,
-) -> Result<(), ClientError> {
-    let prefix = link.config.prefix.as_str();
-    let mirrors: Vec<TopicName> = shared.mirrors(&link.name).into_keys().collect();
-    let image = shared.facts.image();
-    for mirrors in mirrors.chunks(TOPICS_MAX) {
-        let there = |name: &TopicName| name.as_str().strip_prefix(prefix).map(TopicName::new);
-        let names: Vec<TopicName> = mirrors.iter().filter_map(there).collect();
-        let options = options_there(source, names.iter()).await?;
-        let mut changed = Vec::new();
-        for (name, entries) in options {
-            let name = TopicName::new(format!("{prefix}{name}"));
-            let resource = keld_metadata::ConfigResource::topic(name.as_str());
-            let own = image.config(&resource).map(|own| (**own).clone()).unwrap_or_default();
-            let wanted = carried(link, &entries);
-            let set = wanted.iter().filter(|(name, value)| own.get(*name) != Some(*value));
-            let set = set.map(|(name, value)| (name.clone(), Some(value.clone())));
-            let gone = own.keys().filter(|name| {
-                is_carried(link, name) && !name.starts_with("keld.") && !wanted.contains_key(*name)
-            });
-            let changes: Changes = set.chain(gone.map(|name| (name.clone(), None))).collect();
-            if !changes.is_empty() {
-                changed.push((name, changes));
-            }
-        }
-        if !changed.is_empty() {
-            alter(shared, changed, troubles).await;
-        }
-    }
-    Ok(())
-}
-
+/// The message of an error response, or its code's description if it has none.
 pub(super) fn words(code: ErrorCode, message: Option<&Str>) -> String {
     message.map_or_else(|| code.to_string(), ToString::to_string)
 }

@@ -1,6 +1,6 @@
-//! How far mirrors are behind their sources.
+//! Metrics of cluster links: mirror lag, bytes fetched and failover downtime.
 
-use crate::links::{FailoverFigures, MirrorFigures};
+use crate::links::{FailoverStats, MirrorStats};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -14,7 +14,7 @@ struct MirrorLabel {
     topic: String,
 }
 
-/// By link and topic, of the partitions that this node leads.
+/// Labelled by link and topic, over the partitions that this broker leads.
 #[derive(Debug, Default)]
 pub(super) struct MirrorMetrics {
     records: Family<MirrorLabel, Gauge>,
@@ -28,44 +28,46 @@ impl MirrorMetrics {
         let metrics = Self::default();
         registry.register(
             "mirror_lag_records",
-            "Records that a link's source has and this cluster has not",
+            "Records at the link's source that are not committed here; absent while that is unknown",
             metrics.records.clone(),
         );
         registry.register_with_unit(
             "mirror_lag",
-            "Everything older than this is here if the source is lost now; infinite while that is not known",
+            "Every record that the source acknowledged longer ago than this is committed here; infinite while that is unknown",
             Unit::Seconds,
             metrics.time.clone(),
         );
         registry.register(
             "mirror_bytes",
-            "Bytes that came from a link's source",
+            "Bytes fetched from the link's source",
             metrics.bytes.clone(),
         );
         registry.register_with_unit(
             "mirror_failover",
-            "How long nobody could write to a topic when it was last taken from its source: from the source's last answer on",
+            "Time from the source's last response until the topic was promoted or failed over",
             Unit::Seconds,
             metrics.failover.clone(),
         );
         metrics
     }
 
-    pub(super) fn set(&self, mirrors: &[MirrorFigures], failovers: &[FailoverFigures]) {
+    pub(super) fn set(&self, mirrors: &[MirrorStats], failovers: &[FailoverStats]) {
         self.failover.clear();
-        for FailoverFigures { link, topic, took } in failovers {
+        for FailoverStats { link, topic, downtime } in failovers {
             let label = MirrorLabel { link: link.clone(), topic: topic.clone() };
-            self.failover.get_or_create(&label).set(took.as_secs_f64());
+            self.failover.get_or_create(&label).set(downtime.as_secs_f64());
         }
         self.records.clear();
         self.time.clear();
         for mirror in mirrors {
-            let (link, topic) = (mirror.link.to_string(), mirror.topic.clone());
+            let (link, topic) = (mirror.link.clone(), mirror.topic.clone());
             let label = MirrorLabel { link, topic };
-            self.records.get_or_create(&label).set(mirror.records);
+            if let Some(records) = mirror.lag.records {
+                self.records.get_or_create(&label).set(records);
+            }
             self.time
                 .get_or_create(&label)
-                .set(mirror.time.map_or(f64::INFINITY, |time| time.as_secs_f64()));
+                .set(mirror.lag.time.map_or(f64::INFINITY, |time| time.as_secs_f64()));
             let bytes = self.bytes.get_or_create(&label);
             bytes.inc_by(mirror.bytes.saturating_sub(bytes.get()));
         }

@@ -1,8 +1,11 @@
-//! `keld link`: topics of another cluster at the same offsets here, and one command to fail over.
+//! `keld link`: cluster links, which mirror topics of another cluster at the same offsets.
 
 mod change;
 mod create;
-mod look;
+mod describe;
+mod failback;
+mod promote;
+mod query;
 mod verify;
 
 use clap::{Args, Subcommand};
@@ -17,16 +20,16 @@ use crate::failure::Outcome;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   keld link create west --from kafka-1:9092 --topics 'orders*,payments'
-  keld link describe west                            # what would be lost now, in records and seconds
-  keld link failover west                            # the source is lost: write here from now on
-  keld link promote west orders                      # a planned move: waits until nothing is missing
-  keld link failback home                            # on the former primary: follow the new one
+  keld link describe west                            # lag, in records and seconds
+  keld link failover west                            # disaster recovery: accept writes here at once
+  keld link promote west orders                      # migration: waits until nothing is missing
+  keld link failback home                            # on the former primary: mirror the new one
 
--b names the cluster that has the copies, --from the one that they come from.";
+-b names the cluster that holds the mirrors; --from names the source.";
 
 const FAILBACK_EXAMPLES: &str = "\
-Topics of this cluster follow the link's source. What they have and the source has not is cut, by leader
-epochs: that is what this cluster took after the other had failed over.
+Local topics become mirrors of the link's source. Records that only this cluster has are truncated. A topic
+that does not share a history with the source's is refused.
 
 Example, on the former primary, after `keld link failover` on the other cluster:
   keld link create home --from new-primary:9092 --topics orders
@@ -43,7 +46,7 @@ pub(super) enum Link {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show how a link and each of its topics does, and what would be lost if the source were lost now.
+    /// Show the state and lag of a link and of each of its topics.
     Describe {
         /// The link.
         link: String,
@@ -54,35 +57,35 @@ pub(super) enum Link {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Ask nothing of the source until `resume`.
-    Pause(One),
-    /// Go on where it stopped.
-    Resume(One),
-    /// Wait until nothing is missing, then let clients write here: for a planned move.
+    /// Stop mirroring until `resume`.
+    Pause(LinkName),
+    /// Resume a paused link.
+    Resume(LinkName),
+    /// Make mirrors writable once the source confirms that nothing is missing (migration).
     #[command(
-        after_help = "Stop the producers of the source first: what they write later is not here.\nExample:\n  keld link promote west orders"
+        after_help = "Stop the source's producers first: records that they write later are not mirrored.\nExample:\n  keld link promote west orders"
     )]
-    Promote(Several),
-    /// Let clients write here now, whatever is missing: the source is lost.
+    Promote(promote::Promote),
+    /// Make mirrors writable at once, even if records are missing (disaster recovery).
     #[command(
-        after_help = "Transactions that the source left open are aborted. Groups go on at their committed offsets.\nExample:\n  keld link failover west --dry-run"
+        after_help = "Transactions that the source left open are aborted. Groups resume at their committed offsets.\nExample:\n  keld link failover west --dry-run"
     )]
-    Failover(Several),
-    /// Let topics of this cluster follow the source, and cut what it does not have.
+    Failover(LinkTopics),
+    /// Turn local topics into mirrors, truncating records that the source lacks.
     #[command(after_help = FAILBACK_EXAMPLES)]
-    Failback(Several),
-    /// Compare every record of mirrors with the source, and say where they differ.
+    Failback(LinkTopics),
+    /// Compare mirrors with the source record by record.
     Verify(verify::Verify),
-    /// Forget a link that has no mirrors any more.
-    Delete(One),
+    /// Delete a link that has no mirrors left.
+    Delete(LinkName),
 }
 
-/// A link.
+/// The arguments of a command on one link.
 #[derive(Debug, Args)]
-pub(super) struct One {
+pub(super) struct LinkName {
     /// The link.
     link: String,
-    /// Only say what would be done.
+    /// Show what would be done, and change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -91,14 +94,14 @@ pub(super) struct One {
     shown: Shown,
 }
 
-/// A link and some of its topics.
+/// The arguments of a command on topics of a link.
 #[derive(Debug, Args)]
-pub(super) struct Several {
+pub(super) struct LinkTopics {
     /// The link.
     link: String,
     #[command(flatten)]
     topics: Topics,
-    /// Only say what would be done.
+    /// Show what would be done, and change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -110,12 +113,14 @@ pub(super) struct Several {
 pub(super) async fn run(console: &mut Console, env: &Env, verb: Link) -> Outcome {
     match verb {
         Link::Create(create) => create::run(console, env, create).await,
-        Link::List { connect, shown } => look::list(console, &connect.admin(env)?, &shown).await,
+        Link::List { connect, shown } => {
+            describe::list(console, &connect.admin(env)?, &shown).await
+        }
         Link::Describe { link, watch, connect, shown } => {
             let admin = connect.admin(env)?;
             let mut watching = watch.start(console, env)?;
             loop {
-                let answer = look::describe(console, &admin, &link, shown.form()).await;
+                let answer = describe::describe(console, &admin, &link, shown.form()).await;
                 if let Some(outcome) = watching.end(console, answer).await {
                     return outcome;
                 }
@@ -123,9 +128,9 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Link) -> Outcome
         }
         Link::Pause(one) => change::pause(console, env, one, true).await,
         Link::Resume(one) => change::pause(console, env, one, false).await,
-        Link::Promote(several) => change::promote(console, env, several).await,
-        Link::Failover(several) => change::failover(console, env, several).await,
-        Link::Failback(several) => change::failback(console, env, several).await,
+        Link::Promote(promote) => promote::promote(console, env, promote).await,
+        Link::Failover(target) => promote::failover(console, env, target).await,
+        Link::Failback(target) => failback::run(console, env, target).await,
         Link::Verify(verify) => verify::run(console, env, verify).await,
         Link::Delete(one) => change::delete(console, env, one).await,
     }

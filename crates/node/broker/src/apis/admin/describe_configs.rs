@@ -6,7 +6,7 @@ use crate::refusal::INVALID_REQUEST;
 use crate::reply::Reply;
 use keld_config::describe::{self, ConfigEntry};
 use keld_diagnostics::Question;
-use keld_links::{DigestQuery, link_of_status};
+use keld_links::{DigestQuery, link_of_status, parse_history_option};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_types::{ErrorCode, TopicName};
 use keld_wire::Str;
@@ -27,6 +27,15 @@ pub(crate) fn handle(
 ) -> Reply {
     if let Some(query) = digest_query(api, &request) {
         return digest(Arc::clone(api), query, request);
+    }
+    if let Some(name) = own_name(api, &request)
+        && let Some((link, topic)) = parse_history_option(name)
+    {
+        let (name, link, topic) = (name.to_owned(), link.to_owned(), TopicName::new(topic));
+        let api = Arc::clone(api);
+        return Reply::later(async move {
+            say(&request, lines(&name, api.links.history(&link, &topic).await.into_iter()))
+        });
     }
     if let Some(question) = own_name(api, &request).and_then(Question::parse) {
         return figures(Arc::clone(api), question, request);

@@ -11,7 +11,8 @@ use keld_links::{Choice, stays_home};
 use keld_types::TopicName;
 use serde_json::json;
 
-use super::look::{self, Survey, all_brokers};
+use super::describe;
+use super::query::{self, all_brokers};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::files;
@@ -92,7 +93,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Out
     }
     let config = LinkConfig::new(&options).map_err(|error| Failure::usage(error.to_string()))?;
     let admin = create.connect.admin(env)?;
-    if look::links(&admin).await?.contains_key(&create.link) {
+    if query::links(&admin).await?.contains_key(&create.link) {
         return Err(Failure::failed(format!("there is a link {} already", create.link))
             .with_hint(format!("see `keld link describe {}`", create.link)));
     }
@@ -119,7 +120,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Out
     let expected = seen.map_or(0, |seen| seen.topics.len());
     wait_for_mirrors(console, env, &admin, &create.link, expected).await?;
     match create.shown.form() {
-        Form::Json => look::describe(console, &admin, &create.link, Form::Json).await,
+        Form::Json => describe::describe(console, &admin, &create.link, Form::Json).await,
         Form::Table => {
             console.line(format!(
                 "made link {0}; `keld link describe {0}` shows how it does",
@@ -140,18 +141,21 @@ async fn wait_for_mirrors(
 ) -> Outcome {
     let deadline = env.clock.monotonic() + PATIENCE;
     loop {
-        let survey = Survey::take(admin, link).await?;
-        let mut topics: Vec<&str> =
-            survey.partitions.iter().map(|partition| partition.topic.as_str()).collect();
-        topics.dedup();
-        let is_settled = topics.len() + survey.troubles.len() >= expected;
-        if !survey.words.is_empty() {
-            console.error(format!("warning: {}", survey.words));
+        let status = query::status(admin, link, &query::Mirrors::new()).await?;
+        if !status.problem.is_empty() {
+            console.error(format!("warning: {}", status.problem));
             return Ok(());
         }
+        let started = status.mirrors.iter().filter(|(topic, partitions)| {
+            !status.topic_problems.contains_key(*topic)
+                && partitions
+                    .values()
+                    .all(|partition| partition.lag.or(partition.confirmation_age).is_some())
+        });
+        let is_settled = started.count() + status.topic_problems.len() >= expected;
         if is_settled || env.clock.monotonic() >= deadline {
-            for (topic, why) in &survey.troubles {
-                console.error(format!("warning: {topic} is not mirrored: {why}"));
+            for (topic, problem) in &status.topic_problems {
+                console.error(format!("warning: {topic} is not mirrored: {}", problem.message));
             }
             return Ok(());
         }

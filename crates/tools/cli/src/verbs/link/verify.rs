@@ -15,7 +15,7 @@ use keld_record::{Record, RecordBatch};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::json;
 
-use super::look;
+use super::query;
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::files;
@@ -57,17 +57,21 @@ struct Compared {
     records: i64,
     /// The first record that differs, or is on one side only.
     difference: Option<Offset>,
+    /// Offsets that the source still retains and the mirror has deleted.
+    missing_at_start: i64,
+    /// Offsets that are not mirrored yet.
+    missing_at_end: i64,
 }
 
 pub(super) async fn run(console: &mut Console, env: &Env, verify: Verify) -> Outcome {
     let own = verify.connect.admin(env)?;
-    let options = look::link(&own, &verify.link).await?;
+    let options = query::link(&own, &verify.link).await?;
     let prefix = options.get("prefix").cloned().unwrap_or_default();
     let settings = files::properties(verify.from_config.as_deref())?;
     let servers = verify.from.as_deref().or(settings.get("bootstrap.servers"));
     let servers = servers.or(options.get("bootstrap.servers").map(String::as_str));
     let source = admin(env, client_config(servers.unwrap_or_default(), &settings, "keld")?);
-    let mirrors = look::mirrors(&own).await?;
+    let mirrors = query::mirrors(&own).await?;
     let named: BTreeSet<TopicName> = verify.topics.any()?.into_iter().collect();
     let is_meant = |(name, link): &(&TopicName, &String)| {
         **link == verify.link && (named.is_empty() || named.contains(*name))
@@ -77,11 +81,18 @@ pub(super) async fn run(console: &mut Console, env: &Env, verify: Verify) -> Out
         return Err(Failure::failed("there is no such mirror")
             .with_hint(format!("see `keld link describe {}`", verify.link)));
     }
-    let mut pairs = Vec::new();
+    let (mut pairs, mut incomplete) = (Vec::new(), Vec::new());
     for (name, topic) in own.describe_topics(&names).await? {
         let is_compacted = is_compacted(&own, &name).await?;
         let there = TopicName::new(name.as_str().strip_prefix(&*prefix).unwrap_or(name.as_str()));
-        for partition in topic?.partitions {
+        let partitions = topic?.partitions;
+        let at_source = source.client().topic(&there, false).await?.partitions.len();
+        if at_source != partitions.len() {
+            let here = partitions.len();
+            incomplete
+                .push(format!("{name}: partition count {here} here, {at_source} at the source"));
+        }
+        for partition in partitions.into_iter().take(at_source) {
             pairs.push((there.clone(), name.clone(), partition.index, is_compacted));
         }
     }
@@ -103,25 +114,43 @@ pub(super) async fn run(console: &mut Console, env: &Env, verify: Verify) -> Out
         stream::iter(pairs).map(compare).buffer_unordered(READERS_MAX).try_collect().await?;
     let by_partition: BTreeMap<TopicPartition, Compared> =
         compared.into_iter().map(|one| (one.mirror.clone(), one)).collect();
-    let mut rows = Rows::new(&["topic", "partition", "records", "differs_at"]);
+    let mut rows = Rows::new(&[
+        "topic",
+        "partition",
+        "records",
+        "differs_at",
+        "missing_at_start",
+        "missing_at_end",
+    ]);
     for (partition, compared) in &by_partition {
         rows.push(vec![
             json!(partition.topic.as_str()),
             json!(partition.partition.get()),
             json!(compared.records),
             json!(compared.difference.map(Offset::get)),
+            json!(compared.missing_at_start),
+            json!(compared.missing_at_end),
         ]);
     }
     rows.print(console, verify.shown.form());
     if by_partition.values().any(|compared| compared.difference.is_some()) {
         return Err(Failure::failed("the mirror differs from its source"));
     }
+    for (partition, compared) in by_partition.iter().filter(|(_, it)| it.missing_at_start > 0) {
+        console.error(format!(
+            "warning: {partition} starts {} offsets after the source's; compare the retention of both",
+            compared.missing_at_start
+        ));
+    }
+    if !incomplete.is_empty() {
+        return Err(Failure::failed(incomplete.join("; "))
+            .with_hint(format!("see `keld link describe {}`", verify.link)));
+    }
     Ok(())
 }
 
 async fn is_compacted(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
-    use keld_client::{ConfigResource, ConfigResourceType};
-    let topic = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
+    let topic = query::topic_resource(name.as_str());
     let policy = admin.describe_config(&[topic], "cleanup.policy").await?;
     let value = policy.into_values().next().and_then(|entry| entry.value);
     Ok(value.is_some_and(|policy| policy.contains("compact")))
@@ -180,10 +209,17 @@ impl Pair {
             SharedLog::new(self.source.client(), self.there.clone()),
             SharedLog::new(self.own.client(), self.here.clone()),
         ];
-        let start = logs[0].start().await?.max(logs[1].start().await?);
-        let end = logs[0].end().await?.min(logs[1].end().await?);
-        let done =
-            |records, difference| Compared { mirror: self.here.clone(), records, difference };
+        // The mirror is asked first, so that it cannot seem to be ahead of the source.
+        let (own_start, own_end) = (logs[1].start().await?, logs[1].end().await?);
+        let (source_start, source_end) = (logs[0].start().await?, logs[0].end().await?);
+        let (start, end) = (own_start.max(source_start), own_end.min(source_end));
+        let done = |records, difference: Option<Offset>| Compared {
+            mirror: self.here.clone(),
+            records,
+            difference: difference.or((own_end > source_end).then_some(source_end)),
+            missing_at_start: (own_start.get() - source_start.get()).max(0),
+            missing_at_end: (source_end.get() - own_end.get()).max(0),
+        };
         let sums = futures_util::future::try_join(
             sums(&self.source, &self.there, start, end),
             sums(&self.own, &self.here, start, end),

@@ -1,0 +1,241 @@
+//! Decides whether the source cluster confirms a partition's leader.
+//!
+//! A leader that is cut off from its controller keeps serving fetches after it has been replaced,
+//! and looks exactly like an idle leader. Its end offset therefore counts only when the other
+//! brokers agree that it still leads:
+//!
+//! 1. Every broker that any broker lists as alive has answered. An isolated minority never learns
+//!    that the others fenced it, so it lists brokers that it cannot vouch for.
+//! 2. No broker knows a later leader epoch, another topic id or more partitions.
+//! 3. The replicas that are down do not outnumber the in-sync replicas. Either the ISR meets
+//!    `min.insync.replicas`, and then no replica outside it can be elected cleanly, or it does not,
+//!    and then the absent replicas are too few to acknowledge a write on their own.
+
+use keld_types::{BrokerId, LeaderEpoch, Mistake, PartitionIndex, TopicId, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// One source broker's Metadata response.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BrokerView {
+    /// The brokers that it lists as alive.
+    pub brokers: BTreeSet<BrokerId>,
+    /// The requested topics that it described without an error.
+    pub topics: BTreeMap<TopicName, TopicView>,
+}
+
+/// A topic in a [`BrokerView`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TopicView {
+    /// The topic id; zero if the broker does not send ids.
+    pub id: TopicId,
+    /// All partitions of the topic.
+    pub partitions: BTreeMap<PartitionIndex, PartitionView>,
+}
+
+/// A partition in a [`TopicView`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PartitionView {
+    /// The current leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The assigned replicas.
+    pub replicas: Vec<BrokerId>,
+    /// The in-sync replicas.
+    pub isr: Vec<BrokerId>,
+}
+
+/// The source leader that a mirror partition fetches from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SourceLeader {
+    /// The topic's name at the source.
+    pub topic: TopicName,
+    /// The topic's id at the source; zero if the source does not send ids.
+    pub topic_id: TopicId,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The broker that leads it.
+    pub broker: BrokerId,
+    /// The epoch in which that broker leads.
+    pub epoch: LeaderEpoch,
+}
+
+/// Why the source does not confirm a leader.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Unconfirmed {
+    /// A broker that is listed as alive did not answer.
+    NoAnswer(BrokerId),
+    /// A broker does not know the topic, or knows another topic of that name.
+    OtherTopic(BrokerId),
+    /// A broker knows another leader epoch.
+    OtherEpoch(BrokerId),
+    /// The source topic has this many partitions, more than the mirror.
+    MorePartitions(usize),
+    /// These replicas are down, and may have elected a leader among themselves.
+    ReplicasDown(Vec<BrokerId>),
+}
+
+impl fmt::Display for Unconfirmed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoAnswer(id) => {
+                write!(f, "source broker {id} does not answer, so the end offset is not confirmed")
+            }
+            Self::OtherTopic(id) => {
+                write!(f, "source broker {id} does not know the mirrored topic")
+            }
+            Self::OtherEpoch(id) => write!(f, "source broker {id} reports another leader epoch"),
+            Self::MorePartitions(count) => {
+                write!(f, "the source has {count} partitions, and not all are mirrored yet")
+            }
+            Self::ReplicasDown(ids) => {
+                let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+                write!(
+                    f,
+                    "too many source replicas are down (brokers {}) to confirm the end offset",
+                    ids.join(", ")
+                )
+            }
+        }
+    }
+}
+
+/// The views of all source brokers that answered one round of Metadata requests.
+#[derive(Clone, Debug)]
+pub struct SourceViews {
+    views: BTreeMap<BrokerId, BrokerView>,
+    /// A broker that some view lists as alive and that did not answer.
+    silent: Option<BrokerId>,
+}
+
+impl SourceViews {
+    /// Takes the views by the id of the broker that sent each.
+    pub fn new(views: BTreeMap<BrokerId, BrokerView>) -> Self {
+        let mut alive = views.values().flat_map(|view| &view.brokers);
+        let silent = alive.find(|id| !views.contains_key(id)).copied();
+        Self { views, silent }
+    }
+
+    /// Checks that no other leader had acknowledged a record when the round began, and that a mirror
+    /// with `partitions` partitions covers the whole topic.
+    pub fn confirm(&self, leader: &SourceLeader, partitions: usize) -> Result<(), Unconfirmed> {
+        let own = self.views.get(&leader.broker).ok_or(Unconfirmed::NoAnswer(leader.broker))?;
+        let led = check_view(leader.broker, own, leader, partitions)?;
+        let led = led.filter(|led| led.leader_epoch == leader.epoch);
+        let led = led.ok_or(Unconfirmed::OtherEpoch(leader.broker))?;
+        if Mistake::SourceLeaderTrusted.is_planted() {
+            return Ok(());
+        }
+        for (id, view) in &self.views {
+            check_view(*id, view, leader, partitions)?;
+        }
+        let is_absent = |id: &BrokerId| !self.views.contains_key(id);
+        if let Some(id) = self.silent.or(led.isr.iter().copied().find(is_absent)) {
+            return Err(Unconfirmed::NoAnswer(id));
+        }
+        let absent: Vec<BrokerId> = led.replicas.iter().copied().filter(is_absent).collect();
+        if absent.len() > led.isr.len() {
+            return Err(Unconfirmed::ReplicasDown(absent));
+        }
+        Ok(())
+    }
+}
+
+/// Checks that one view does not contradict `leader`. A view may lag: it may have an older epoch,
+/// or lack the partition.
+fn check_view<'a>(
+    id: BrokerId,
+    view: &'a BrokerView,
+    leader: &SourceLeader,
+    partitions: usize,
+) -> Result<Option<&'a PartitionView>, Unconfirmed> {
+    let topic = view.topics.get(&leader.topic).filter(|topic| {
+        topic.id == leader.topic_id || [topic.id, leader.topic_id].contains(&TopicId::ZERO)
+    });
+    let topic = topic.ok_or(Unconfirmed::OtherTopic(id))?;
+    if topic.partitions.len() > partitions && !Mistake::AddedPartitionsIgnored.is_planted() {
+        return Err(Unconfirmed::MorePartitions(topic.partitions.len()));
+    }
+    match topic.partitions.get(&leader.partition) {
+        Some(known) if known.leader_epoch > leader.epoch => Err(Unconfirmed::OtherEpoch(id)),
+        known => Ok(known),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keld_types::Uuid;
+
+    fn ids(ids: &[i32]) -> Vec<BrokerId> {
+        ids.iter().copied().map(BrokerId::new).collect()
+    }
+
+    /// A view of `orders-0`, which has replicas on brokers 1, 2 and 3.
+    fn view(alive: &[i32], epoch: i32, isr: &[i32]) -> BrokerView {
+        let partition = PartitionView {
+            leader_epoch: LeaderEpoch::new(epoch),
+            replicas: ids(&[1, 2, 3]),
+            isr: ids(isr),
+        };
+        let topic = TopicView {
+            id: TopicId::new(Uuid::from_parts(1, 1)),
+            partitions: BTreeMap::from([(PartitionIndex::new(0), partition)]),
+        };
+        BrokerView {
+            brokers: ids(alive).into_iter().collect(),
+            topics: BTreeMap::from([(TopicName::new("orders"), topic)]),
+        }
+    }
+
+    /// Asks whether broker 1 still leads in epoch 5. Brokers 1, 2, ... sent `views`.
+    fn confirm(views: &[&BrokerView]) -> Result<(), Unconfirmed> {
+        let leader = SourceLeader {
+            topic: TopicName::new("orders"),
+            topic_id: TopicId::new(Uuid::from_parts(1, 1)),
+            partition: PartitionIndex::new(0),
+            broker: BrokerId::new(1),
+            epoch: LeaderEpoch::new(5),
+        };
+        let views = (1..).zip(views).map(|(id, view)| (BrokerId::new(id), (*view).clone()));
+        SourceViews::new(views.collect()).confirm(&leader, 1)
+    }
+
+    #[test]
+    fn a_leader_is_confirmed_when_all_live_brokers_agree_or_lag() {
+        let all = view(&[1, 2, 3], 5, &[1, 2, 3]);
+        assert_eq!(confirm(&[&all, &all, &view(&[1, 2, 3], 4, &[1, 2, 3])]), Ok(()));
+        let one_down = view(&[1, 2], 5, &[1, 2]);
+        assert_eq!(confirm(&[&one_down, &one_down]), Ok(()));
+    }
+
+    #[test]
+    fn a_leader_that_may_have_been_replaced_is_not_confirmed() {
+        let stale = view(&[1, 2, 3], 5, &[1, 2, 3]);
+        assert_eq!(confirm(&[]), Err(Unconfirmed::NoAnswer(BrokerId::new(1))));
+        assert_eq!(confirm(&[&stale, &stale]), Err(Unconfirmed::NoAnswer(BrokerId::new(3))));
+        let fresh = view(&[2, 3], 6, &[2, 3]);
+        assert_eq!(
+            confirm(&[&stale, &stale, &fresh]),
+            Err(Unconfirmed::OtherEpoch(BrokerId::new(3)))
+        );
+        let alone = view(&[1], 5, &[1]);
+        assert_eq!(confirm(&[&alone]), Err(Unconfirmed::ReplicasDown(ids(&[2, 3]))));
+    }
+
+    #[test]
+    fn added_partitions_and_a_recreated_topic_are_noticed_in_any_view() {
+        let own = view(&[1, 2], 5, &[1, 2]);
+        let changed = |change: &dyn Fn(&mut TopicView)| {
+            let mut other = own.clone();
+            other.topics.values_mut().for_each(change);
+            confirm(&[&own, &other])
+        };
+        let grown = changed(&|topic| {
+            let first = topic.partitions[&PartitionIndex::new(0)].clone();
+            topic.partitions.insert(PartitionIndex::new(1), first);
+        });
+        assert_eq!(grown, Err(Unconfirmed::MorePartitions(2)));
+        let recreated = changed(&|topic| topic.id = TopicId::new(Uuid::from_parts(2, 2)));
+        assert_eq!(recreated, Err(Unconfirmed::OtherTopic(BrokerId::new(2))));
+    }
+}

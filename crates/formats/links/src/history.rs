@@ -1,0 +1,111 @@
+//! Decides whether a local topic may fail back to a link's source.
+//!
+//! Truncation by leader epoch is correct only if both logs have one history, but unrelated topics
+//! start in the same epochs. So each partition leader compares records with the source first. It
+//! returns one line per partition when DescribeConfigs asks for [`history_option`] alone:
+//!
+//! ```text
+//! index  verdict  reason
+//! ```
+
+use crate::report::field;
+use std::collections::BTreeMap;
+
+/// The option name under which a broker compares its partitions of `topic` with the source of `link`.
+pub fn history_option(link: &str, topic: &str) -> String {
+    format!("keld.link.{link}.history.{topic}")
+}
+
+/// The link and the topic that a [`history_option`] names.
+pub fn parse_history_option(option: &str) -> Option<(&str, &str)> {
+    let (link, rest) = option.strip_prefix("keld.link.")?.split_once('.')?;
+    Some((link, rest.strip_prefix("history.")?))
+}
+
+/// How a local partition relates to the source's partition of the same name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum History {
+    /// Both have the same record at the same offset and leader epoch.
+    Shared,
+    /// No record can be compared, but the local log is empty or one side was a mirror before.
+    Compatible,
+    /// No record can be compared, and neither side was ever a mirror.
+    Disjoint,
+    /// The partition cannot follow the source, for this reason.
+    Conflict(String),
+    /// The comparison failed, for this reason.
+    Unknown(String),
+}
+
+impl History {
+    /// The line that reports this verdict for partition `index`.
+    pub fn line(&self, index: i32) -> String {
+        let (verdict, reason) = match self {
+            Self::Shared => ("shared", ""),
+            Self::Compatible => ("compatible", ""),
+            Self::Disjoint => ("disjoint", ""),
+            Self::Conflict(reason) => ("conflict", reason.as_str()),
+            Self::Unknown(reason) => ("unknown", reason.as_str()),
+        };
+        format!("{index}\t{verdict}\t{}", field(reason))
+    }
+
+    /// Parses a [`line`](Self::line) into the partition index and the verdict.
+    pub fn parse(line: &str) -> Option<(i32, Self)> {
+        let mut fields = line.split('\t');
+        let index = fields.next()?.parse().ok()?;
+        let verdict = match (fields.next()?, fields.next()?) {
+            ("shared", _) => Self::Shared,
+            ("compatible", _) => Self::Compatible,
+            ("disjoint", _) => Self::Disjoint,
+            ("conflict", reason) => Self::Conflict(reason.to_owned()),
+            (_, reason) => Self::Unknown(reason.to_owned()),
+        };
+        Some((index, verdict))
+    }
+
+    /// The verdict for a topic with `partitions` partitions. One conflict decides it; otherwise one
+    /// shared record shows that the topics are related.
+    pub fn of_topic(partitions: i32, verdicts: &BTreeMap<i32, Self>) -> Self {
+        let unreported = Self::Unknown("its leader in this cluster does not answer".to_owned());
+        let rank = |verdict: &Self| match verdict {
+            Self::Conflict(_) => 0,
+            Self::Unknown(_) => 1,
+            Self::Shared => 2,
+            Self::Disjoint => 3,
+            Self::Compatible => 4,
+        };
+        let all = (0..partitions).map(|index| (index, verdicts.get(&index).unwrap_or(&unreported)));
+        match all.min_by_key(|(_, verdict)| rank(verdict)) {
+            Some((index, Self::Conflict(why))) => {
+                Self::Conflict(format!("partition {index}: {why}"))
+            }
+            Some((index, Self::Unknown(why))) => Self::Unknown(format!("partition {index}: {why}")),
+            Some((_, verdict)) => verdict.clone(),
+            None => Self::Compatible,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_conflict_outweighs_shared_records_and_a_missing_verdict_is_unknown() {
+        let topic = |partitions, verdicts: &[History]| {
+            let lines = (0..).zip(verdicts).map(|(index, verdict)| verdict.line(index));
+            History::of_topic(partitions, &lines.filter_map(|line| History::parse(&line)).collect())
+        };
+        let conflict = History::Conflict("differs".to_owned());
+        assert_eq!(
+            topic(3, &[History::Shared, conflict]),
+            History::Conflict("partition 1: differs".to_owned())
+        );
+        assert_eq!(topic(2, &[History::Disjoint, History::Shared]), History::Shared);
+        assert_eq!(topic(2, &[History::Compatible, History::Disjoint]), History::Disjoint);
+        assert!(matches!(topic(2, &[History::Shared]), History::Unknown(_)));
+        let option = history_option("west", "a.history.status");
+        assert_eq!(parse_history_option(&option), Some(("west", "a.history.status")));
+    }
+}

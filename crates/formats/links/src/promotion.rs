@@ -1,0 +1,254 @@
+//! Decides when `keld link promote` may make mirrors writable.
+//!
+//! The caller polls the [`LinkStatus`] and passes each one to [`Promotion::observe`]. A promotion
+//! needs, in this order and with the source's end offsets unchanged throughout:
+//!
+//! 1. Every partition is committed here up to the source's confirmed end offset.
+//! 2. Topics, their settings and group offsets were synced after that, without a problem.
+//! 3. The source confirmed every end offset again after that.
+
+use crate::report::{LinkState, PartitionReport, ProblemKind};
+use crate::status::LinkStatus;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+/// Something that a promotion is waiting for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Blocker {
+    /// The link is not active, or a broker of this cluster does not report on it.
+    Link(String),
+    /// A topic cannot be mirrored.
+    Topic {
+        /// The topic's name in this cluster.
+        name: String,
+        /// The reason.
+        problem: String,
+    },
+    /// A partition lacks records, or the source does not confirm its end offset.
+    Partition(PartitionReport),
+    /// The end offset of this topic at the source has moved.
+    SourceWritten(String),
+    /// The next sync of topics and their settings has not finished.
+    TopicSync,
+    /// The next sync of group offsets has not finished.
+    GroupSync,
+    /// A group's offsets cannot be synced.
+    Group {
+        /// The group id.
+        name: String,
+        /// The reason.
+        problem: String,
+    },
+    /// The source has not confirmed its end offsets since the syncs finished.
+    FinalConfirmation,
+}
+
+impl fmt::Display for Blocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Link(problem) => write!(f, "the link: {problem}"),
+            Self::Topic { name, problem } => write!(f, "topic {name}: {problem}"),
+            Self::Partition(it) => {
+                write!(f, "partition {}-{}: ", it.topic, it.index)?;
+                match (it.confirmation_age, it.missing_min()) {
+                    (None, _) if !it.problem.is_empty() => f.write_str(&it.problem),
+                    (None, _) | (_, 0) => f.write_str("the end offset is not confirmed yet"),
+                    (_, 1) => f.write_str("1 record is not committed here yet"),
+                    (_, missing) => write!(f, "{missing} records are not committed here yet"),
+                }
+            }
+            Self::SourceWritten(topic) => {
+                write!(f, "topic {topic}: the source still receives records; stop its producers")
+            }
+            Self::TopicSync => f.write_str("the next sync of topics and their settings"),
+            Self::GroupSync => f.write_str("the next sync of group offsets"),
+            Self::Group { name, problem } => write!(f, "group {name}: {problem}"),
+            Self::FinalConfirmation => f.write_str("a last confirmation of the end offsets"),
+        }
+    }
+}
+
+/// The state of one run of `keld link promote`.
+#[derive(Clone, Debug)]
+pub struct Promotion {
+    /// The topics to promote; empty for all mirrors of the link.
+    named: BTreeSet<String>,
+    /// The source's end offsets in the previous status.
+    ends: BTreeMap<(String, i32), Option<i64>>,
+    /// Since when every partition has been complete at `ends`.
+    complete_since: Option<Duration>,
+    /// When the syncs that began after `complete_since` were first seen finished.
+    synced_since: Option<Duration>,
+}
+
+impl Promotion {
+    /// Starts promoting `topics`, or all mirrors of the link if there are none.
+    pub fn new(topics: BTreeSet<String>) -> Self {
+        Self { named: topics, ends: BTreeMap::new(), complete_since: None, synced_since: None }
+    }
+
+    /// The topics that the promotion covers. Without named topics this includes mirrors that were
+    /// created while it waited.
+    pub fn topics(&self, status: &LinkStatus) -> BTreeSet<String> {
+        match self.named.is_empty() {
+            true => status.mirrors.keys().cloned().collect(),
+            false => self.named.clone(),
+        }
+    }
+
+    fn covers(&self, topic: &str) -> bool {
+        self.named.is_empty() || self.named.contains(topic)
+    }
+
+    /// Takes a status that was requested at `asked` and arrived at `now`, and returns what the
+    /// promotion still waits for. The mirrors may be made writable when that is empty.
+    pub fn observe(&mut self, status: &LinkStatus, asked: Duration, now: Duration) -> Vec<Blocker> {
+        let partitions = || status.mirrors.iter().filter(|(topic, _)| self.covers(topic));
+        let partitions: Vec<_> = partitions().flat_map(|(_, all)| all.values()).collect();
+        let ends: BTreeMap<_, _> =
+            partitions.iter().map(|it| ((it.topic.clone(), it.index), it.source_end)).collect();
+        let mut blockers = self.record_blockers(status);
+        let written = ends.iter().filter(|(partition, end)| {
+            self.ends.get(*partition).is_some_and(|before| before.is_some() && before < *end)
+        });
+        let written: BTreeSet<&String> = written.map(|((topic, _), _)| topic).collect();
+        blockers.extend(written.into_iter().cloned().map(Blocker::SourceWritten));
+        if !blockers.is_empty() || ends != self.ends {
+            (self.complete_since, self.synced_since) = (None, None);
+        }
+        self.ends = ends;
+        if !blockers.is_empty() {
+            return blockers;
+        }
+        // An age was measured at `asked` or later, so this never takes an event for too recent.
+        let is_after = |age: Option<Duration>, since: Duration| {
+            age.and_then(|age| asked.checked_sub(age)).is_some_and(|at| at >= since)
+        };
+        let complete_since = *self.complete_since.get_or_insert(now);
+        blockers
+            .extend((!is_after(status.topics_age, complete_since)).then_some(Blocker::TopicSync));
+        blockers.extend(group_blockers(status));
+        blockers
+            .extend((!is_after(status.groups_age, complete_since)).then_some(Blocker::GroupSync));
+        if !blockers.is_empty() {
+            self.synced_since = None;
+            return blockers;
+        }
+        let synced_since = *self.synced_since.get_or_insert(now);
+        match partitions.iter().all(|it| is_after(it.lag, synced_since)) {
+            true => Vec::new(),
+            false => vec![Blocker::FinalConfirmation],
+        }
+    }
+
+    /// The blockers that one status shows by itself, as a dry run reports them.
+    pub fn current_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
+        self.record_blockers(status).into_iter().chain(group_blockers(status)).collect()
+    }
+
+    /// The reasons why records may be missing here.
+    fn record_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
+        let mut blockers = Vec::new();
+        blockers.extend(match status.state {
+            LinkState::Active => None,
+            LinkState::Paused => Some("it is paused; resume it".to_owned()),
+            LinkState::Connecting => Some("the source has not answered yet".to_owned()),
+            LinkState::Failed => Some(status.problem.clone()),
+        });
+        for (id, reason) in &status.silent_brokers {
+            blockers.push(format!("broker {id} of this cluster sent no report: {reason}"));
+        }
+        let mut blockers: Vec<Blocker> = blockers.into_iter().map(Blocker::Link).collect();
+        let topic_blocker = |name: &str, problem: &str| Blocker::Topic {
+            name: name.to_owned(),
+            problem: problem.to_owned(),
+        };
+        let failed = |name: &str| {
+            status.topic_problems.get(name).filter(|problem| problem.kind == ProblemKind::Failed)
+        };
+        for name in status.topic_problems.keys().filter(|name| self.covers(name)) {
+            blockers.extend(failed(name).map(|problem| topic_blocker(name, &problem.message)));
+        }
+        for name in self.topics(status).iter().filter(|name| failed(name).is_none()) {
+            let Some(partitions) = status.mirrors.get(name) else {
+                blockers.push(topic_blocker(name, "it is no longer a mirror of this link"));
+                continue;
+            };
+            let incomplete = partitions.values().filter(|it| {
+                it.confirmation_age.is_none() || it.lag.is_none() || it.missing_min() > 0
+            });
+            blockers.extend(incomplete.cloned().map(Blocker::Partition));
+        }
+        blockers
+    }
+}
+
+fn group_blockers(status: &LinkStatus) -> impl Iterator<Item = Blocker> {
+    let problems = status.group_problems.clone().into_iter();
+    problems.map(|(name, problem)| Blocker::Group { name, problem })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::{Report, TopicProblem};
+    use crate::status::tests::{complete, link, merged};
+
+    /// Observes one status per second, and returns the blockers after each, as text.
+    fn observe(named: &[&str], statuses: &[LinkStatus]) -> Vec<String> {
+        let mut promotion = Promotion::new(named.iter().map(|name| (*name).to_owned()).collect());
+        let each = (100..).zip(statuses).map(|(second, status)| {
+            let now = Duration::from_secs(second);
+            let blockers = promotion.observe(status, now, now);
+            blockers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" + ")
+        });
+        each.collect()
+    }
+
+    fn healthy(end: i64, more: Vec<Report>) -> LinkStatus {
+        merged(1, [vec![link(200), Report::Partition(complete(0, end, 200))], more].concat())
+    }
+
+    #[test]
+    fn a_promotion_needs_syncs_and_a_confirmation_that_are_newer_than_the_last_record() {
+        let idle = |end| healthy(end, Vec::new());
+        let syncs = "the next sync of topics and their settings + the next sync of group offsets";
+        let last = "a last confirmation of the end offsets";
+        let written = "topic orders: the source still receives records; stop its producers";
+        assert_eq!(
+            observe(&[], &[idle(5), idle(5), idle(6), idle(6), idle(6), idle(6)]),
+            [syncs, last, written, syncs, last, ""]
+        );
+    }
+
+    #[test]
+    fn nothing_unknown_lets_a_promotion_through() {
+        let after_a_while = |named: &[&str], status: LinkStatus| {
+            observe(named, &vec![status; 5]).pop().unwrap_or_default()
+        };
+        let with = |partition| merged(1, vec![link(200), Report::Partition(partition)]);
+        let fine = complete(0, 5, 200);
+        let unreported = merged(2, vec![link(200), Report::Partition(fine.clone())]);
+        assert!(after_a_while(&[], unreported).contains("orders-1: its leader"));
+        let unconfirmed = with(PartitionReport { confirmation_age: None, ..fine.clone() });
+        assert!(after_a_while(&[], unconfirmed).contains("not confirmed"));
+        let behind = with(PartitionReport { source_end: Some(7), ..fine });
+        assert!(after_a_while(&[], behind).contains("2 records are not committed"));
+        assert_eq!(
+            after_a_while(&[], with(complete(0, 5, 60_000))),
+            Blocker::FinalConfirmation.to_string()
+        );
+        let group = Report::Group { name: "billing".to_owned(), problem: "denied".to_owned() };
+        assert_eq!(after_a_while(&[], healthy(5, vec![group])), "group billing: denied");
+        assert!(after_a_while(&["other"], healthy(5, Vec::new())).contains("no longer a mirror"));
+
+        let topic = |kind| {
+            let problem = TopicProblem { kind, message: "why".to_owned() };
+            healthy(5, vec![Report::Topic { name: "new".to_owned(), problem }])
+        };
+        assert_eq!(after_a_while(&[], topic(ProblemKind::Failed)), "topic new: why");
+        assert_eq!(after_a_while(&["orders"], topic(ProblemKind::Failed)), "");
+        assert_eq!(after_a_while(&[], topic(ProblemKind::Taken)), "");
+    }
+}

@@ -1,0 +1,267 @@
+//! The status of a link across the cluster, merged from the brokers' [`Report`]s.
+//!
+//! Every partition of every mirror appears in it. A partition that no broker reports has unknown lag,
+//! and so has every total that includes it.
+
+use crate::report::{LinkState, PartitionReport, Report, TopicProblem};
+use keld_types::{BrokerId, Mistake};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+/// The lag of a set of mirror partitions: what is lost if the source fails now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lag {
+    /// The number of missing records; `None` unless the source currently confirms every end offset.
+    pub records: Option<i64>,
+    /// The number of records that are known to be missing.
+    pub records_min: i64,
+    /// Every record acknowledged longer ago than this is committed here; `None` if unknown.
+    pub time: Option<Duration>,
+}
+
+impl Lag {
+    /// Adds up the lag of `partitions`.
+    pub fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionReport>) -> Self {
+        let (mut records_min, mut is_confirmed, mut time) = (0_i64, true, Some(Duration::ZERO));
+        for partition in partitions {
+            if partition.lag.is_none() && Mistake::UnknownLagIsZero.is_planted() {
+                continue;
+            }
+            records_min = records_min.saturating_add(partition.missing_min());
+            is_confirmed &= partition.confirmation_age.is_some();
+            time = time.zip(partition.lag).map(|(total, own)| total.max(own));
+        }
+        Self { records: is_confirmed.then_some(records_min), records_min, time }
+    }
+
+    /// [`time`](Self::time) in seconds.
+    pub fn seconds(&self) -> Option<f64> {
+        self.time.map(seconds)
+    }
+}
+
+/// A time in seconds, without the digits below a millisecond.
+pub fn seconds(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e3).round() / 1e3
+}
+
+impl fmt::Display for Lag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.records, self.records_min) {
+            (Some(1), _) => f.write_str("1 record")?,
+            (Some(records), _) => write!(f, "{records} records")?,
+            (None, 0) => f.write_str("an unknown number of records")?,
+            (None, least) => write!(f, "an unknown number of records (at least {least})")?,
+        }
+        match self.seconds() {
+            Some(seconds) => write!(f, ", {seconds} s"),
+            None => f.write_str(", of unknown age"),
+        }
+    }
+}
+
+/// When a topic became writable, and for how long nobody could write to it before.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FailoverTimes {
+    /// How long ago it became writable.
+    pub age: Duration,
+    /// The time from the source's last response until then.
+    pub downtime: Duration,
+}
+
+/// The status of a link across all brokers.
+#[derive(Clone, Debug)]
+pub struct LinkStatus {
+    /// The worst state on any broker.
+    pub state: LinkState,
+    /// The reason for that state; may be empty.
+    pub problem: String,
+    /// The source's cluster id; empty if unknown.
+    pub cluster_id: String,
+    /// Brokers that sent no report, with the reason.
+    pub silent_brokers: BTreeMap<BrokerId, String>,
+    /// The age of the oldest group sync on any broker; `None` if one has not completed a sync.
+    pub groups_age: Option<Duration>,
+    /// Groups whose offsets are not synced, with the reason.
+    pub group_problems: BTreeMap<String, String>,
+    /// The age of the last complete sync of topics and their settings.
+    pub topics_age: Option<Duration>,
+    /// Topics that are not mirrored, or not completely.
+    pub topic_problems: BTreeMap<String, TopicProblem>,
+    /// Every partition of every mirror, by topic and index.
+    pub mirrors: BTreeMap<String, BTreeMap<i32, PartitionReport>>,
+    /// Topics that were promoted or failed over.
+    pub failovers: BTreeMap<String, FailoverTimes>,
+}
+
+impl LinkStatus {
+    /// Merges each broker's report, or the reason why it sent none. `partition_counts` has the
+    /// link's mirrors as the caller's metadata shows them; reports may add to it.
+    pub fn merge(
+        mut partition_counts: BTreeMap<String, i32>,
+        reports: impl IntoIterator<Item = (BrokerId, Result<Vec<Report>, String>)>,
+    ) -> Self {
+        let mut status = Self {
+            state: LinkState::Active,
+            problem: String::new(),
+            cluster_id: String::new(),
+            silent_brokers: BTreeMap::new(),
+            groups_age: Some(Duration::ZERO),
+            group_problems: BTreeMap::new(),
+            topics_age: None,
+            topic_problems: BTreeMap::new(),
+            mirrors: BTreeMap::new(),
+            failovers: BTreeMap::new(),
+        };
+        let mut is_reported = false;
+        for (broker, report) in reports {
+            let report = report.and_then(|lines| match lines.is_empty() {
+                true => Err("it does not know the link".to_owned()),
+                false => Ok(lines),
+            });
+            match report {
+                Ok(lines) => {
+                    is_reported = true;
+                    lines.into_iter().for_each(|line| status.add(line, &mut partition_counts));
+                }
+                Err(reason) => {
+                    status.silent_brokers.insert(broker, reason);
+                }
+            }
+        }
+        if !is_reported {
+            status.state = LinkState::Connecting;
+        }
+        if !is_reported || !status.silent_brokers.is_empty() {
+            status.groups_age = None;
+        }
+        for (topic, count) in partition_counts {
+            let partitions = status.mirrors.entry(topic.clone()).or_default();
+            for index in 0..count {
+                let problem = "its leader in this cluster does not answer";
+                partitions
+                    .entry(index)
+                    .or_insert_with(|| PartitionReport::unknown(&topic, index, problem));
+            }
+            if Mistake::UnfollowedPartitionsSkipped.is_planted() {
+                partitions.retain(|_, partition| partition.source_end.is_some());
+            }
+        }
+        status
+    }
+
+    fn add(&mut self, line: Report, partition_counts: &mut BTreeMap<String, i32>) {
+        match line {
+            Report::Link { state, cluster_id, groups_age, topics_age, problem } => {
+                if state > self.state || (state == self.state && self.problem.is_empty()) {
+                    (self.state, self.problem) = (state, problem);
+                }
+                if !cluster_id.is_empty() {
+                    self.cluster_id = cluster_id;
+                }
+                self.groups_age = self.groups_age.zip(groups_age).map(|(all, own)| all.max(own));
+                self.topics_age = self.topics_age.into_iter().chain(topics_age).min();
+            }
+            Report::Mirror { topic, partitions } => {
+                let count = partition_counts.entry(topic).or_default();
+                *count = partitions.max(*count);
+            }
+            Report::Topic { name, problem } => {
+                self.topic_problems.insert(name, problem);
+            }
+            Report::Group { name, problem } => {
+                self.group_problems.insert(name, problem);
+            }
+            Report::Partition(new) => {
+                // During a leader change two brokers may report a partition. Both reports are true.
+                let partitions = self.mirrors.entry(new.topic.clone()).or_default();
+                let lag = |report: &PartitionReport| report.lag.unwrap_or(Duration::MAX);
+                if partitions.get(&new.index).is_none_or(|known| lag(&new) < lag(known)) {
+                    partitions.insert(new.index, new);
+                }
+            }
+            Report::Failover { topic, age, downtime } => {
+                let known = self.failovers.entry(topic).or_insert(FailoverTimes { age, downtime });
+                (known.age, known.downtime) = (known.age.min(age), known.downtime.max(downtime));
+            }
+        }
+    }
+
+    /// Every partition of every mirror.
+    pub fn partitions(&self) -> impl Iterator<Item = &PartitionReport> {
+        self.mirrors.values().flat_map(BTreeMap::values)
+    }
+
+    /// The lag of one mirror; unknown for a topic that is not a mirror.
+    pub fn topic_lag(&self, topic: &str) -> Lag {
+        self.mirrors.get(topic).map_or(UNKNOWN, |partitions| Lag::of(partitions.values()))
+    }
+
+    /// The lag of all mirrors. A link without mirrors has none only if it has seen the source's topics.
+    pub fn lag(&self) -> Lag {
+        let is_synced = self.state == LinkState::Active && self.topics_age.is_some();
+        if self.mirrors.is_empty() && !is_synced { UNKNOWN } else { Lag::of(self.partitions()) }
+    }
+}
+
+const UNKNOWN: Lag = Lag { records: None, records_min: 0, time: None };
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// An active link whose last syncs began `age_ms` ago.
+    pub(crate) fn link(age_ms: u64) -> Report {
+        let age = Some(Duration::from_millis(age_ms));
+        Report::Link {
+            state: LinkState::Active,
+            cluster_id: "west".to_owned(),
+            groups_age: age,
+            topics_age: age,
+            problem: String::new(),
+        }
+    }
+
+    /// A partition of `orders` that was confirmed complete at offset `end`, `age_ms` ago.
+    pub(crate) fn complete(index: i32, end: i64, age_ms: u64) -> PartitionReport {
+        let age = Some(Duration::from_millis(age_ms));
+        PartitionReport {
+            source_end: Some(end),
+            end: Some(end),
+            lag: age,
+            confirmation_age: age,
+            ..PartitionReport::unknown("orders", index, "")
+        }
+    }
+
+    /// The status that one broker's `lines` give for `orders` with `partitions` partitions.
+    pub(crate) fn merged(partitions: i32, lines: Vec<Report>) -> LinkStatus {
+        let counts = BTreeMap::from([("orders".to_owned(), partitions)]);
+        LinkStatus::merge(counts, [(BrokerId::new(1), Ok(lines))])
+    }
+
+    #[test]
+    fn a_partition_that_no_broker_reports_makes_the_lag_unknown() {
+        let lines = vec![link(0), Report::Partition(complete(0, 5, 300))];
+        assert_eq!(merged(1, lines.clone()).lag().to_string(), "0 records, 0.3 s");
+        assert_eq!(merged(2, lines.clone()).lag(), UNKNOWN);
+        let grown = Report::Mirror { topic: "orders".to_owned(), partitions: 2 };
+        assert_eq!(merged(1, [lines, vec![grown]].concat()).topic_lag("orders"), UNKNOWN);
+    }
+
+    #[test]
+    fn an_unconfirmed_count_is_only_a_lower_bound() {
+        let stale =
+            PartitionReport { source_end: Some(9), confirmation_age: None, ..complete(0, 5, 7000) };
+        let lag = merged(1, vec![link(0), Report::Partition(stale)]).lag();
+        assert_eq!(lag.to_string(), "an unknown number of records (at least 4), 7 s");
+    }
+
+    #[test]
+    fn a_link_without_reports_is_not_active() {
+        let status = LinkStatus::merge(BTreeMap::new(), [(BrokerId::new(1), Ok(Vec::new()))]);
+        assert_eq!((status.state, status.groups_age), (LinkState::Connecting, None));
+        assert_eq!(status.lag(), UNKNOWN);
+    }
+}

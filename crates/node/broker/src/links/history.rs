@@ -1,0 +1,245 @@
+//! Compares a local log with the source's before a link appends to it or truncates it.
+//!
+//! Truncation by leader epoch assumes that an offset and an epoch identify one record. That is false
+//! for an unrelated topic of the same name, and for a source that was restored from a backup and
+//! written to again. The check samples up to three batches: the last local one, the last one that the
+//! epochs say is shared, and the first one.
+
+use super::link::Link;
+use super::run::wrong_cluster;
+use super::shared::Shared;
+use super::source;
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt};
+use keld_client::{Client, ClientError};
+use keld_env::Env;
+use keld_links::{History, SourceLeader, has_epochs_of_mirrors};
+use keld_log::ReadBounds;
+use keld_record::{Record, RecordBatch, stored_batches};
+use keld_replication::{Partition, Role};
+use keld_types::{ErrorCode, LeaderEpoch, Offset, TopicName};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Partitions that are compared at the same time. Each holds two batches in memory.
+pub(super) const CONCURRENCY: usize = 32;
+
+/// Compares the partitions of `topic` that this broker leads with the link's source, and returns a
+/// [`History::line`] for each. Changes nothing.
+pub(super) async fn of_topic(shared: &Shared, link: &Link, topic: &TopicName) -> Vec<String> {
+    let Some(local) = shared.partitions.topic(topic.as_str()) else { return Vec::new() };
+    let led = local.partitions.values().filter(|it| matches!(it.role(), Role::Leader(_)));
+    let led: Vec<Arc<Partition>> = led.cloned().collect();
+    if led.is_empty() {
+        return Vec::new();
+    }
+    let source = source_topic(shared, link, topic).await;
+    let source = &source;
+    let verdicts = stream::iter(led).map(|partition| async move {
+        let index = partition.topic_partition().partition;
+        let leader = source.as_ref().map_err(History::clone).and_then(|topic| {
+            let there = topic.partitions.iter().find(|there| there.index == index);
+            let there = there.ok_or_else(|| {
+                History::Conflict("the source has no such partition; add it there".to_owned())
+            })?;
+            source::leader_of(topic, there).map_err(History::Unknown)
+        });
+        let verdict = match leader {
+            Ok(leader) => compare(&shared.facts.env, link.source.client(), &partition, &leader)
+                .await
+                .unwrap_or_else(|error| History::Unknown(error.to_string())),
+            Err(verdict) => verdict,
+        };
+        verdict.line(index.get())
+    });
+    verdicts.buffered(CONCURRENCY).collect().await
+}
+
+/// The source's metadata for `topic`, or the verdict for all partitions if there is none.
+async fn source_topic(
+    shared: &Shared,
+    link: &Link,
+    topic: &TopicName,
+) -> Result<keld_client::TopicMetadata, History> {
+    let name = link.source_name(topic).ok_or_else(|| {
+        History::Conflict(format!("the name lacks the link's prefix {}", link.config.prefix))
+    })?;
+    if let Some(reason) = link.inactive_reason() {
+        return Err(History::Unknown(reason));
+    }
+    let metadata = link.source.client().refresh_topics([name.clone()], false).await;
+    let metadata = metadata.map_err(|error| History::Unknown(error.to_string()))?;
+    if let Some(reason) = wrong_cluster(shared, link, &metadata) {
+        return Err(History::Conflict(reason));
+    }
+    metadata.topics.get(&name).cloned().ok_or_else(|| match metadata.refused.get(&name) {
+        Some(error) if error.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            History::Unknown(error.to_string())
+        }
+        _ => History::Conflict(format!("the source has no topic {name}")),
+    })
+}
+
+/// Compares `partition` with the log of the source's `leader`. An error means that the source broker
+/// did not answer.
+pub(super) async fn compare(
+    env: &Env,
+    client: &Client,
+    partition: &Arc<Partition>,
+    leader: &SourceLeader,
+) -> Result<History, ClientError> {
+    let check = Check { env, client, partition, leader };
+    let Some(offsets) = partition.offsets() else {
+        return Ok(History::Unknown("the log directory is offline".to_owned()));
+    };
+    let (start, end) = (offsets.log_start, offsets.log_end);
+    if start >= end {
+        return Ok(History::Compatible);
+    }
+    if let Sample::Verdict(verdict) = check.sample(end + -1).await? {
+        return Ok(verdict);
+    }
+    let shared_end = match check.shared_end().await? {
+        Ok(shared_end) => shared_end,
+        Err(reason) => return Ok(History::Unknown(reason)),
+    };
+    if shared_end > start {
+        let first = match check.sample(shared_end + -1).await? {
+            Sample::Verdict(verdict) => return Ok(verdict),
+            Sample::Uncommitted => {
+                let reason = format!("the source has not committed offset {} yet", shared_end + -1);
+                return Ok(History::Unknown(reason));
+            }
+            Sample::NoOverlap { source_start } => start.max(source_start),
+        };
+        if let Sample::Verdict(verdict) = check.sample(first).await? {
+            return Ok(verdict);
+        }
+    }
+    let epochs = [leader.epoch, partition.leader_and_epoch().1];
+    Ok(match epochs.into_iter().any(has_epochs_of_mirrors) {
+        true => History::Compatible,
+        false => History::Disjoint,
+    })
+}
+
+struct Check<'a> {
+    env: &'a Env,
+    client: &'a Client,
+    partition: &'a Arc<Partition>,
+    leader: &'a SourceLeader,
+}
+
+/// The result of comparing the two logs at one offset.
+enum Sample {
+    Verdict(History),
+    /// The offset is at or above the source's high watermark.
+    Uncommitted,
+    /// One side has deleted the records there, or the epochs differ.
+    NoOverlap {
+        source_start: Offset,
+    },
+}
+
+impl Check<'_> {
+    async fn sample(&self, offset: Offset) -> Result<Sample, ClientError> {
+        let unknown = |reason| Ok(Sample::Verdict(History::Unknown(reason)));
+        let Some(data) = source::first_batch(self.client, self.leader, offset).await? else {
+            return unknown("the source's response lacks the partition".to_owned());
+        };
+        let no_overlap = Sample::NoOverlap { source_start: Offset::new(data.log_start_offset) };
+        match data.error_code {
+            ErrorCode::NONE if data.high_watermark <= offset.get() => {
+                return Ok(Sample::Uncommitted);
+            }
+            ErrorCode::NONE => {}
+            ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(no_overlap),
+            code => return unknown(source::refusal(code, &self.leader.topic)),
+        }
+        let bytes = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        let Some(remote) = first_of(bytes) else { return Ok(no_overlap) };
+        let local = match self.local_batch(offset.max(remote.header().base_offset)).await {
+            Ok(local) => local,
+            Err(reason) => return unknown(reason),
+        };
+        Ok(local
+            .and_then(|local| compare_batches(&local, &remote))
+            .map_or(no_overlap, Sample::Verdict))
+    }
+
+    /// The local batch that holds `offset`, or the next one after it.
+    async fn local_batch(&self, offset: Offset) -> Result<Option<RecordBatch>, String> {
+        let partition = Arc::clone(self.partition);
+        let read = move || {
+            let found = partition.with_log(|log| {
+                let offset_max = log.log_end_offset();
+                let bounds = ReadBounds {
+                    offset_max,
+                    bytes_max: 1,
+                    min_one_batch: true,
+                    with_aborted: false,
+                };
+                (offset < offset_max).then(|| log.read(offset.max(log.log_start_offset()), &bounds))
+            });
+            let Some(found) = found.ok_or("the log directory is offline")? else { return Ok(None) };
+            let found = found.map_err(|error| error.to_string())?;
+            Ok(first_of(found.read_all().map_err(|error| error.to_string())?))
+        };
+        let read = self.env.block("read a mirror's batch", read).await;
+        read.unwrap_or_else(|| Err("the broker is stopping".to_owned()))
+    }
+
+    /// The offset up to which both logs have the same leader epochs (KIP-101, KIP-279).
+    async fn shared_end(&self) -> Result<Result<Offset, String>, ClientError> {
+        let mut epoch = self.partition.with_log(|log| log.latest_epoch());
+        // The epoch falls with each turn, so this ends.
+        while let Some(asked) = epoch.filter(|epoch| *epoch != LeaderEpoch::NONE) {
+            // The source has no end offset for an epoch above its current one.
+            let asked = asked.min(self.leader.epoch);
+            let query = [(self.leader, asked)];
+            let ends = source::epoch_ends(self.client, self.leader.broker, &query).await?;
+            let remote = match ends.into_iter().next().map(|(_, end)| end) {
+                Some(Ok(Some(remote))) if remote.leader_epoch <= asked => remote,
+                Some(Err(reason)) => return Ok(Err(reason)),
+                _ => break,
+            };
+            let local =
+                self.partition.with_log(|log| log.end_offset_for_epoch(remote.leader_epoch));
+            let Some(local) = local.flatten() else { break };
+            if local.leader_epoch >= remote.leader_epoch {
+                return Ok(Ok(local.end_offset.min(remote.end_offset)));
+            }
+            epoch = Some(local.leader_epoch);
+        }
+        Ok(Ok(Offset::ZERO))
+    }
+}
+
+fn first_of(bytes: Bytes) -> Option<RecordBatch> {
+    stored_batches(bytes).next()?.ok()
+}
+
+/// `None` if the batches are of different epochs or have no offset in common. Compaction rewrites
+/// batches, so unequal checksums lead to a comparison of the records that both still have.
+fn compare_batches(local: &RecordBatch, remote: &RecordBatch) -> Option<History> {
+    let (one, other) = (local.header(), remote.header());
+    if one.partition_leader_epoch != other.partition_leader_epoch {
+        return None;
+    }
+    if (one.base_offset, one.crc) == (other.base_offset, other.crc) {
+        return Some(History::Shared);
+    }
+    let records = |batch: &RecordBatch| -> Option<BTreeMap<Offset, Record>> {
+        batch.records().ok()?.map(|record| record.ok().map(|it| (it.offset, it))).collect()
+    };
+    let (local, remote) = (records(local)?, records(remote)?);
+    let mut common = local.iter().filter(|(offset, _)| remote.contains_key(offset)).peekable();
+    common.peek()?;
+    Some(match common.find(|(offset, record)| remote.get(offset) != Some(record)) {
+        None => History::Shared,
+        Some((offset, _)) => History::Conflict(format!(
+            "the source has a different record at offset {offset}, so the two logs have different \
+             histories"
+        )),
+    })
+}

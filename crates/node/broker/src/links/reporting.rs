@@ -1,0 +1,103 @@
+//! This broker's report on a link, and the mirror metrics that follow from it.
+//!
+//! Both start from the cluster metadata, not from the fetchers, so a partition that is not being
+//! fetched appears with unknown lag instead of disappearing.
+
+use super::link::Link;
+use super::shared::Shared;
+use crate::controller::OFFSETS_TOPIC;
+use keld_links::{Lag, Marks, PartitionReport, Report};
+use keld_types::{BrokerId, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The metrics of one mirror topic, over the partitions that this broker reports.
+#[derive(Clone, Debug)]
+pub(crate) struct MirrorStats {
+    pub(crate) link: String,
+    pub(crate) topic: String,
+    pub(crate) lag: Lag,
+    pub(crate) bytes: u64,
+}
+
+/// The metric of a topic's last promotion or failover.
+#[derive(Clone, Debug)]
+pub(crate) struct FailoverStats {
+    pub(crate) link: String,
+    pub(crate) topic: String,
+    pub(crate) downtime: Duration,
+}
+
+/// This broker's report on `link`, without the failovers.
+pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
+    let image = shared.facts.image();
+    // No broker syncs the groups of a leaderless partition of `__consumer_offsets`.
+    let has_all_coordinators = image
+        .topic(&TopicName::new(OFFSETS_TOPIC))
+        .is_none_or(|topic| topic.partitions.values().all(|it| it.leader != BrokerId::NONE));
+    let mut lines = link.report(shared.facts.env.clock.monotonic(), has_all_coordinators);
+    let mirrors = shared.mirrors(&link.name);
+    let partitions = partitions(shared, &mirrors, |_| Some(link));
+    let reported: BTreeSet<&str> = partitions.iter().map(|it| it.topic.as_str()).collect();
+    let manages_topics = shared.manages_topics();
+    let listed = mirrors.keys().filter(|name| manages_topics || reported.contains(name.as_str()));
+    lines.extend(listed.filter_map(|name| {
+        let partitions = i32::try_from(image.topic(name)?.partitions.len()).ok()?;
+        Some(Report::Mirror { topic: name.to_string(), partitions })
+    }));
+    lines.extend(partitions.into_iter().map(Report::Partition));
+    lines
+}
+
+/// The metrics of every mirror of which this broker reports a partition.
+pub(super) fn mirror_stats(
+    shared: &Shared,
+    links: &BTreeMap<String, Arc<Link>>,
+) -> Vec<MirrorStats> {
+    let mirrors = shared.all_mirrors();
+    let mut by_topic: BTreeMap<String, Vec<PartitionReport>> = BTreeMap::new();
+    for partition in partitions(shared, &mirrors, |name| links.get(name).map(Arc::as_ref)) {
+        by_topic.entry(partition.topic.clone()).or_default().push(partition);
+    }
+    let stats = by_topic.into_iter().filter_map(|(topic, partitions)| {
+        Some(MirrorStats {
+            link: mirrors.get(topic.as_str())?.link.clone()?,
+            lag: Lag::of(&partitions),
+            bytes: partitions.iter().map(|it| u64::try_from(it.bytes).unwrap_or(0)).sum(),
+            topic,
+        })
+    });
+    stats.collect()
+}
+
+/// Reports on the partitions of `mirrors` that this broker leads. The broker that manages topics also
+/// reports those without a leader.
+fn partitions<'a>(
+    shared: &Shared,
+    mirrors: &BTreeMap<TopicName, Marks>,
+    link_named: impl Fn(&str) -> Option<&'a Link>,
+) -> Vec<PartitionReport> {
+    let now = shared.facts.env.clock.monotonic();
+    let led = shared.led(mirrors).map(|(partition, marks)| {
+        let name = partition.topic_partition();
+        match marks.link.as_deref().and_then(&link_named) {
+            Some(link) => link.partition_report(&partition, marks, now),
+            None => {
+                PartitionReport::unknown(name.topic.as_str(), name.partition.get(), "no such link")
+            }
+        }
+    });
+    let mut reports: Vec<PartitionReport> = led.collect();
+    if shared.manages_topics() {
+        let image = shared.facts.image();
+        for topic in mirrors.keys().filter_map(|name| image.topic(name)) {
+            let leaderless = topic.partitions.iter().filter(|(_, it)| it.leader == BrokerId::NONE);
+            reports.extend(leaderless.map(|(index, _)| {
+                let problem = "it has no leader in this cluster";
+                PartitionReport::unknown(topic.name.as_str(), index.get(), problem)
+            }));
+        }
+    }
+    reports
+}

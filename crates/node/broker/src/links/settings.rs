@@ -1,0 +1,51 @@
+//! Chooses the topic settings that a mirror takes from its source.
+
+use keld_client::ConfigEntry;
+use keld_config::{LinkConfig, Scope};
+use keld_links::is_of_links;
+use keld_metadata::ConfigMap;
+
+/// The `config_source` of a value that is set on the topic itself.
+const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+
+/// Settings that decide which records a topic keeps. A mirror gets their effective values, even when
+/// those come from the source's brokers, so that this cluster's defaults never delete what the
+/// source keeps.
+const RETENTION: [&str; 6] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+];
+
+/// Values to set on a topic; `None` removes the setting.
+pub(super) type Changes = Vec<(String, Option<String>)>;
+
+/// The settings for the mirror of a topic that the source describes with `entries`.
+pub(super) fn for_mirror(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMap {
+    let synced = entries.iter().filter(|entry| {
+        is_synced(link, &entry.name)
+            && (entry.source == DYNAMIC_TOPIC_CONFIG || RETENTION.contains(&entry.name.as_str()))
+    });
+    synced.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
+}
+
+/// The changes that bring a mirror's `own` settings up to date. A local `keld.*` setting stays,
+/// because the source may not know it.
+pub(super) fn changes(link: &LinkConfig, own: &ConfigMap, entries: &[ConfigEntry]) -> Changes {
+    let wanted = for_mirror(link, entries);
+    let set = wanted.iter().filter(|(name, value)| own.get(*name) != Some(*value));
+    let set = set.map(|(name, value)| (name.clone(), Some(value.clone())));
+    let removed = own.keys().filter(|name| {
+        is_synced(link, name) && !name.starts_with("keld.") && !wanted.contains_key(*name)
+    });
+    set.chain(removed.map(|name| (name.clone(), None))).collect()
+}
+
+fn is_synced(link: &LinkConfig, name: &str) -> bool {
+    keld_config::definition(Scope::Topic, name).is_some()
+        && !is_of_links(name)
+        && !link.configs_exclude.iter().any(|excluded| excluded == name)
+}

@@ -1,0 +1,100 @@
+//! Reads links from the cluster: their options, their mirrors, and the brokers' reports on them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use keld_config::links_of;
+use keld_links::{LinkStatus, MIRROR_LINK, Report, status_option};
+use keld_types::{BrokerId, TopicName};
+
+use crate::failure::Failure;
+
+/// How long a broker may take to report. A dead broker must not hold up a failover.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The cluster-wide broker defaults, which hold the options of links.
+pub(super) fn all_brokers() -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::Broker, "")
+}
+
+pub(super) fn topic_resource(name: &str) -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::Topic, name)
+}
+
+/// All links with their options. The values of secrets are empty.
+pub(super) async fn links(
+    admin: &Admin,
+) -> Result<BTreeMap<String, BTreeMap<String, String>>, Failure> {
+    let mut described = admin.describe_configs(&[all_brokers()], false, false).await?;
+    let entries = described.remove(&all_brokers()).unwrap_or_else(|| Ok(Vec::new()))?;
+    let options = entries.into_iter().map(|entry| (entry.name, entry.value.unwrap_or_default()));
+    Ok(links_of(&options.collect()))
+}
+
+/// The options of one link.
+pub(super) async fn link(admin: &Admin, name: &str) -> Result<BTreeMap<String, String>, Failure> {
+    let mut links = links(admin).await?;
+    links.remove(name).ok_or_else(|| {
+        Failure::failed(format!("there is no link {name}")).with_hint("see `keld link list`")
+    })
+}
+
+/// The mirror topics of this cluster, each with the name of its link.
+pub(super) type Mirrors = BTreeMap<TopicName, String>;
+
+pub(super) async fn mirrors(admin: &Admin) -> Result<Mirrors, Failure> {
+    let topics = admin.list_topics(false).await?;
+    let resources: Vec<_> = topics.iter().map(|it| topic_resource(it.name.as_str())).collect();
+    let marked = admin.describe_config(&resources, MIRROR_LINK).await?.into_iter();
+    let marked = marked.filter_map(|(topic, entry)| {
+        let link = entry.value.filter(|link| !link.is_empty())?;
+        Some((TopicName::new(topic.name), link))
+    });
+    Ok(marked.collect())
+}
+
+/// The partition count of `topic` in the client's cached metadata.
+pub(super) fn partition_count(admin: &Admin, topic: &TopicName) -> Option<i32> {
+    i32::try_from(admin.client().metadata().topics.get(topic)?.partitions.len()).ok()
+}
+
+/// Asks every broker for the lines that it returns under `option`.
+pub(super) async fn ask_brokers(
+    admin: &Admin,
+    option: &str,
+    timeout: Duration,
+) -> Result<Vec<(BrokerId, Result<Vec<String>, String>)>, Failure> {
+    let metadata = admin.client().refresh_topics([], false).await?;
+    let clock = &*admin.client().env().clock;
+    let deadline = clock.monotonic() + timeout;
+    let requests = metadata.brokers.keys().map(|id| async move {
+        tokio::select! {
+            biased;
+            lines = admin.describe_lines(*id, option) => match lines {
+                Err(error) if !error.is_retriable() => Err(Failure::from(error)),
+                lines => Ok((*id, lines.map_err(|error| error.to_string()))),
+            },
+            () = clock.sleep_until(deadline) => {
+                Ok((*id, Err(format!("no response in {} s", timeout.as_secs()))))
+            }
+        }
+    });
+    join_all(requests).await.into_iter().collect()
+}
+
+/// The status of `link`. It covers `mirrors`, and any others that the brokers know.
+pub(super) async fn status(
+    admin: &Admin,
+    link: &str,
+    mirrors: &Mirrors,
+) -> Result<LinkStatus, Failure> {
+    let own = mirrors.iter().filter(|(_, of)| *of == link);
+    let counts =
+        own.filter_map(|(topic, _)| Some((topic.to_string(), partition_count(admin, topic)?)));
+    let counts = counts.collect();
+    let parse = |lines: Vec<String>| lines.iter().filter_map(|line| Report::parse(line)).collect();
+    let responses = ask_brokers(admin, &status_option(link), REPORT_TIMEOUT).await?;
+    Ok(LinkStatus::merge(counts, responses.into_iter().map(|(id, lines)| (id, lines.map(parse)))))
+}
