@@ -13,6 +13,7 @@
 
 mod checks;
 mod clients;
+mod links;
 mod machine;
 mod metadata_log;
 mod mirror;
@@ -40,9 +41,12 @@ fn variable(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
+/// Runs one seed of a simulation.
+type Scenario = fn(u64) -> Result<Report, Box<Failure>>;
+
 /// Runs a seed; a panic is a failure.
-fn run_caught(seed: u64) -> Result<Report, Box<Failure>> {
-    std::panic::catch_unwind(|| run::run(seed)).unwrap_or_else(|panic| {
+fn run_caught(scenario: Scenario, seed: u64) -> Result<Report, Box<Failure>> {
+    std::panic::catch_unwind(|| scenario(seed)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no text");
         let reason = format!("a panic: {text}");
@@ -51,7 +55,7 @@ fn run_caught(seed: u64) -> Result<Report, Box<Failure>> {
 }
 
 /// Runs seeds on several threads, to the end or until three failed.
-fn run_seeds(seeds: std::ops::Range<u64>) -> (Vec<Report>, Vec<Failure>) {
+fn run_seeds(scenario: Scenario, seeds: std::ops::Range<u64>) -> (Vec<Report>, Vec<Failure>) {
     let next = AtomicU64::new(seeds.start);
     let reports = Mutex::new(Vec::new());
     let failures = Mutex::new(Vec::new());
@@ -64,7 +68,7 @@ fn run_seeds(seeds: std::ops::Range<u64>) -> (Vec<Report>, Vec<Failure>) {
                     if seed >= seeds.end || failures_now().len() >= 3 {
                         return;
                     }
-                    match run_caught(seed) {
+                    match run_caught(scenario, seed) {
                         Ok(report) => {
                             reports.lock().unwrap_or_else(PoisonError::into_inner).push(report);
                         }
@@ -81,11 +85,16 @@ fn run_seeds(seeds: std::ops::Range<u64>) -> (Vec<Report>, Vec<Failure>) {
 
 #[test]
 fn five_nodes_keep_their_promises_over_faults() {
+    check_seeds(run::run, variable("KELD_SIM_SEEDS").unwrap_or(SEEDS));
+}
+
+/// Runs `count` seeds of `scenario`, or the one that `KELD_SIM_SEED` names, and panics if one fails.
+fn check_seeds(scenario: Scenario, count: u64) {
     let alone = variable("KELD_SIM_SEED");
     let base = alone.or(variable("KELD_SIM_BASE")).unwrap_or(BASE);
-    let count = if alone.is_some() { 1 } else { variable("KELD_SIM_SEEDS").unwrap_or(SEEDS) };
+    let count = if alone.is_some() { 1 } else { count };
     println!("seeds {base} to {}", base + count - 1);
-    let (reports, failures) = run_seeds(base..base + count);
+    let (reports, failures) = run_seeds(scenario, base..base + count);
     let simulated: Duration = reports.iter().map(|report| report.simulated).sum();
     println!(
         "{} seeds held: {} simulated seconds, {} faults, {} records acknowledged, \

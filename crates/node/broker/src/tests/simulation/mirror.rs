@@ -1,22 +1,21 @@
 //! A second cluster, of one node, that mirrors the first by a link while both have faults.
 //!
-//! What must hold at any moment: what is mirrored is, batch for batch, what was committed first; and
-//! everything that was acknowledged before the time that the link announces is here, but for what a
-//! deposed leader that still runs does not know of. At the end the topics are taken from their source,
-//! however it does, and clients write behind what came.
+//! At any moment the mirror must equal what was committed, batch for batch, and must have every record
+//! that was acknowledged before the time that the link reports. At the end the topics are failed over,
+//! whatever the state of the source, and clients append to them. [`super::links`] covers promotion,
+//! failback and groups.
 
 use super::checks::Oracle;
 use super::clients::{ANSWER, Key};
-use super::nodes::{SECOND, Slot, host};
+use super::nodes::{SECOND, Slot, host, planned_properties};
 use super::plan::{NODES, Plan};
 use crate::node::Node;
 use crate::tests::support::{batch, formatted_in};
 use keld_config::link_option;
 use keld_env::sim::{Crash, Process, Simulation, SplitMix};
 use keld_env::{Address, Clock as _, Monotonic};
-use keld_links::{MIRROR_OPTIONS, Report};
+use keld_links::{LinkStatus, MIRROR_OPTIONS};
 use keld_metadata::ConfigResourceType;
-use keld_replication::Role;
 use keld_transport::Peer;
 use keld_types::{ErrorCode, PartitionIndex, TopicName, Uuid};
 use keld_wire::messages as wire;
@@ -43,9 +42,10 @@ pub(super) struct Mirror {
 }
 
 impl Mirror {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(plan: &Plan) -> Self {
+        let disk = formatted_in("bWlycm9yLW1pcnJvci1taQ", SECOND);
         Self {
-            slot: Slot::new(SECOND, formatted_in("bWlycm9yLW1pcnJvci1taQ", SECOND)),
+            slot: Slot::new(SECOND, disk, planned_properties(SECOND, plan)),
             has_link: false,
             verified: BTreeMap::new(),
             acknowledged: VecDeque::new(),
@@ -56,7 +56,6 @@ impl Mirror {
     pub(super) fn tend(
         &mut self,
         simulation: &mut Simulation,
-        plan: &Plan,
         client: &Process,
     ) -> Result<(), String> {
         if self.slot.heals_at.is_some_and(|until| until <= simulation.clock().monotonic()) {
@@ -65,7 +64,7 @@ impl Mirror {
         if let Some((reason, false)) = self.slot.failure() {
             return Err(format!("the mirrors' node failed: {reason}"));
         }
-        self.slot.start(simulation, plan);
+        self.slot.start(simulation);
         if !self.has_link && self.slot.node().is_some() {
             self.has_link = true;
             let request = link_request();
@@ -101,7 +100,7 @@ impl Mirror {
     /// Looks at what is mirrored, and at what is announced.
     pub(super) fn look(
         &mut self,
-        (oracle, slots): (&Oracle, &[Slot]),
+        oracle: &Oracle,
         acknowledged: &BTreeMap<Key, i64>,
         now: Monotonic,
         looks: u32,
@@ -109,11 +108,7 @@ impl Mirror {
         if !looks.is_multiple_of(LOOK_EVERY) {
             return Ok(());
         }
-        let told = |(key, end): (&Key, &i64)| {
-            let deposed = deposed_end(slots, &oracle.plan.topics[key.0].name, key.1);
-            (*key, deposed.map_or(*end, |deposed| deposed.min(*end)))
-        };
-        self.acknowledged.push_back((now, acknowledged.iter().map(told).collect()));
+        self.acknowledged.push_back((now, acknowledged.clone()));
         if self.acknowledged.len() > REMEMBERED {
             self.acknowledged.pop_front();
         }
@@ -125,35 +120,23 @@ impl Mirror {
             let verified = self.verified.entry(key).or_default();
             *verified += oracle.compare_mirror(key, *verified, &node)?;
         }
-        for line in node.links.report("first").into_iter().flatten() {
-            let Report::Partition(told) = line else { continue };
-            if let Ok(behind_ms) = u64::try_from(told.behind_ms) {
-                self.check_announced(&node, &told.topic, told.index, behind_ms, now)?;
+        let report = node.links.report("first").unwrap_or_default();
+        let status = LinkStatus::merge(BTreeMap::new(), [(node.config().node_id, Ok(report))]);
+        for key in oracle.plan.keys() {
+            let topic = oracle.plan.topics[key.0].name.as_str();
+            let own = status.mirrors.get(topic).and_then(|partitions| partitions.get(&key.1)?.lag);
+            for lag in [own, status.topic_lag(topic).time].into_iter().flatten() {
+                let known = self.acknowledged.iter().rev().find(|(at, _)| *at + lag < now);
+                let wanted = known.and_then(|(_, ends)| ends.get(&key)).copied().unwrap_or(0);
+                let end = end_of(&node, topic, key.1).unwrap_or(0);
+                if end < wanted {
+                    return Err(format!(
+                        "{topic}-{}: the link reports a lag of {lag:?}; {wanted} records were \
+                         acknowledged by then, and {end} are mirrored",
+                        key.1
+                    ));
+                }
             }
-        }
-        Ok(())
-    }
-
-    /// All that was acknowledged before a time is here.
-    fn check_announced(
-        &self,
-        node: &Node,
-        topic: &str,
-        index: i32,
-        behind_ms: u64,
-        now: Monotonic,
-    ) -> Result<(), String> {
-        let Some(end) = end_of(node, topic, index) else { return Ok(()) };
-        let since = now.saturating_sub(Duration::from_millis(behind_ms));
-        let at = topic.strip_prefix('t').and_then(|at| at.parse().ok());
-        let Some(key) = at.map(|at: usize| (at, index)) else { return Ok(()) };
-        let known = self.acknowledged.iter().rev().find(|(at, _)| *at < since);
-        let wanted = known.and_then(|(_, ends)| ends.get(&key)).copied().unwrap_or(0);
-        if end < wanted {
-            return Err(format!(
-                "{topic}-{index}: everything older than {behind_ms} ms is said to be mirrored, {wanted} \
-                 were acknowledged by then, and {end} are here"
-            ));
         }
         Ok(())
     }
@@ -281,21 +264,4 @@ fn write_request((topic, id): (&str, Uuid), index: i32, version: i16) -> wire::P
 
 fn is_altered(answer: wire::IncrementalAlterConfigsResponse) -> bool {
     answer.responses.iter().all(|it| it.error_code.is_none())
-}
-
-/// What a node that runs and takes itself for the leader, beside a later one, tells readers is all.
-fn deposed_end(slots: &[Slot], topic: &str, index: i32) -> Option<i64> {
-    let running = slots.iter().filter(|slot| slot.life().is_some_and(|life| !life.is_paused));
-    let replicas = running
-        .filter_map(|slot| slot.node()?.partitions.partition(topic, PartitionIndex::new(index)));
-    let replicas: Vec<_> = replicas.collect();
-    let epoch_of = |role| match role {
-        Role::Leader(leadership) => leadership.epoch,
-        Role::Follower { epoch, .. } => epoch,
-    };
-    let latest = replicas.iter().map(|replica| epoch_of(replica.role())).max()?;
-    let deposed = replicas.iter().filter(
-        |replica| matches!(replica.role(), Role::Leader(leadership) if leadership.epoch < latest),
-    );
-    deposed.filter_map(|replica| Some(replica.offsets()?.high_watermark.get())).min()
 }

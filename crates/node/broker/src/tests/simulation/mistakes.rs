@@ -2,7 +2,7 @@
 //!
 //! `KELD_SIM_MISTAKE` names one to look for alone.
 
-use super::{THREADS, run_caught};
+use super::{Scenario, THREADS, links, run, run_caught};
 use keld_types::Mistake;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -27,11 +27,29 @@ const MISTAKES: [(Mistake, u64); 16] = [
     (Mistake::MarkerGivenUp, 49),
 ];
 
+/// The same for the simulation of links.
+const LINK_MISTAKES: [(Mistake, u64); 4] = [
+    (Mistake::SourceLeaderTrusted, 1),
+    (Mistake::AddedPartitionsIgnored, 1),
+    (Mistake::UnfollowedPartitionsSkipped, 1),
+    (Mistake::UnknownLagIsZero, 1),
+];
+
 /// How many seeds a mistake may stay unnoticed.
 const SEEDS_PER_MISTAKE: u64 = 1000;
 
 #[test]
 fn planted_mistakes_are_noticed() {
+    search(run::run, &MISTAKES);
+}
+
+#[test]
+fn planted_link_mistakes_are_noticed() {
+    search(links::run, &LINK_MISTAKES);
+}
+
+/// Plants each of `mistakes` in turn, and panics unless a seed of `scenario` fails.
+fn search(scenario: Scenario, mistakes: &[(Mistake, u64)]) {
     let only = std::env::var("KELD_SIM_MISTAKE").ok();
     let next = AtomicU64::new(0);
     let unnoticed = Mutex::new(Vec::new());
@@ -40,13 +58,13 @@ fn planted_mistakes_are_noticed() {
             scope.spawn(|| {
                 loop {
                     let at = next.fetch_add(1, Ordering::Relaxed) as usize;
-                    let Some((mistake, first)) = MISTAKES.get(at).copied() else { return };
+                    let Some((mistake, first)) = mistakes.get(at).copied() else { return };
                     if only.as_ref().is_some_and(|only| *only != format!("{mistake:?}")) {
                         continue;
                     }
                     Mistake::plant(Some(mistake));
                     let seeds = first..first + SEEDS_PER_MISTAKE;
-                    let noticed = seeds.clone().find_map(|seed| run_caught(seed).err());
+                    let noticed = seeds.clone().find_map(|seed| run_caught(scenario, seed).err());
                     Mistake::plant(None);
                     match noticed {
                         Some(failure) => println!(

@@ -8,6 +8,7 @@ use keld_config::Properties;
 use keld_env::sim::{Crash, DiskFault, DiskOperation, FaultEffect, Process, SimDisk, Simulation};
 use keld_env::{Clock as _, Monotonic};
 use std::io::ErrorKind;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ const STOP_MAX: Duration = Duration::from_secs(20);
 /// A place for a node.
 pub(super) struct Slot {
     pub(super) id: i32,
+    properties: Properties,
     pub(super) machine: Arc<Machine>,
     /// Counts the processes that ran here.
     pub(super) life: u64,
@@ -64,10 +66,10 @@ pub(super) fn host(id: i32) -> String {
     format!("node{id}")
 }
 
-fn properties(id: i32, plan: &Plan) -> Properties {
+/// The configuration of node `id` in a cluster whose controllers are `voters`.
+pub(super) fn properties(id: i32, voters: RangeInclusive<i32>) -> Properties {
     let mut properties = Properties::new();
     let own = host(id);
-    let voters = if id == SECOND { SECOND..=SECOND } else { 1..=plan.voters };
     let is_voter = voters.contains(&id);
     let voters: Vec<String> = voters.map(|voter| format!("{voter}@{}:9093", host(voter))).collect();
     let (roles, listeners) = if is_voter {
@@ -96,6 +98,13 @@ fn properties(id: i32, plan: &Plan) -> Properties {
     ] {
         properties.set(name, value);
     }
+    properties
+}
+
+/// The configuration of node `id` under `plan`.
+pub(super) fn planned_properties(id: i32, plan: &Plan) -> Properties {
+    let mut properties =
+        properties(id, if id == SECOND { SECOND..=SECOND } else { 1..=plan.voters });
     if id == SECOND {
         for name in ["default.replication.factor", "offsets.topic.replication.factor"] {
             properties.set(name, "1");
@@ -114,15 +123,15 @@ fn properties(id: i32, plan: &Plan) -> Properties {
 }
 
 /// The places, without a process yet.
-pub(super) fn slots() -> Vec<Slot> {
-    (1..=NODES).map(|id| Slot::new(id, formatted(id))).collect()
+pub(super) fn slots(plan: &Plan) -> Vec<Slot> {
+    (1..=NODES).map(|id| Slot::new(id, formatted(id), planned_properties(id, plan))).collect()
 }
 
 impl Slot {
     /// A place with the disk of a formatted node.
-    pub(super) fn new(id: i32, disk: SimDisk) -> Self {
+    pub(super) fn new(id: i32, disk: SimDisk, properties: Properties) -> Self {
         let state = State::Down { disk, until: Duration::ZERO };
-        Self { id, machine: Arc::default(), life: 0, state, heals_at: None }
+        Self { id, properties, machine: Arc::default(), life: 0, state, heals_at: None }
     }
 
     pub(super) fn life(&self) -> Option<&Life> {
@@ -146,7 +155,7 @@ impl Slot {
     }
 
     /// Starts a process, if that is due.
-    pub(super) fn start(&mut self, simulation: &mut Simulation, plan: &Plan) -> bool {
+    pub(super) fn start(&mut self, simulation: &mut Simulation) -> bool {
         let State::Down { disk, until } = &self.state else { return false };
         if *until > simulation.clock().monotonic() {
             return false;
@@ -158,7 +167,7 @@ impl Slot {
         let started = Arc::new(OnceLock::new());
         let failed = Arc::new(OnceLock::new());
         let (properties, starts, fails) =
-            (properties(self.id, plan), Arc::clone(&started), Arc::clone(&failed));
+            (self.properties.clone(), Arc::clone(&started), Arc::clone(&failed));
         let main = async move {
             match Node::start(properties, env).await {
                 Ok(node) => {

@@ -115,13 +115,13 @@ impl World {
         let client = simulation.process("client");
         let mut world = Self {
             simulation,
-            slots: slots(),
+            slots: slots(&plan),
             client,
             random,
             oracle: Oracle::new(&plan),
             clients: None,
             transactors: None,
-            mirror: (seed % MIRROR_EVERY == MIRRORED).then(Mirror::new),
+            mirror: (seed % MIRROR_EVERY == MIRRORED).then(|| Mirror::new(&plan)),
             cuts: Vec::new(),
             looks: 0,
             faults: 0,
@@ -302,7 +302,7 @@ impl World {
         self.oracle.look(&self.slots, history.as_deref(), is_full)?;
         if let (Some(mirror), Some(history)) = (&mut self.mirror, &history) {
             let now = self.simulation.clock().monotonic();
-            mirror.look((&self.oracle, &self.slots), &history.acknowledged_end, now, self.looks)?;
+            mirror.look(&self.oracle, &history.acknowledged_end, now, self.looks)?;
         }
         match history.as_ref().and_then(|history| history.wrong.clone()) {
             Some(wrong) => Err(wrong),
@@ -339,14 +339,14 @@ impl World {
                 slot.end(&Crash::Killed, until);
                 self.note(format_args!("node {id} has stopped"));
             }
-            if self.slots[at].start(&mut self.simulation, &self.plan) {
+            if self.slots[at].start(&mut self.simulation) {
                 self.note(format_args!("node {id} starts"));
             }
         }
         if let Some(mirror) = &mut self.mirror
             && self.clients.is_some()
         {
-            mirror.tend(&mut self.simulation, &self.plan, &self.client)?;
+            mirror.tend(&mut self.simulation, &self.client)?;
         }
         let before = self.cuts.len();
         self.cuts.retain(|(_, until)| *until > now);

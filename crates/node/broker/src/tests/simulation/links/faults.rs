@@ -1,0 +1,105 @@
+//! Injects faults into both clusters while the operator asks for them, and restarts ended nodes.
+
+use super::super::nodes::{Slot, host};
+use super::oracle::{Oracle, Side};
+use keld_env::sim::{Crash, Simulation, SplitMix};
+use keld_env::{Clock as _, Monotonic};
+use std::time::Duration;
+
+pub(super) struct Faults {
+    random: SplitMix,
+    /// The mean time between faults, in milliseconds.
+    interval_ms: u64,
+    next: Monotonic,
+    /// Pairs of hosts that cannot reach each other, until a time.
+    cuts: Vec<(Vec<(String, String)>, Monotonic)>,
+    pub(super) count: u64,
+}
+
+impl Faults {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut random = SplitMix::new(seed ^ 0x6c69_6e6b);
+        let interval_ms = 1500 + random.below(4000);
+        Self { random, interval_ms, next: Duration::ZERO, cuts: Vec::new(), count: 0 }
+    }
+
+    /// Ends the faults that are over, and injects the next one if it is due.
+    pub(super) fn step(
+        &mut self,
+        simulation: &mut Simulation,
+        slots: &mut [Slot],
+        oracle: &Oracle,
+    ) -> Result<(), String> {
+        let now = simulation.clock().monotonic();
+        for slot in slots.iter_mut() {
+            if slot.heals_at.is_some_and(|until| until <= now) {
+                slot.heal();
+            }
+            match slot.failure() {
+                Some((reason, false)) => return Err(format!("node {} failed: {reason}", slot.id)),
+                Some((_, true)) => drop(slot.end(&Crash::Killed, now)),
+                None if slot.has_stopped(now) => {
+                    slot.end(&Crash::Killed, now + Duration::from_millis(self.random.below(6000)));
+                }
+                None => {}
+            }
+            slot.start(simulation);
+        }
+        let cuts = self.cuts.len();
+        self.cuts.retain(|(_, until)| *until > now);
+        let mut has_changed = self.cuts.len() != cuts;
+        if let Some(source) = oracle.faulty_source().filter(|_| now >= self.next) {
+            self.next = now + Duration::from_millis(self.random.below(2 * self.interval_ms));
+            self.inject(now, source, slots, oracle);
+            has_changed = true;
+        }
+        if has_changed {
+            simulation.net().heal();
+            for (one, other) in self.cuts.iter().flat_map(|(pairs, _)| pairs) {
+                simulation.net().partition(one, other);
+            }
+        }
+        Ok(())
+    }
+
+    fn inject(&mut self, now: Monotonic, source: Side, slots: &mut [Slot], oracle: &Oracle) {
+        let mut until = now + Duration::from_millis(200 + self.random.below(8000));
+        let slot = &mut slots[self.random.below(slots.len() as u64) as usize];
+        let id = slot.id;
+        let mut cut = |one: &[i32], other: &[i32], until| {
+            let pairs = one.iter().flat_map(|a| other.iter().map(|b| (host(*a), host(*b))));
+            self.cuts.push((pairs.collect(), until));
+        };
+        let nodes = |side: Side| side.nodes().collect::<Vec<i32>>();
+        let others =
+            |side: Side, id: i32| side.nodes().filter(|it| *it != id).collect::<Vec<i32>>();
+        let fault = match self.random.below(8) {
+            0 => slot.end(&Crash::Killed, until).then(|| format!("node {id} is killed")),
+            1 => slot.end(&Crash::PowerLossAll, until).then(|| format!("node {id} loses power")),
+            2 => slot.stop(now).then(|| format!("node {id} is stopped")),
+            3 => slot.pause().then(|| {
+                slot.heals_at = Some(until);
+                format!("node {id} is paused")
+            }),
+            4 => {
+                cut(&nodes(Side::West), &nodes(Side::East), until);
+                Some("the clusters are disconnected".to_owned())
+            }
+            5 => {
+                cut(&[id], &others(Side::of(id), id), until);
+                Some(format!("node {id} is cut off from its cluster"))
+            }
+            // A source broker is replaced without knowing it, and is the only one that the link reaches.
+            _ => {
+                let id = source.nodes().start() + 1 + self.random.below(2) as i32;
+                until += Duration::from_secs(4);
+                cut(&others(source, id), &[vec![id], nodes(source.other())].concat(), until);
+                Some(format!("node {id} and the link are cut off from the source"))
+            }
+        };
+        if let Some(fault) = fault {
+            self.count += 1;
+            oracle.note(&format!("{fault} until {:.1}", until.as_secs_f64()));
+        }
+    }
+}

@@ -1,0 +1,357 @@
+//! The operator's script: migrate from west to east, then fail back and migrate home.
+//!
+//! It decides with [`Promotion`], [`LinkStatus`] and [`History`], as `keld link` does. A check on a
+//! cluster is repeated until it passes, because a replaced broker may give a stale answer; a record or
+//! an offset that is lost stays lost.
+
+use super::super::nodes::host;
+use super::oracle::{LINK, Oracle, Side, TOPIC};
+use super::workload::{Cluster, FOLLOWING_GROUP};
+use crate::tests::support::eligible_replicas_on;
+use futures_util::future::{join, join_all};
+use keld_client::{ConfigOperation, ConfigResource, ConfigResourceType, NewTopic};
+use keld_config::link_option;
+use keld_env::Env;
+use keld_links::{
+    History, LinkState, LinkStatus, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Promotion,
+    Report, history_option, status_option,
+};
+use keld_transport::timer;
+use keld_types::{BrokerId, ErrorCode, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// The group that moves to the mirror before the producers do, and commits there once.
+const MOVED_GROUP: &str = "shipping";
+/// The initial partition count. Each migration may add one.
+const PARTITIONS: usize = 2;
+/// How long one step may take. Faults end well before that.
+const STEP_TIMEOUT: Duration = Duration::from_secs(90);
+const RETRY_INTERVAL: Duration = Duration::from_millis(400);
+/// How long faults are injected from the start of each migration.
+const FAULTS_DURATION: Duration = Duration::from_secs(14);
+
+struct Operator {
+    env: Env,
+    oracle: Arc<Oracle>,
+    replicas: i16,
+}
+
+pub(super) async fn run(env: Env, oracle: Arc<Oracle>) -> Result<(), String> {
+    let [west, east] = [Side::West, Side::East].map(|side| Cluster::new(&env, side));
+    let replicas = [1, 2, 3, 3][(env.random.next_u64() % 4) as usize];
+    let operator = Operator { env, oracle, replicas };
+    operator.set_up(&west, &east).await?;
+
+    let is_planned = operator.chance(2);
+    let moved = operator.migrate(&west, &east, is_planned).await?;
+    operator.check_records(&east).await?;
+    if is_planned {
+        operator.check_following_group(&east).await?;
+    }
+
+    operator.fail_back(&west, &east).await?;
+    operator.migrate(&east, &west, true).await?;
+    operator.check_records(&west).await?;
+    operator.check_following_group(&west).await?;
+    operator.check_one_history(&west, &east).await?;
+    if let Some(offset) = moved {
+        operator.check_moved_group(&east, offset).await?;
+        operator.check_moved_group(&west, offset).await?;
+    }
+    Ok(())
+}
+
+impl Operator {
+    /// True once in `times`.
+    fn chance(&self, times: u64) -> bool {
+        self.env.random.next_u64().is_multiple_of(times)
+    }
+
+    async fn sleep_up_to(&self, ms: u64) {
+        timer::sleep(&*self.env.clock, Duration::from_millis(self.env.random.next_u64() % ms))
+            .await;
+    }
+
+    /// Repeats `attempt` until it succeeds; fails with its last error after [`STEP_TIMEOUT`].
+    async fn retry<T, F: Future<Output = Result<T, String>>>(
+        &self,
+        step: &str,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, String> {
+        let deadline = self.oracle.now() + STEP_TIMEOUT;
+        loop {
+            match attempt().await {
+                Ok(value) => {
+                    self.oracle.note(step);
+                    return Ok(value);
+                }
+                Err(error) if self.oracle.now() >= deadline => {
+                    return Err(format!("{step}: {error}"));
+                }
+                Err(_) => timer::sleep(&*self.env.clock, RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    async fn set_up(&self, west: &Cluster, east: &Cluster) -> Result<(), String> {
+        for cluster in [west, east] {
+            let client = cluster.admin.client();
+            self.retry("all brokers are up", || async {
+                let metadata = client.refresh_topics([], false).await.map_err(text)?;
+                let first = BrokerId::new(*cluster.side.nodes().start());
+                let response = client.call_broker(first, eligible_replicas_on(), 1, STEP_TIMEOUT);
+                let is_up = metadata.brokers.len() == 3
+                    && response.await.map_err(text)?.error_code.is_none();
+                is_up.then_some(()).ok_or_else(|| "not yet".to_owned())
+            })
+            .await?;
+        }
+        let min_isr = if self.replicas == 3 { "2" } else { "1" };
+        let topic =
+            NewTopic::new(TopicName::new(TOPIC)).with_config("min.insync.replicas", min_isr);
+        let topic = NewTopic {
+            replication_factor: Some(self.replicas),
+            ..topic.with_partitions(PARTITIONS as i32)
+        };
+        let created = west.admin.create_topics(&[topic], false).await.map_err(text)?;
+        created.into_values().try_for_each(|result| result.map(drop)).map_err(text)?;
+        self.retry("the group that will move starts at 0", || west.commit(MOVED_GROUP, 0)).await?;
+        self.create_link(east).await
+    }
+
+    async fn create_link(&self, mirror: &Cluster) -> Result<(), String> {
+        let servers = mirror.side.other().nodes().map(|id| format!("{}:9092", host(id)));
+        let servers = servers.collect::<Vec<_>>().join(",");
+        let replicas = self.replicas.to_string();
+        self.set_link(mirror, &[("bootstrap.servers", &servers), ("replication.factor", &replicas)])
+            .await
+    }
+
+    async fn set_link(&self, mirror: &Cluster, options: &[(&str, &str)]) -> Result<(), String> {
+        let set = |(name, value): &(&str, &str)| {
+            (link_option(LINK, name), ConfigOperation::Set((*value).to_owned()))
+        };
+        let brokers = ConfigResource::new(ConfigResourceType::Broker, "");
+        self.alter(mirror, brokers, options.iter().map(set).collect()).await
+    }
+
+    async fn alter(
+        &self,
+        cluster: &Cluster,
+        resource: ConfigResource,
+        changes: Vec<(String, ConfigOperation)>,
+    ) -> Result<(), String> {
+        let step = format!("{:?}: {changes:?}", cluster.side);
+        let changes = BTreeMap::from([(resource, changes)]);
+        self.retry(&step, || async {
+            let results = cluster.admin.alter_configs(&changes, false).await.map_err(text)?;
+            results.into_values().try_for_each(|result| result).map_err(text)
+        })
+        .await
+    }
+
+    async fn grow(&self, cluster: &Cluster, total: usize) -> Result<(), String> {
+        let name = TopicName::new(TOPIC);
+        self.retry(&format!("{:?} has {total} partitions", cluster.side), || async {
+            let result = cluster.admin.create_partitions(&name, total as i32, None, false).await;
+            match result.map_err(text)? {
+                Err(error) if error.code != ErrorCode::INVALID_PARTITIONS => Err(text(error)),
+                _ => Ok(()),
+            }
+        })
+        .await
+    }
+
+    /// Moves the producer from `source` to `mirror`, by a promotion or else by a failover. Returns the
+    /// offset that [`MOVED_GROUP`] committed on the mirror.
+    async fn migrate(
+        &self,
+        source: &Cluster,
+        mirror: &Cluster,
+        is_planned: bool,
+    ) -> Result<Option<i64>, String> {
+        {
+            let mut state = self.oracle.state();
+            state.faults = Some((source.side, self.oracle.now() + FAULTS_DURATION));
+            (state.mirror, state.checked, state.committed) = (Some(mirror.side), 0, None);
+        }
+        let stop = CancellationToken::new();
+        let operating = async {
+            let _stop_on_return = stop.drop_guard_ref();
+            let moved = self.operate(source, mirror).await?;
+            if is_planned {
+                return Ok::<_, String>((moved, None));
+            }
+            // The producer keeps writing to the source, which gets a tail that the mirror lacks.
+            let safe_until = self.fail_over(mirror).await?;
+            self.sleep_up_to(1500).await;
+            Ok((moved, Some(safe_until)))
+        };
+        let ((), outcome) = join(source.produce(&self.oracle, stop.clone()), operating).await;
+        let (moved, safe_until) = outcome?;
+        match safe_until {
+            Some(time) => self.oracle.state().acknowledged.retain(|record| record.at < time),
+            None => self.promote(mirror).await?,
+        }
+        Ok(moved)
+    }
+
+    /// What happens while the mirror follows: new partitions, a moving group, a pause.
+    async fn operate(&self, source: &Cluster, mirror: &Cluster) -> Result<Option<i64>, String> {
+        self.sleep_up_to(6000).await;
+        let mut moved = None;
+        if source.side == Side::West && !self.chance(4) {
+            let end = self.retry("the mirror is readable", || mirror.end()).await?;
+            self.retry(&format!("the group moves, at {end}"), || mirror.commit(MOVED_GROUP, end))
+                .await?;
+            moved = Some(end);
+        }
+        let pauses = self.chance(3);
+        if pauses {
+            self.set_link(mirror, &[("paused", "true")]).await?;
+        }
+        if self.chance(2) {
+            self.grow(source, PARTITIONS + if source.side == Side::West { 1 } else { 2 }).await?;
+        }
+        self.sleep_up_to(4000).await;
+        if pauses {
+            self.set_link(mirror, &[("paused", "false")]).await?;
+        }
+        Ok(moved)
+    }
+
+    /// Asks every broker of `cluster` for the lines that it returns under `option`.
+    async fn ask_brokers(
+        cluster: &Cluster,
+        option: &str,
+    ) -> Vec<(BrokerId, Result<Vec<String>, String>)> {
+        let brokers = cluster.admin.client().metadata().brokers.clone().into_keys();
+        let ask =
+            |id| async move { (id, cluster.admin.describe_lines(id, option).await.map_err(text)) };
+        join_all(brokers.map(ask)).await
+    }
+
+    async fn status(&self, mirror: &Cluster) -> Result<LinkStatus, String> {
+        let counts = BTreeMap::from([(TOPIC.to_owned(), mirror.partitions().await?.len() as i32)]);
+        let parse = |lines: Vec<String>| lines.iter().filter_map(|it| Report::parse(it)).collect();
+        let responses = Self::ask_brokers(mirror, &status_option(LINK)).await.into_iter();
+        Ok(LinkStatus::merge(counts, responses.map(|(id, lines)| (id, lines.map(parse)))))
+    }
+
+    async fn make_writable(&self, mirror: &Cluster) -> Result<(), String> {
+        self.oracle.state().mirror = None;
+        let removals = MIRROR_OPTIONS.map(|name| (name.to_owned(), ConfigOperation::Delete));
+        self.alter(mirror, topic_resource(), removals.to_vec()).await
+    }
+
+    async fn promote(&self, mirror: &Cluster) -> Result<(), String> {
+        self.oracle.note("the producer has stopped; promoting");
+        let mut promotion = Promotion::new(BTreeSet::new());
+        let deadline = self.oracle.now() + STEP_TIMEOUT;
+        loop {
+            let asked = self.oracle.now();
+            let status = self.status(mirror).await;
+            // A request to pause that timed out may have been applied after the request to resume.
+            if status.as_ref().is_ok_and(|status| status.state == LinkState::Paused) {
+                self.set_link(mirror, &[("paused", "false")]).await?;
+            }
+            match status.map(|status| promotion.observe(&status, asked, self.oracle.now())) {
+                Ok(blockers) if blockers.is_empty() => return self.make_writable(mirror).await,
+                waiting if asked >= deadline => {
+                    return Err(format!("promote waits for {waiting:?}"));
+                }
+                _ => timer::sleep(&*self.env.clock, RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Returns the time before which, by the reported lag, no acknowledged record is lost.
+    async fn fail_over(&self, mirror: &Cluster) -> Result<Duration, String> {
+        let safe_until = self.retry("failing over", || async {
+            let asked = self.oracle.now();
+            let lag = self.status(mirror).await?.topic_lag(TOPIC);
+            Ok(lag.time.map_or(Duration::ZERO, |time| asked.saturating_sub(time)))
+        });
+        let safe_until = safe_until.await?;
+        self.make_writable(mirror).await?;
+        Ok(safe_until)
+    }
+
+    async fn fail_back(&self, former: &Cluster, primary: &Cluster) -> Result<(), String> {
+        self.create_link(former).await?;
+        // A failover may have left behind a partition that was added to the former primary.
+        self.grow(primary, PARTITIONS + 1).await?;
+        let option = history_option(LINK, TOPIC);
+        let compared = self.retry("the histories are compared", || async {
+            let count = former.partitions().await?.len();
+            let responses = Self::ask_brokers(former, &option).await.into_iter();
+            let lines = responses.filter_map(|(_, lines)| lines.ok()).flatten();
+            let verdicts = lines.filter_map(|line| History::parse(&line)).collect();
+            match History::of_topic(count as i32, &verdicts) {
+                History::Shared | History::Compatible | History::Unknown(_) => Ok(()),
+                refused => Err(format!("a former primary is refused: {refused:?}")),
+            }
+        });
+        compared.await?;
+        let marks = vec![
+            (MIRROR_LINK.to_owned(), ConfigOperation::Set(LINK.to_owned())),
+            (MIRROR_SOURCE_ID.to_owned(), ConfigOperation::Delete),
+        ];
+        self.alter(former, topic_resource(), marks).await
+    }
+
+    async fn check_records(&self, cluster: &Cluster) -> Result<(), String> {
+        let expected = self.oracle.state().acknowledged.clone();
+        self.retry(&format!("{:?} has all {} records", cluster.side, expected.len()), || async {
+            let records = cluster.records().await?;
+            let mut lost = expected.iter();
+            match lost.find(|it| records.get(&(it.partition, it.offset)) != Some(&it.value)) {
+                Some(record) => Err(format!("lost {record:?}")),
+                None => Ok(()),
+            }
+        })
+        .await
+    }
+
+    /// A commit that timed out may have been applied, so the offset may be above the acknowledged one.
+    async fn check_following_group(&self, cluster: &Cluster) -> Result<(), String> {
+        let Some(expected) = self.oracle.state().committed else { return Ok(()) };
+        self.retry(&format!("{:?} has the offset {expected}", cluster.side), || async {
+            let (found, end) = (cluster.committed(FOLLOWING_GROUP).await?, cluster.end().await?);
+            let is_right = found.is_some_and(|found| (expected..=end).contains(&found));
+            is_right.then_some(()).ok_or_else(|| format!("found {found:?}; the log ends at {end}"))
+        })
+        .await
+    }
+
+    async fn check_moved_group(&self, cluster: &Cluster, expected: i64) -> Result<(), String> {
+        self.retry(&format!("the moved group is at {expected} in {:?}", cluster.side), || async {
+            let found = cluster.committed(MOVED_GROUP).await?;
+            (found == Some(expected)).then_some(()).ok_or_else(|| format!("found {found:?}"))
+        })
+        .await
+    }
+
+    /// After a failback, nothing remains that only the former primary had.
+    async fn check_one_history(&self, former: &Cluster, other: &Cluster) -> Result<(), String> {
+        self.retry("both clusters have one history", || async {
+            let (own, other) = (former.records().await?, other.records().await?);
+            match own.iter().find(|(at, value)| other.get(at) != Some(value)) {
+                Some(record) => Err(format!("only the former primary has {record:?}")),
+                None => Ok(()),
+            }
+        })
+        .await
+    }
+}
+
+fn topic_resource() -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::Topic, TOPIC)
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}

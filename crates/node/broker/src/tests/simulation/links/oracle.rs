@@ -1,0 +1,158 @@
+//! What the clients were told, and the check of the reported lag against it.
+
+use super::super::nodes::Slot;
+use crate::node::Node;
+use bytes::Bytes;
+use keld_env::{Env, Monotonic};
+use keld_links::LinkStatus;
+use keld_log::ReadBounds;
+use keld_record::batches;
+use keld_types::{BrokerId, Offset, PartitionIndex};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::ops::RangeInclusive;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The mirrored topic.
+pub(super) const TOPIC: &str = "orders";
+/// The name of the link in both directions.
+pub(super) const LINK: &str = "other";
+
+/// One of the two clusters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Side {
+    West,
+    East,
+}
+
+impl Side {
+    /// Its node ids. The first node is also the controller.
+    pub(super) fn nodes(self) -> RangeInclusive<i32> {
+        match self {
+            Self::West => 1..=3,
+            Self::East => 11..=13,
+        }
+    }
+
+    pub(super) fn of(node: i32) -> Self {
+        if Self::West.nodes().contains(&node) { Self::West } else { Self::East }
+    }
+
+    pub(super) fn other(self) -> Self {
+        if self == Self::West { Self::East } else { Self::West }
+    }
+
+    pub(super) fn cluster_id(self) -> &'static str {
+        match self {
+            Self::West => "d2VzdC13ZXN0LXdlc3QtMQ",
+            Self::East => "ZWFzdC1lYXN0LWVhc3QtMQ",
+        }
+    }
+}
+
+/// A record that a producer saw acknowledged with `acks=all`.
+#[derive(Clone, Debug)]
+pub(super) struct Acknowledged {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) value: Bytes,
+    pub(super) at: Monotonic,
+}
+
+/// The clients' history, shared by the operator, the workload and the fault injector.
+pub(super) struct Oracle {
+    env: Env,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The records that the current source must keep, in the order of acknowledgement.
+    pub(super) acknowledged: Vec<Acknowledged>,
+    /// The last acknowledged offset commit of the group that follows the producers.
+    pub(super) committed: Option<i64>,
+    /// The cluster that currently mirrors the other.
+    pub(super) mirror: Option<Side>,
+    /// Faults are injected until then; the side is the current source.
+    pub(super) faults: Option<(Side, Monotonic)>,
+    /// How many of `acknowledged` were found on the mirror.
+    pub(super) checked: usize,
+    journal: String,
+}
+
+impl Oracle {
+    pub(super) fn new(env: &Env) -> Self {
+        Self { env: env.clone(), state: Mutex::default() }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn now(&self) -> Monotonic {
+        self.env.clock.monotonic()
+    }
+
+    /// Adds a line to the journal that a failure prints.
+    pub(super) fn note(&self, event: &str) {
+        writeln!(self.state().journal, "{:9.3} {event}", self.now().as_secs_f64()).unwrap();
+    }
+
+    pub(super) fn journal(&self) -> String {
+        self.state().journal.clone()
+    }
+
+    pub(super) fn acknowledged_count(&self) -> usize {
+        self.state().acknowledged.len()
+    }
+
+    /// The current source, if faults are to be injected now.
+    pub(super) fn faulty_source(&self) -> Option<Side> {
+        self.state().faults.filter(|(_, until)| self.now() < *until).map(|(source, _)| source)
+    }
+
+    /// Checks that every record acknowledged before the time that the link reports is committed on
+    /// the mirror. There is no exception for replaced leaders or for partitions without a report.
+    pub(super) fn check_reported_lag(&self, slots: &[Slot]) -> Result<(), String> {
+        let mut state = self.state();
+        let Some(mirror) = state.mirror else { return Ok(()) };
+        let nodes = slots.iter().filter(|slot| Side::of(slot.id) == mirror);
+        let nodes: Vec<&Node> = nodes.filter_map(|slot| Some(&**slot.node()?)).collect();
+        let reports = nodes.iter().map(|node| {
+            let id: BrokerId = node.config().node_id;
+            (id, Ok(node.links.report(LINK).unwrap_or_default()))
+        });
+        let status = LinkStatus::merge(BTreeMap::new(), reports);
+        let lag = status.topic_lag(TOPIC);
+        let Some(time) = lag.time else { return Ok(()) };
+        let since = self.now().saturating_sub(time + Duration::from_nanos(1));
+        while let Some(record) = state.acknowledged.get(state.checked).filter(|it| it.at <= since) {
+            if !nodes
+                .iter()
+                .any(|node| committed_value(node, record).as_ref() == Some(&record.value))
+            {
+                return Err(format!(
+                    "{mirror:?} reports a lag of {lag}, but lacks {record:?}: {:?}",
+                    status.mirrors
+                ));
+            }
+            state.checked += 1;
+        }
+        Ok(())
+    }
+}
+
+/// The value that `node` has at the offset of `record`, if that is below its high watermark.
+fn committed_value(node: &Node, record: &Acknowledged) -> Option<Bytes> {
+    let partition = node.partitions.partition(TOPIC, PartitionIndex::new(record.partition))?;
+    let offset = Offset::new(record.offset);
+    let found = partition.with_log(|log| {
+        let offset_max = log.high_watermark();
+        let bounds =
+            ReadBounds { offset_max, bytes_max: 1, min_one_batch: true, with_aborted: false };
+        log.read(offset, &bounds).ok()?.read_all().ok()
+    })??;
+    let mut records = batches(found).next()?.ok()?.records().ok()?.map_while(Result::ok);
+    records.find(|found| found.offset == offset)?.value
+}

@@ -1,0 +1,159 @@
+//! The clients of one cluster: a producer, a group that commits behind it, and a reader.
+
+use super::super::nodes::host;
+use super::oracle::{Acknowledged, Oracle, Side, TOPIC};
+use crate::tests::support::batch;
+use bytes::Bytes;
+use keld_client::{Admin, Client, ClientConfig, GroupOffset, PartitionMetadata, SharedLog};
+use keld_env::{Address, Env};
+use keld_transport::timer;
+use keld_types::{
+    GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
+};
+use keld_wire::messages::ProduceRequest;
+use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// The group that commits wherever the producer writes.
+pub(super) const FOLLOWING_GROUP: &str = "billing";
+/// The timeout of one request. Short, so that clients soon leave a broker that is cut off.
+const TIMEOUT: Duration = Duration::from_millis(1200);
+/// The last Produce version that names topics.
+const PRODUCE_VERSION: i16 = 12;
+
+/// A client of one cluster. Each method tries once and returns an error as text.
+#[derive(Clone)]
+pub(super) struct Cluster {
+    pub(super) side: Side,
+    pub(super) admin: Admin,
+}
+
+fn partition(index: i32) -> TopicPartition {
+    TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(index))
+}
+
+impl Cluster {
+    pub(super) fn new(env: &Env, side: Side) -> Self {
+        let bootstrap = side.nodes().map(|id| Address { host: host(id), port: 9092 });
+        let config = ClientConfig {
+            api_timeout: TIMEOUT * 2,
+            request_timeout: TIMEOUT,
+            connect_timeout: TIMEOUT / 2,
+            ..ClientConfig::new(bootstrap.collect())
+        };
+        Self { side, admin: Admin::new(Client::lazy(env.clone(), config)) }
+    }
+
+    /// The topic's partitions, according to some broker.
+    pub(super) async fn partitions(&self) -> Result<Vec<PartitionMetadata>, String> {
+        let name = TopicName::new(TOPIC);
+        let metadata = self.admin.client().refresh_topics([name.clone()], false).await;
+        let metadata = metadata.map_err(|error| error.to_string())?;
+        Ok(metadata.topics.get(&name).ok_or("no such topic")?.partitions.clone())
+    }
+
+    /// Produces to random partitions, and commits behind partition 0, until `stop` is cancelled.
+    pub(super) async fn produce(&self, oracle: &Oracle, stop: CancellationToken) {
+        let env = self.admin.client().env();
+        let mut partitions = Vec::new();
+        for number in (0..).take_while(|_| !stop.is_cancelled()) {
+            timer::sleep(&*env.clock, Duration::from_millis(50 + env.random.next_u64() % 400))
+                .await;
+            if partitions.is_empty() || number % 4 == 0 {
+                partitions = self.partitions().await.unwrap_or_default();
+            }
+            let at = env.random.next_u64() as usize % partitions.len().max(1);
+            let Some(target) = partitions.get(at) else { continue };
+            let (index, value) = (target.index.get(), format!("{:?} {number}", self.side));
+            let Some(offset) = self.send(target, &value).await else {
+                partitions.clear();
+                continue;
+            };
+            let record =
+                Acknowledged { partition: index, offset, value: value.into(), at: oracle.now() };
+            oracle.state().acknowledged.push(record);
+            if index == 0
+                && number % 2 == 0
+                && self.commit(FOLLOWING_GROUP, offset + 1).await.is_ok()
+            {
+                oracle.state().committed = Some(offset + 1);
+            }
+        }
+    }
+
+    /// Sends one record with `acks=all`, and returns its offset if it is acknowledged.
+    async fn send(&self, target: &PartitionMetadata, value: &str) -> Option<i64> {
+        let data = PartitionProduceData {
+            index: target.index.get(),
+            records: Some(batch(&[value]).into()),
+            ..Default::default()
+        };
+        let topic = TopicProduceData {
+            name: TOPIC.into(),
+            partition_data: vec![data],
+            ..Default::default()
+        };
+        let request = ProduceRequest {
+            acks: -1,
+            timeout_ms: 800,
+            topic_data: vec![topic],
+            ..Default::default()
+        };
+        let response =
+            self.admin.client().call_broker(target.leader?, request, PRODUCE_VERSION, TIMEOUT);
+        let mut topics = response.await.ok()?.responses.into_iter();
+        let result = topics.next()?.partition_responses.into_iter().next()?;
+        result.error_code.is_none().then_some(result.base_offset)
+    }
+
+    /// Commits `offset` of partition 0 for `group`.
+    pub(super) async fn commit(&self, group: &str, offset: i64) -> Result<(), String> {
+        let offset = GroupOffset {
+            offset: Offset::new(offset),
+            leader_epoch: LeaderEpoch::NONE,
+            metadata: String::new(),
+        };
+        let offsets = BTreeMap::from([(partition(0), offset)]);
+        let results = self.admin.alter_group_offsets(&GroupId::new(group), &offsets).await;
+        let result = results.map_err(|error| error.to_string())?.into_values().next();
+        result.ok_or("no result")?.map_err(|error| error.to_string())
+    }
+
+    /// The committed offset of `group` on partition 0.
+    pub(super) async fn committed(&self, group: &str) -> Result<Option<i64>, String> {
+        let offsets = self.admin.list_group_offsets(&GroupId::new(group), None).await;
+        let offset = offsets.map_err(|error| error.to_string())?.remove(&partition(0));
+        Ok(offset.transpose().map_err(|error| error.to_string())?.map(|it| it.offset.get()))
+    }
+
+    /// The high watermark of partition 0.
+    pub(super) async fn end(&self) -> Result<i64, String> {
+        let end = SharedLog::new(self.admin.client(), partition(0)).end().await;
+        Ok(end.map_err(|error| error.to_string())?.get())
+    }
+
+    /// Every committed record, by partition and offset.
+    pub(super) async fn records(&self) -> Result<BTreeMap<(i32, i64), Bytes>, String> {
+        let mut records = BTreeMap::new();
+        for index in self.partitions().await?.iter().map(|it| it.index.get()) {
+            let log = SharedLog::new(self.admin.client(), partition(index));
+            let end = log.end().await.map_err(|error| error.to_string())?;
+            let mut next = Offset::ZERO;
+            while next < end {
+                let read = log.stored_batches_for(next, IsolationLevel::ReadUncommitted).await;
+                let read = read.map_err(|error| error.to_string())?;
+                if read.next <= next {
+                    return Err(format!("partition {index} ends at {next}, not {end}"));
+                }
+                next = read.next;
+                for record in read.batches.iter().flat_map(|batch| batch.records().unwrap()) {
+                    let record = record.unwrap();
+                    records.insert((index, record.offset.get()), record.value.unwrap_or_default());
+                }
+            }
+        }
+        Ok(records)
+    }
+}
