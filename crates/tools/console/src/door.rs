@@ -1,13 +1,17 @@
-//! The way to the brokers: the listener that people's clients use, with the login that they have there.
+//! Selects the broker listener through which the console and the REST proxy reach the cluster.
 //!
-//! | a listener | people |
+//! | listener | HTTP requests |
 //! |---|---|
-//! | has a login by password | log in, and may do what the user may |
-//! | is open to everybody who reaches it | are nobody, as there |
-//! | wants certificates or tokens | cannot be let in by a browser |
+//! | SASL with PLAIN or SCRAM | authenticate with a password and run as that user |
+//! | no authentication | run as `User:ANONYMOUS`, subject to the rules below |
+//! | only mTLS or OAuth | cannot use it |
 //!
-//! The first kind wins over the second, and a listener for clients over the one of the nodes. An open
-//! listener of this machine is no way for somebody from beyond it.
+//! A password listener is preferred, and a client listener over the inter-broker listener.
+//! An HTTP request never gets more access than a Kafka client without credentials:
+//!
+//! - If any listener authenticates its clients, anonymous requests are served only if ACLs restrict
+//!   `User:ANONYMOUS` and the brokers do not use that principal themselves.
+//! - An unauthenticated loopback listener is not used if the HTTP port is reachable from other hosts.
 
 use std::net::SocketAddr;
 
@@ -18,6 +22,7 @@ use keld_config::{
 use keld_env::{Address, Env};
 use keld_transport::protected;
 use keld_transport::tls::Refused;
+use keld_types::Principal;
 
 /// Mechanisms that take a password, the safest first.
 const BY_PASSWORD: [(&str, &str); 3] = [
@@ -57,10 +62,14 @@ impl Door {
             })
             .collect();
         doors.sort_by_key(|(is_open, is_inner, _)| (*is_open, *is_inner));
-        let Some((is_open, _, listener)) = doors.first().copied() else {
-            return Err("no listener of this node lets people in by a password: give one SASL \
-                        with SCRAM-SHA-512 (docs/security.md)"
-                .to_owned());
+        let usable = doors.first().filter(|(is_open, ..)| !is_open || allows_anonymous(config));
+        let Some((is_open, _, listener)) = usable.copied() else {
+            return Err(
+                "the console and the REST proxy are disabled: this node authenticates its \
+                        clients, but no listener accepts passwords; give one SASL with \
+                        SCRAM-SHA-512 (docs/security.md)"
+                    .to_owned(),
+            );
         };
         let is_reached = config.http.listeners.iter().any(|http| !http.at.is_local());
         if is_open && listener.is_local() && is_reached {
@@ -156,10 +165,35 @@ fn mechanisms(config: &NodeConfig, listener: &Listener) -> Vec<(&'static str, &'
     BY_PASSWORD.into_iter().filter(has).collect()
 }
 
-fn wants_certificate(config: &NodeConfig, listener: &Listener) -> bool {
+fn client_auth(config: &NodeConfig, listener: &Listener) -> ClientAuth {
     let own = config.protection.listeners.get(&listener.name);
-    let ssl = own.and_then(|own| own.ssl.as_ref());
-    ssl.is_some_and(|ssl| ssl.client_auth == ClientAuth::Required)
+    own.and_then(|own| own.ssl.as_ref()).map_or(ClientAuth::None, |ssl| ssl.client_auth)
+}
+
+fn wants_certificate(config: &NodeConfig, listener: &Listener) -> bool {
+    client_auth(config, listener) == ClientAuth::Required
+}
+
+/// Whether HTTP requests without credentials may run as `User:ANONYMOUS`.
+fn allows_anonymous(config: &NodeConfig) -> bool {
+    let authenticates = |listener: &Listener| match client_auth(config, listener) {
+        _ if listener.protocol.has_login() => true,
+        ClientAuth::Required => true,
+        // An optional certificate makes a difference only to an authorizer.
+        ClientAuth::Requested => config.authorization.is_some(),
+        ClientAuth::None => false,
+    };
+    if !config.broker_listeners().any(authenticates) {
+        return true;
+    }
+    let brokers_authenticate = config.broker_listeners().any(|listener| {
+        listener.name == config.inter_broker_listener_name && authenticates(listener)
+    });
+    let acls_apply = config
+        .authorization
+        .as_ref()
+        .is_some_and(|authorizer| !authorizer.super_users.contains(&Principal::anonymous()));
+    brokers_authenticate && acls_apply
 }
 
 fn is_usable(config: &NodeConfig, listener: &Listener) -> bool {
@@ -217,9 +251,6 @@ mod tests {
     #[test]
     fn people_come_in_where_clients_do_and_not_as_the_node() {
         let scram = "sasl.enabled.mechanisms=SCRAM-SHA-512\ninter.broker.listener.name=INNER";
-        let token = "sasl.enabled.mechanisms=OAUTHBEARER\ninter.broker.listener.name=INNER\n\
-                     sasl.oauthbearer.jwks.endpoint.url=file:///k\n\
-                     sasl.oauthbearer.expected.issuer=i\nsasl.oauthbearer.expected.audience=a";
         for (listeners, more, expected) in [
             ("PLAINTEXT://127.0.0.1:9092", "", (9092, false)),
             ("INNER://127.0.0.1:9094,SASL_SSL://:9092", scram, (9092, true)),
@@ -228,14 +259,72 @@ mod tests {
                 "inter.broker.listener.name=INNER",
                 (9092, false),
             ),
-            // Tokens are nothing to type: as for any client of this machine.
-            ("INNER://127.0.0.1:9094,SASL_SSL://:9092", token, (9094, false)),
         ] {
             assert_eq!(found(listeners, more), Ok(expected), "{listeners} {more}");
         }
         let mutual = "ssl.client.auth=required\ninter.broker.listener.name=SSL";
         let refusal = found("SSL://:9092", mutual).expect_err("only certificates");
         assert!(refusal.contains("give one SASL"), "{refusal}");
+    }
+
+    const AUTHORIZER: &str =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+    #[test]
+    fn an_http_request_never_runs_as_the_node() {
+        let mtls = ("SSL://:9092", "listener.name.ssl.ssl.client.auth=required");
+        let oauth = (
+            "SASL_SSL://:9092",
+            "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\n\
+             sasl.oauthbearer.jwks.endpoint.url=file:///k\n\
+             sasl.oauthbearer.expected.issuer=i\nsasl.oauthbearer.expected.audience=a",
+        );
+        let super_user = format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS");
+        // The inter-broker listener's protocol and options, and whether it takes passwords.
+        let inter_broker = [
+            ("PLAINTEXT", "", false),
+            ("SSL", "", false),
+            ("SSL", "listener.name.inner.ssl.client.auth=required", false),
+            (
+                "SASL_PLAINTEXT",
+                "sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN",
+                true,
+            ),
+        ];
+        for (clients, client_options) in [mtls, oauth] {
+            for (protocol, inner_options, has_passwords) in inter_broker {
+                for authorizer in ["", AUTHORIZER, &super_user] {
+                    let more = format!(
+                        "listener.security.protocol.map=CONTROLLER:PLAINTEXT,SSL:SSL,\
+                         SASL_SSL:SASL_SSL,INNER:{protocol}\ninter.broker.listener.name=INNER\n\
+                         {client_options}\n{inner_options}\n{authorizer}"
+                    );
+                    let found = found(&format!("INNER://:9094,{clients}"), &more).ok();
+                    assert_eq!(found, has_passwords.then_some((9094, true)), "{more}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_open_listener_beside_mtls_is_used_only_where_acls_restrict_anonymous_clients() {
+        let listeners = "INNER://:9094,SSL://:9093,PLAINTEXT://:9092";
+        let super_user = format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS");
+        for (inter_broker, authorizer, is_served) in [
+            ("SSL", AUTHORIZER, true),
+            ("SSL", &super_user, false),
+            ("SSL", "", false),
+            ("INNER", AUTHORIZER, false),
+        ] {
+            let more = format!(
+                "ssl.client.auth=required\ninter.broker.listener.name={inter_broker}\n{authorizer}"
+            );
+            assert_eq!(found(listeners, &more).is_ok(), is_served, "{more}");
+        }
+        let optional = "ssl.client.auth=requested\ninter.broker.listener.name=INNER";
+        let listeners = "INNER://:9094,SSL://:9093";
+        assert_eq!(found(listeners, optional), Ok((9093, false)), "an open cluster");
+        assert!(found(listeners, &format!("{optional}\n{super_user}")).is_err());
     }
 
     #[test]

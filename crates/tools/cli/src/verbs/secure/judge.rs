@@ -130,6 +130,10 @@ pub(super) fn node(config: &NodeConfig, acls: Option<&[Acl]>) -> Vec<Finding> {
     findings.extend(http(&config.http, "keld.http.listeners", "read metrics"));
     let schemas = "read, register and delete schemas";
     findings.extend(http(&config.registry, "keld.registry.listeners", schemas));
+    // The Connect API has no authentication, and pipes run with the broker's principal.
+    let pipes = "create pipes, and so read and write any topic as the broker";
+    let connect = http(&config.connect, "keld.connect.listeners", pipes).into_iter();
+    findings.extend(connect.map(|finding| Finding { level: Level::Critical, ..finding }));
     findings
 }
 
@@ -289,6 +293,13 @@ mod tests {
                 login,
                 &format!("{rules}inter.broker.listener.name=SASL_SSL\nkeld.http.listeners=:9464"),
                 vec![at(Warning, "keld.http.listeners :9464")],
+            ),
+            (
+                login,
+                &format!(
+                    "{rules}inter.broker.listener.name=SASL_SSL\nkeld.connect.listeners=:8083"
+                ),
+                vec![at(Critical, "keld.connect.listeners :8083")],
             ),
         ] {
             assert_eq!(judged(listeners, more), expected, "{listeners} {more}");
