@@ -7,10 +7,12 @@
 mod address;
 mod answers;
 mod body;
+mod dry_run;
 mod listener;
 mod serve;
 
 pub use address::{pairs, unescaped};
 pub use answers::{OPEN_METRICS_TYPE, readiness};
 pub use body::whole_body;
+pub use dry_run::{DRY_RUN_UNSUPPORTED, is_dry_run, is_dry_run_flag};
 pub use serve::{ListenError, Site, serve};

@@ -21,7 +21,7 @@ use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use keld_client::Client;
-use keld_http::{pairs, unescaped, whole_body};
+use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, unescaped, whole_body};
 use keld_pipes::{Change, Pipe, Refused, State, Status, Way};
 use serde_json::{Map, Value, json};
 
@@ -93,6 +93,11 @@ async fn handle(client: &Client, about: &About, request: Request) -> Answer {
     let body = whole_body(body, BODY_BYTES_MAX).await;
     let body =
         body.ok_or_else(|| Refusal::invalid("the body has not come whole, or is too long"))?;
+    let is_read_only = head.method == Method::GET || path.first() == Some(&"connector-plugins");
+    let query = head.uri.query().unwrap_or_default();
+    if !is_read_only && is_dry_run(query, &body).map_err(Refusal::invalid)? {
+        return Err(Refusal::invalid(DRY_RUN_UNSUPPORTED));
+    }
     let read = || {
         serde_json::from_slice::<Value>(&body)
             .map_err(|error| Refusal::invalid(format!("the body is no JSON: {error}")))

@@ -6,10 +6,12 @@ use crate::role::Registry;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use keld_http::{OPEN_METRICS_TYPE, pairs, readiness, unescaped, whole_body};
+use keld_http::{
+    DRY_RUN_UNSUPPORTED, OPEN_METRICS_TYPE, is_dry_run, pairs, readiness, unescaped, whole_body,
+};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,7 +78,7 @@ async fn read(request: Request) -> Result<Call, Refusal> {
     let (head, body) = request.into_parts();
     refuse_foreign_page(&head.headers)?;
     let parts = head.uri.path().split('/').filter(|part| !part.is_empty());
-    let path = parts.map(|part| unescaped(part, false)).collect();
+    let path: Vec<String> = parts.map(|part| unescaped(part, false)).collect();
     let mut query: BTreeMap<String, String> = BTreeMap::new();
     for (name, value) in pairs(head.uri.query().unwrap_or_default()) {
         // Only pairs of metadata come more than once.
@@ -92,5 +94,11 @@ async fn read(request: Request) -> Result<Call, Refusal> {
         let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
         Refusal::new(Reason::TooLarge, message)
     })?;
+    let is_read_only =
+        head.method == Method::GET || path.first().is_some_and(|first| first == "compatibility");
+    let invalid = |message: String| Refusal::new(Reason::BadRequest, message);
+    if !is_read_only && is_dry_run(head.uri.query().unwrap_or_default(), &body).map_err(invalid)? {
+        return Err(invalid(DRY_RUN_UNSUPPORTED.to_owned()));
+    }
     Ok(Call { method: head.method.to_string(), path, query, body })
 }

@@ -92,7 +92,8 @@ impl Options {
                     return Err(Failure::usage(format!("Option {name} does not take a value")));
                 }
                 (_, Some(value)) => Some(value),
-                (Argument::Required(_), None) => match arguments.next() {
+                // After an empty shell variable, `--dry-run` would become the value and be lost.
+                (Argument::Required(_), None) => match arguments.next_if(|it| *it != "--dry-run") {
                     Some(value) => Some(value.clone()),
                     None => {
                         return Err(Failure::usage(format!(
@@ -325,6 +326,14 @@ mod tests {
         let options = parse(&["--state", "--list"]).expect("valid");
         assert!(options.has("state") && options.get("state").is_none());
         assert_eq!(parse(&["--state", "stable"]).expect("valid").get("state"), Some("stable"));
+    }
+
+    #[test]
+    fn dry_run_is_never_taken_as_the_value_of_another_option() {
+        let specs = [value("topics", "names", ""), flag("dry-run", "")];
+        let arguments = ["--topics", "--dry-run"].map(str::to_owned);
+        let failure = Options::parse(&specs, &arguments).expect_err("a missing value");
+        assert_eq!(failure.message(), "Option topics requires an argument");
     }
 
     #[test]

@@ -228,6 +228,11 @@ impl Command {
 }
 
 impl Call {
+    /// Whether the call has a parameter of this name.
+    pub(crate) fn takes(&self, name: &str) -> bool {
+        self.takes.iter().any(|taken| taken.name == name)
+    }
+
     /// The command for what somebody sent; `told` is the address that people give after `-b`.
     pub(crate) fn command(
         &self,

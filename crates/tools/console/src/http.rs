@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use keld_cli::{Answered, Lent, Stop, answer, write_record};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
-use keld_http::{pairs, whole_body};
+use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
 use keld_security::base64;
 use serde_json::{Map, Value, json};
 
@@ -32,6 +32,9 @@ use crate::{records, rest, users};
 
 /// The largest body: records of some megabytes are written again.
 const BODY_BYTES_MAX: usize = 48 << 20;
+
+/// The parameter of calls that support a dry run.
+const DRY_RUN: &str = "dry_run";
 
 /// How long a broker may take that is looked at: one that has just died holds up no page.
 const LOOK_PATIENCE: Duration = Duration::from_secs(3);
@@ -205,8 +208,10 @@ fn file(name: &str) -> Response {
     }
 }
 
-/// What was sent: behind the path, or as JSON.
-async fn given(head: &Parts, body: Body) -> Result<Map<String, Value>, Trouble> {
+/// The parameters of the call `at`: the query string of a GET, or the JSON body of a POST.
+///
+/// A dry-run flag becomes the parameter `dry_run` if the call has one, and is an error otherwise.
+async fn given(at: &str, head: &Parts, body: Body) -> Result<Map<String, Value>, Trouble> {
     if head.method == Method::GET {
         let mut given = Map::new();
         for (name, value) in pairs(head.uri.query().unwrap_or_default()) {
@@ -224,12 +229,23 @@ async fn given(head: &Parts, body: Body) -> Result<Map<String, Value>, Trouble> 
         let error = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
         Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, error)
     })?;
-    match serde_json::from_slice(&bytes) {
-        Ok(Value::Object(given)) => Ok(given),
-        Ok(_) => Err(Trouble::misuse("the body is a JSON object")),
-        Err(_) if bytes.is_empty() => Ok(Map::new()),
-        Err(error) => Err(Trouble::misuse(format!("the body is not JSON: {error}"))),
+    let mut given = match serde_json::from_slice(&bytes) {
+        Ok(Value::Object(given)) => given,
+        Ok(_) => return Err(Trouble::misuse("the body is a JSON object")),
+        Err(_) if bytes.is_empty() => Map::new(),
+        Err(error) => return Err(Trouble::misuse(format!("the body is not JSON: {error}"))),
+    };
+    let has_dry_run = find(at, true).is_some_and(|call| call.takes(DRY_RUN));
+    // Like every switch of a call, `dry_run` may also be the string "true" or "false".
+    let is_switch = given.get(DRY_RUN).is_some_and(|value| value == "true" || value == "false");
+    let body: &[u8] = if has_dry_run && is_switch { &[] } else { &bytes };
+    if is_dry_run(head.uri.query().unwrap_or_default(), body).map_err(Trouble::misuse)? {
+        if !has_dry_run {
+            return Err(Trouble::misuse(DRY_RUN_UNSUPPORTED));
+        }
+        given.insert(DRY_RUN.to_owned(), true.into());
     }
+    Ok(given)
 }
 
 async fn api(
@@ -254,7 +270,7 @@ async fn api(
         ("login", true) => {
             let origin = head.headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
             let is_safe = origin.is_some_and(|origin| origin.starts_with("https://"));
-            return log_in(console, given(&head, body).await?, is_safe).await;
+            return log_in(console, given(at, &head, body).await?, is_safe).await;
         }
         _ => {}
     }
@@ -264,7 +280,7 @@ async fn api(
         let error = format!("say {TOKEN}: api/session tells it");
         return Err(Trouble::new(StatusCode::FORBIDDEN, error));
     }
-    let given = given(&head, body).await?;
+    let given = given(at, &head, body).await?;
     let caller = Caller { console, works, door, person };
     let answered = match (at, is_change) {
         ("logout", true) => {
@@ -341,6 +357,8 @@ async fn program(
         let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
         rest::Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, 413, message)
     })?;
+    let query = head.uri.query().unwrap_or_default();
+    let validate_only = rest::is_validate_only(call, head.method.as_str(), query, &body)?;
     let last_event = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let client = client(door, &person, "keld-rest");
     let lent = console.about.lent.registry;
@@ -351,8 +369,9 @@ async fn program(
         cluster: console.about.cluster_id.clone(),
         base: format!("http://{}", text(header::HOST)),
         parts,
-        query: pairs(head.uri.query().unwrap_or_default()).collect(),
+        query: pairs(query).collect(),
         body,
+        validate_only,
         content_type,
         accept: text(header::ACCEPT),
         last_event: last_event.map(str::to_owned),

@@ -8,6 +8,7 @@
 mod asked;
 mod configs;
 mod consumers;
+mod dry_run;
 mod rights;
 mod schemas;
 mod stream;
@@ -24,6 +25,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::asked::{Asked, Refusal};
 pub(crate) use self::consumers::Consumers;
+pub(crate) use self::dry_run::is_validate_only;
 pub(crate) use self::schemas::Catalogues;
 
 /// What is asked for.
@@ -394,7 +396,8 @@ pub(crate) fn openapi(version: &str) -> Value {
             let kind = if name == "partition" { "integer" } else { "string" };
             json!({ "name": name, "in": "path", "required": true, "schema": { "type": kind } })
         });
-        let parameters = parameters.chain(asked::query_of(call).iter().map(|(name, what)| {
+        let query = asked::query_of(call).iter().chain(dry_run::query_parameter(call));
+        let parameters = parameters.chain(query.map(|(name, what)| {
             json!({ "name": name, "in": "query", "description": what, "schema": { "type": "string" } })
         }));
         let mut operation = json!({
@@ -483,7 +486,7 @@ pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal
         _ => v3::answer(call, &asked).await?,
     };
     let status = match (call, &value) {
-        (Call::CreateTopic, _) => StatusCode::CREATED,
+        (Call::CreateTopic, _) if !asked.validate_only => StatusCode::CREATED,
         (Call::CreateAcl, _) => return Ok(StatusCode::CREATED.into_response()),
         (_, Value::Null) => return Ok(StatusCode::NO_CONTENT.into_response()),
         _ => StatusCode::OK,

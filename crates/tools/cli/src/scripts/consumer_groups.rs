@@ -11,7 +11,8 @@ use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicPartition};
 use self::tables::{MISSING, OffsetRow, member_table, offset_table, shown, state_table};
 use super::delete_offsets::delete_offsets;
 use super::group_options::{
-    ALL_TOPICS, BY_DURATION, SHIFT_BY, TOPIC, all, check_description, check_places, with,
+    ALL_TOPICS, BY_DURATION, SHIFT_BY, TOPIC, all, check_description, check_dry_run, check_places,
+    with,
 };
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
 use crate::console::Console;
@@ -120,6 +121,7 @@ fn check(console: &mut Console, options: &Options) -> Outcome {
         ],
     )?;
     check_description(options)?;
+    check_dry_run(options)?;
     if options.has("delete") && options.has("topic") {
         return Err(Failure::usage(
             "The consumer does not support topic-specific offset deletion from a consumer group.",

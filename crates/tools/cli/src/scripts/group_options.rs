@@ -71,6 +71,16 @@ pub(super) fn check_places(options: &Options, places: &[(&str, &[&str])]) -> Out
     }
 }
 
+/// Rejects `--dry-run` with the actions that would ignore it and delete.
+pub(super) fn check_dry_run(options: &Options) -> Outcome {
+    match ["delete", "delete-offsets"].into_iter().find(|action| options.has(action)) {
+        Some(action) if options.has("dry-run") => Err(Failure::usage(format!(
+            "Option [{action}] has no [dry-run]; only [reset-offsets] has. Nothing was deleted"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Fails where `--describe` is to show several things, or a state has a value there.
 pub(super) fn check_description(options: &Options) -> Outcome {
     if !options.has("describe") {

@@ -9,7 +9,9 @@ use keld_env::Env;
 use keld_types::{ErrorCode, GroupId, Offset, TopicName};
 
 use self::tables::{listing, member_table, offset_table, state_table};
-use super::group_options::{ALL_TOPICS, TOPIC, all, check_description, check_places, with};
+use super::group_options::{
+    ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_places, with,
+};
 use super::reset::{Kind, Plan, Resetter, csv, table};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
@@ -86,6 +88,7 @@ fn check(options: &Options) -> Outcome {
         ));
     }
     check_description(options)?;
+    check_dry_run(options)?;
     if options.has("delete") {
         if !has_groups {
             return Err(Failure::usage(

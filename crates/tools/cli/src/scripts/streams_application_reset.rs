@@ -56,7 +56,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     let file = properties(options.get("command-config").or(options.get("config-file")))?;
     let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);
     let group = GroupId::new(id);
-    remove_members(console, &admin, &group, options.has("force")).await?;
+    remove_members(console, &admin, &group, options).await?;
     let listed = admin.list_topics(false).await?.into_iter().map(|topic| topic.name);
     let topics: BTreeSet<TopicName> = listed.collect();
     if options.has("dry-run") {
@@ -80,7 +80,7 @@ async fn remove_members(
     console: &mut Console,
     admin: &Admin,
     group: &GroupId,
-    force: bool,
+    options: &Options,
 ) -> Outcome {
     let described = admin.describe_groups(std::slice::from_ref(group)).await?.remove(group);
     let members = match described {
@@ -93,7 +93,7 @@ async fn remove_members(
     if members.is_empty() {
         return Ok(());
     }
-    if !force {
+    if !options.has("force") {
         let names: Vec<&str> = members.iter().map(|member| member.member_id.as_str()).collect();
         let message = format!(
             "ERROR: Consumer group '{group}' is still active and has following members: {}",
@@ -101,6 +101,10 @@ async fn remove_members(
         );
         return Err(Failure::failed(message)
             .with_hint("stop all instances of the application; --force removes what is left"));
+    }
+    if options.has("dry-run") {
+        console.line(format!("Would force delete all active members in the group: {group}"));
+        return Ok(());
     }
     console.line(format!("Force deleting all active members in the group: {group}"));
     let members: Vec<(String, Option<String>)> =

@@ -26,6 +26,8 @@ pub(crate) struct Asked {
     pub(crate) parts: Vec<String>,
     pub(crate) query: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
+    /// The request is a dry run. Set only for routes that support one.
+    pub(crate) validate_only: bool,
     pub(crate) content_type: String,
     pub(crate) accept: String,
     pub(crate) last_event: Option<String>,

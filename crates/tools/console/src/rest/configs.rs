@@ -107,7 +107,8 @@ fn wanted(
 pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
     let (whose, admin) = (Whose::of(call, asked)?, asked.admin());
     if let Some(changes) = wanted(call, asked, whose.option)? {
-        let altered = admin.alter_configs(&[(whose.resource, changes)].into(), false).await?;
+        let changes = [(whose.resource, changes)].into();
+        let altered = admin.alter_configs(&changes, asked.validate_only).await?;
         altered.into_values().try_for_each(|result| result)?;
         return Ok(Value::Null);
     }

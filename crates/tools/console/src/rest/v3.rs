@@ -188,8 +188,16 @@ async fn create(asked: &Asked, admin: &Admin, at: &str) -> Result<Value, Refusal
         let name = one["name"].as_str().ok_or_else(|| wrong("each setting has a `name`"))?;
         topic_to_be.configs.insert(name.to_owned(), value);
     }
-    for made in admin.create_topics(&[topic_to_be], false).await?.into_values() {
-        made?;
+    for created in admin.create_topics(&[topic_to_be], asked.validate_only).await?.into_values() {
+        let created = created?;
+        if asked.validate_only {
+            let fields = json!({
+                "cluster_id": asked.cluster, "topic_name": name.as_str(), "is_internal": false,
+                "replication_factor": created.replication_factor,
+                "partitions_count": created.partitions,
+            });
+            return Ok(object("KafkaTopic", &format!("{at}/topics/{name}"), fields));
+        }
     }
     Ok(topic(&described(admin, &name).await?, asked, at))
 }
