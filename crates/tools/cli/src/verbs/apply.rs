@@ -10,6 +10,7 @@ mod pipes;
 mod plan;
 mod schemas;
 mod setting;
+mod unrecognised;
 mod users;
 
 use std::path::PathBuf;
@@ -48,7 +49,10 @@ The folder has any of these; of a part that it does not have, it says nothing:
   owned                    what --prune may delete whole, a line each, such as
                            topic:orders.*, user:anna, client:*, subject:*,
                            pipe:*;
-                           without this file every topic and nothing else";
+                           without this file every topic and nothing else
+
+Any other file stops --prune, except a README, password files and the files of
+version control and editors.";
 
 #[derive(Debug, Args)]
 pub(super) struct Apply {
@@ -76,6 +80,16 @@ pub(super) struct Apply {
 pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Lent) -> Outcome {
     let Apply { folder, prune, secrets, dry_run, plan: agreed, connect, shown } = apply;
     let wanted = Folder::read(&folder)?;
+    let unrecognised = unrecognised::entries(&folder, &wanted)?.join(", ");
+    if !unrecognised.is_empty() {
+        if prune {
+            return Err(Failure::failed(format!(
+                "nothing was changed: --prune does not run with unrecognised files: {unrecognised}"
+            ))
+            .with_hint("rename them or move them elsewhere; `keld help apply` lists the names"));
+        }
+        console.error(format!("warning: unrecognised files are ignored: {unrecognised}"));
+    }
     let aim = Aim { prune, secrets };
     let admin = connect.admin(env)?;
     let registry = match wanted.subjects {

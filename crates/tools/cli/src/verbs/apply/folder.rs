@@ -1,12 +1,13 @@
 //! A cluster as files.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use keld_types::TopicName;
 
 use super::names::{self, Named};
-use super::owned::Owned;
+use super::owned::{Kind, Owned};
 use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
 use crate::failure::Failure;
@@ -36,7 +37,10 @@ pub(super) struct Topic {
 
 impl Folder {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let there = |name: &str| Some(path.join(name)).filter(|path| path.exists());
+        // A dangling link or an unreadable entry is not absent: reading it reports the error.
+        let is_absent =
+            |path: &Path| path.symlink_metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
+        let there = |name: &str| Some(path.join(name)).filter(|path| !is_absent(path));
         let folder = Self {
             topics: there("topics").map(|path| each(&path, read_topic)).transpose()?,
             brokers: there("brokers.properties").map(|path| read_settings(&path)).transpose()?,
@@ -73,6 +77,20 @@ impl Folder {
                 .with_hint("write topics/NAME.properties in it; `keld help apply` has more"));
         }
         Ok(folder)
+    }
+
+    /// The names of the declared resources of one kind.
+    pub(super) fn names(&self, kind: Kind) -> Vec<&str> {
+        fn keys<V>(declared: Option<&BTreeMap<String, V>>) -> Vec<&str> {
+            declared.into_iter().flatten().map(|(name, _)| name.as_str()).collect()
+        }
+        match kind {
+            Kind::Topic => self.topics.iter().flatten().map(|(name, _)| name.as_str()).collect(),
+            Kind::User => keys(self.users.as_ref()),
+            Kind::Client => keys(self.clients.as_ref()),
+            Kind::Subject => keys(self.subjects.as_ref()),
+            Kind::Pipe => keys(self.pipes.as_ref()),
+        }
     }
 }
 

@@ -14,15 +14,32 @@ pub(super) struct Named {
     pub(super) path: PathBuf,
 }
 
-/// The files of a folder, in order. One that is passed over could cost what it is about, with `--prune`:
-/// only hidden ones and editors' copies are.
+/// Whether [`files`] skips this file name: hidden files and editors' backups.
+pub(super) fn is_skipped(file: &str) -> bool {
+    file.starts_with('.') || file.ends_with('~')
+}
+
+/// Whether `declared` looks like a misspelling of `existing`: it differs only in case, separators or
+/// extra file extensions, as with `Orders.properties` or `orders.properties.properties` for `orders`.
+pub(super) fn is_misnamed(declared: &str, existing: &str) -> bool {
+    let normalised = |name: &str| {
+        let name = name.trim().to_lowercase();
+        let extensions = [".properties", ".txt", ".avsc", ".json", ".proto"];
+        let stem = extensions.into_iter().find_map(|extension| name.strip_suffix(extension));
+        stem.unwrap_or(&name).replace(['_', '-'], ".")
+    };
+    declared != existing && normalised(declared) == normalised(existing)
+}
+
+/// The files of a directory, sorted. A file with another extension is an error, because `--prune`
+/// would delete the resource that it declares.
 pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<Named>, Failure> {
     let wrong = |error| Failure::failed(format!("cannot read {}: {error}", folder.display()));
     let mut files = Vec::new();
     for entry in folder.read_dir().map_err(wrong)? {
         let path = entry.map_err(wrong)?.path();
         let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if file.starts_with('.') || file.ends_with('~') {
+        if is_skipped(&file) {
             continue;
         }
         let named = file.rsplit_once('.').filter(|(_, ending)| endings.contains(ending));

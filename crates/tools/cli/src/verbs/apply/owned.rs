@@ -49,7 +49,7 @@ impl Default for Owned {
 impl Owned {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let shown = path.display().to_string();
-        let text = files::text(&shown)?;
+        let text = files::text(&shown)?.replace("\r\n", "\n").replace('\r', "\n");
         let lines = text.lines().map(str::trim).enumerate();
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let owned = lines.map(|(at, line)| {
@@ -95,6 +95,9 @@ mod tests {
         assert!(owned.has(Kind::User, "anna") && !owned.has(Kind::User, "annabel"));
         assert!(!owned.has(Kind::Subject, "orders.new"));
         assert!(Owned::default().has(Kind::Topic, "x") && !Owned::default().has(Kind::User, "x"));
+        let owned = read("\u{feff}# mine\rtopic:a\r\ntopic:b\r").expect("valid");
+        assert!(owned.has(Kind::Topic, "a") && owned.has(Kind::Topic, "b"));
+        assert!(!read("").expect("valid").has(Kind::Topic, "a"), "an empty file owns nothing");
         for wrong in ["orders", "topics:a", "topic:"] {
             let failure = read(wrong).expect_err(wrong);
             assert!(failure.message().contains("line 1"), "{}", failure.message());

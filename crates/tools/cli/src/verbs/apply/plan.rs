@@ -10,7 +10,8 @@ use ring::digest::{SHA256, digest};
 
 use super::change::{Change, Entity, Setting, name_of};
 use super::folder::{Folder, Topic};
-use super::owned::{Kind, Owned};
+use super::names::is_misnamed;
+use super::owned::Kind;
 use super::pipes::{self, Differences};
 use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
@@ -318,11 +319,14 @@ impl Plan {
 
     /// What no file is about at all.
     fn others(&mut self, wanted: &Folder, there: &There, aim: Aim) -> Result<(), Failure> {
-        let goes = |owned: &Owned, kind, name: &str| aim.prune && owned.has(kind, name);
+        let goes = |kind, name: &str| match aim.prune && wanted.owned.has(kind, name) {
+            true => check_not_misnamed(wanted, kind, name).map(|()| true),
+            false => Ok(false),
+        };
         if let Some(topics) = &wanted.topics {
             let is_own = |name: &&TopicName| !name.as_str().starts_with(OF_PROGRAMS);
             for topic in there.others.iter().filter(is_own) {
-                if !goes(&wanted.owned, Kind::Topic, topic.as_str()) {
+                if !goes(Kind::Topic, topic.as_str())? {
                     self.left.push(format!("topic {topic}"));
                 } else if topics.is_empty() {
                     return Err(Failure::failed(
@@ -338,7 +342,7 @@ impl Plan {
             let is_other =
                 |name: &&String| !name.starts_with(OF_PROGRAMS) && !subjects.contains_key(*name);
             for subject in there.all_subjects.iter().filter(is_other) {
-                if goes(&wanted.owned, Kind::Subject, subject) {
+                if goes(Kind::Subject, subject)? {
                     self.changes.push(Change::DeleteSubject(subject.clone()));
                 } else {
                     self.left.push(format!("subject {subject}"));
@@ -346,7 +350,7 @@ impl Plan {
             }
         }
         for pipe in &there.pipes.others {
-            if goes(&wanted.owned, Kind::Pipe, pipe) {
+            if goes(Kind::Pipe, pipe)? {
                 self.changes.push(Change::Pipes(pipes::deletion(pipe)));
             } else {
                 self.left.push(format!("pipe {pipe}"));
@@ -359,7 +363,7 @@ impl Plan {
             for user in known.into_iter().filter(|name| !users.contains_key(*name)) {
                 if there.super_users.contains(&principal(user)) {
                     // Without him the nodes might not reach each other.
-                } else if goes(&wanted.owned, Kind::User, user) {
+                } else if goes(Kind::User, user)? {
                     self.users(&BTreeMap::from([(user.to_owned(), User::default())]), there, aim);
                 } else {
                     self.left.push(format!("user {user}"));
@@ -369,7 +373,7 @@ impl Plan {
         if let Some(clients) = &wanted.clients {
             let is_other = |name: &&String| !clients.contains_key(*name);
             for client in there.client_quotas.keys().filter(is_other) {
-                if goes(&wanted.owned, Kind::Client, client) {
+                if goes(Kind::Client, client)? {
                     self.quotas("client-id", client, &Quotas::new(), &there.client_quotas, aim);
                 } else {
                     self.left.push(format!("client {client}"));
@@ -380,10 +384,24 @@ impl Plan {
     }
 }
 
+/// Fails if the resource that is about to be deleted has a file under a slightly different name.
+fn check_not_misnamed(wanted: &Folder, kind: Kind, existing: &str) -> Result<(), Failure> {
+    let Some(declared) = wanted.names(kind).into_iter().find(|name| is_misnamed(name, existing))
+    else {
+        return Ok(());
+    };
+    let kind = kind.name();
+    Err(Failure::failed(format!(
+        "nothing was changed: --prune would delete {kind} {existing}, but a file declares {declared}"
+    ))
+    .with_hint(format!("correct the file's name, or delete {kind} {existing} explicitly first")))
+}
+
 #[cfg(test)]
 mod tests {
     use std::num::NonZeroU32;
 
+    use super::super::owned::Owned;
     use super::super::users::Secret;
     use super::*;
 
@@ -447,6 +465,16 @@ mod tests {
         assert!(pruned.left.is_empty() && pruned.changes.iter().all(Change::is_destructive));
         assert!(plan(&wanted(&[]), &there(), PRUNING).is_err());
         assert!(plan(&wanted(&[("orders", 1)]), &there(), Aim::default()).is_err());
+    }
+
+    #[test]
+    fn a_misnamed_file_does_not_delete_its_topic() {
+        for name in ["Old", "old.properties", "old.txt"] {
+            let folder = wanted(&[("orders", 2), (name, 1)]);
+            let failure = plan(&folder, &there(), PRUNING).expect_err(name);
+            assert!(failure.message().contains("would delete topic old"), "{}", failure.message());
+        }
+        assert!(plan(&wanted(&[("orders", 2), ("old.v2", 1)]), &there(), PRUNING).is_ok());
     }
 
     fn anna(rights: &str) -> Folder {
