@@ -1,35 +1,51 @@
-//! `keld container`: a node by the variables of its environment, as images of Kafka take them.
+//! `keld container`: runs a node that is configured with the environment variables of Kafka's images.
 //!
-//! It is the command of the image that `cargo xtask package image` builds. The directories are
-//! formatted when they are new; what is in them already is gone on with.
+//! This is the command of the image that `cargo xtask package image` builds. New data directories are
+//! formatted, and existing ones are used as they are.
 
 mod certificates;
 mod environment;
 mod logins;
+mod options;
+mod report;
+mod security;
 mod variables;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::{CommandFactory as _, Parser};
 use keld_cli::SURROUNDINGS;
-use keld_config::{NodeConfig, Properties, resolve};
+use keld_config::Properties;
 
+use self::environment::NodeSpec;
+use self::report::Report;
 use crate::{start, storage};
+
+/// The cluster id if neither a variable nor the volume has one. It is fixed so that nodes agree on it.
+const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+
+/// Where Apache's image reads a mounted properties file.
+const DEFAULT_CONFIG: &str = "/mnt/shared/config/server.properties";
+
+/// Where Bitnami's image reads a mounted properties file.
+const BITNAMI_CONFIGS: [&str; 2] =
+    ["/bitnami/kafka/config/server.properties", "/opt/bitnami/kafka/config/server.properties"];
 
 /// Runs a node by the variables of its environment, as images of Apache Kafka do.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld container",
-    after_help = "KAFKA_ and an option's name in capitals sets it, with _ for a dot, __ for _ and ___ for -;\nCLUSTER_ID names the cluster. Without any of them the node is a cluster by itself on port 9092.\nKeys and certificates are below /etc/kafka/secrets, by KAFKA_SSL_KEYSTORE_FILENAME and its like;\nKAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS say who may log in.\n\nExample:\n  KAFKA_LOG_DIRS=/data KAFKA_NUM_PARTITIONS=3 keld container"
+    after_help = "KAFKA_ and an option's name in capitals sets it, with _ for a dot, __ for _ and ___ for -;\nCLUSTER_ID names the cluster. Without any of them the node is a cluster by itself on port 9092.\nKeys and certificates are below /etc/kafka/secrets, by KAFKA_SSL_KEYSTORE_FILENAME and its like;\nKAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS create SASL users. A variable that is not\napplied is named in a warning; a security setting that is not applied stops the start.\n\nExample:\n  KAFKA_LOG_DIRS=/data KAFKA_NUM_PARTITIONS=3 keld container"
 )]
 struct Arguments {
-    /// Options that the variables win over; it need not be there.
-    #[arg(long, value_name = "FILE", default_value = "/mnt/shared/config/server.properties")]
+    /// Properties file that the variables override; it may be absent.
+    #[arg(long, value_name = "FILE", default_value = DEFAULT_CONFIG)]
     config: PathBuf,
 }
 
@@ -40,28 +56,67 @@ pub(crate) fn command() -> clap::Command {
 
 pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     let path = Arguments::parse_from(words).config;
-    let file = || path.display().to_string();
-    let options = match fs::read(&path) {
-        Ok(bytes) => Properties::read(bytes).with_context(file)?,
-        Err(error) if error.kind() == ErrorKind::NotFound => Properties::new(),
-        Err(error) => return Err(error).with_context(|| format!("cannot read {}", file())),
-    };
-    // A variable that is no text is none of Kafka's.
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let variables: BTreeMap<String, String> = variables.collect();
-    let wanted = environment::read(&variables, options, SURROUNDINGS.file)?;
-    let properties = resolve(&wanted.properties, &SURROUNDINGS)?;
-    let config = NodeConfig::from_properties(&properties)
-        .context("the options that the environment gives")?;
-    ensure!(
-        !config.roles.controller || !config.quorum.voters.is_empty(),
-        "controllers are named by KAFKA_CONTROLLER_QUORUM_VOTERS, such as 1@kafka:9093"
-    );
-    let new = config.clone();
-    start::run_node(properties, config, false, move |env| {
-        let users = wanted.users.iter().map(|user| (&*user.name, &*user.password));
-        let users = storage::passwords(env, users, &wanted.properties);
-        storage::format_for(env, &new, wanted.cluster_id, users)
+    let mut report = Report::default();
+    let file = properties_file(&path, &mut report)?;
+    let variables = text_variables(std::env::vars_os(), &mut report);
+    report.check()?;
+    let NodeSpec { properties, config, cluster_id, users, format_arguments, warnings } =
+        environment::read(&variables, file, &SURROUNDINGS)?;
+    start::run_node(properties.clone(), config.clone(), false, move |env| {
+        for warning in report.warnings.iter().chain(&warnings) {
+            tracing::warn!("{warning}");
+        }
+        let users = users.iter().map(|user| (&*user.name, &*user.password));
+        let users = storage::passwords(env, users, &properties);
+        let cluster_id = cluster_id.or_else(|| storage::stored_cluster_id(env, &config));
+        let cluster_id = cluster_id.unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
+        if format_arguments.is_empty() {
+            return storage::format_for(env, &config, cluster_id, users);
+        }
+        storage::format_with(env, &config, &cluster_id, users, &format_arguments)
+            .context("STORAGE_FORMAT_ARGS or KAFKA_INITIAL_CONTROLLERS")
     })
+}
+
+/// Reads the properties file, and reports files at Bitnami's mount points, which are not read.
+fn properties_file(path: &Path, report: &mut Report) -> anyhow::Result<Properties> {
+    for other in BITNAMI_CONFIGS.into_iter().filter(|other| Path::new(other) != path) {
+        let Ok(bytes) = fs::read(other) else { continue };
+        let is_secured = Properties::read(bytes)
+            .is_ok_and(|file| file.iter().any(|(name, _)| security::has_security_word(name)));
+        let reason = format!("is not read: mount it at {DEFAULT_CONFIG}, or pass --config");
+        report.add(other, &reason, is_secured);
+    }
+    let name = path.display().to_string();
+    match fs::read(path) {
+        Ok(bytes) => Properties::read(bytes).context(name),
+        // A dangling link is a broken mount, not an absent file.
+        Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
+            if path != Path::new(DEFAULT_CONFIG) {
+                report.warn(&name, "does not exist: only the environment configures this node");
+            }
+            Ok(Properties::new())
+        }
+        Err(error) => Err(error).context(format!("cannot read {name}")),
+    }
+}
+
+/// Keeps the variables that are valid UTF-8, and reports the `KAFKA_*` variables that are not.
+fn text_variables(
+    all: impl Iterator<Item = (OsString, OsString)>,
+    report: &mut Report,
+) -> BTreeMap<String, String> {
+    let mut variables = BTreeMap::new();
+    for (name, value) in all {
+        let name = name.to_string_lossy().into_owned();
+        match value.into_string() {
+            Ok(value) => drop(variables.insert(name, value)),
+            Err(_) if name.starts_with("KAFKA_") => {
+                let is_security = security::is_security_option(&name.to_lowercase());
+                report.add(&name, "is not valid UTF-8 and has no effect", is_security);
+            }
+            Err(_) => {}
+        }
+    }
+    variables
 }

@@ -3,13 +3,15 @@
 mod tool;
 
 use std::io;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use keld_config::{NodeConfig, Properties};
 use keld_env::Env;
+use keld_log::LogDirectory;
 use keld_metadata::VersionedRecord;
-use keld_quorum::{FormatRequest, format};
+use keld_quorum::{FormatRequest, all_directories, format};
 use keld_security::sasl::scram::ScramHash;
 
 use crate::start;
@@ -33,7 +35,8 @@ pub(crate) fn passwords<'a>(
     users: impl Iterator<Item = (&'a str, &'a str)>,
     given: &Properties,
 ) -> Vec<VersionedRecord> {
-    let offered = given.get("sasl.enabled.mechanisms").unwrap_or_default().to_uppercase();
+    let lists = given.iter().filter(|(name, _)| name.ends_with("sasl.enabled.mechanisms"));
+    let offered = lists.map(|(_, list)| list.to_uppercase()).collect::<Vec<_>>().join(",");
     let hashes = ScramHash::ALL.into_iter().filter(|hash| offered.contains(hash.mechanism()));
     let hashes: Vec<ScramHash> = hashes.collect();
     let of_user = |(name, password)| {
@@ -58,4 +61,23 @@ pub(crate) fn format_for(
         users,
     };
     format(env, config, &request, &mut io::sink()).context("cannot format the data directory")
+}
+
+/// Like [`format_for`], with additional `arguments` of `keld storage format`.
+pub(crate) fn format_with(
+    env: &Env,
+    config: &NodeConfig,
+    cluster_id: &str,
+    users: Vec<VersionedRecord>,
+    arguments: &[String],
+) -> anyhow::Result<()> {
+    let mut request = tool::request_from_arguments(env, config, cluster_id, arguments)?;
+    request.users.extend(users);
+    format(env, config, &request, &mut io::sink()).context("cannot format the data directory")
+}
+
+/// The cluster id in the node's first formatted directory.
+pub(crate) fn stored_cluster_id(env: &Env, config: &NodeConfig) -> Option<String> {
+    let read = |path: &PathBuf| LogDirectory::read_meta(env.disk.as_ref(), path).ok()?;
+    all_directories(config).iter().find_map(read).map(|meta| meta.cluster_id.to_string())
 }

@@ -1,75 +1,126 @@
-//! Keys and certificates by the variables of the images.
+//! Keystores and truststores, configured with the variables of other Kafka images.
 //!
-//! Apache's and Confluent's name files below `/etc/kafka/secrets`, one with the keystore and others with
-//! its passwords. Bitnami's have fixed names in a folder of their own.
+//! The Apache and Confluent variables name files in `/etc/kafka/secrets`, for the stores and for their
+//! passwords. Bitnami's files have fixed names in a directory of their own.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use keld_config::Properties;
 
+use super::options::Settings;
 use super::variables::Variables;
 
-/// Where Bitnami's image has certificates, the mounted folder last.
+/// Bitnami's certificate directories; the last is the documented mount point.
 const BITNAMI: [&str; 2] = ["/opt/bitnami/kafka/config/certs", "/bitnami/kafka/config/certs"];
 
-/// Sets what is not set yet.
-fn set(given: &mut Properties, option: &str, value: Option<String>) {
-    if let Some(value) = value.filter(|_| !given.contains(option)) {
-        given.set(option, value);
-    }
+/// Variables that name a store, and their options.
+const STORES: [(&str, &str); 2] = [
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+];
+
+/// Variables that name a password file, and their options.
+const PASSWORDS: [(&str, &str); 3] = [
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+];
+
+const TYPE: &str = "KAFKA_TLS_TYPE";
+const TRUSTSTORE: &str = "KAFKA_TLS_TRUSTSTORE_FILE";
+const PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
+const CLIENT_AUTH: &str = "KAFKA_TLS_CLIENT_AUTH";
+
+/// Bitnami's variables for the stores.
+const BITNAMI_STORES: [&str; 4] = [TYPE, TRUSTSTORE, PASSWORD, "KAFKA_CERTIFICATE_PASSWORD_FILE"];
+
+/// Whether this module applies or reports the variable.
+pub(super) fn reads(name: &str) -> bool {
+    STORES.iter().chain(&PASSWORDS).any(|(variable, _)| *variable == name)
+        || BITNAMI_STORES.contains(&name)
+        || name == CLIENT_AUTH
+        || client_auth_listener(name).is_some()
 }
 
-/// Files and passwords that variables of Apache's and Confluent's images name.
-pub(super) fn of_secrets(variables: &Variables<'_>, given: &mut Properties) -> anyhow::Result<()> {
-    for (name, option) in [
-        ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
-        ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
-    ] {
-        set(given, option, variables.file(name).map(|path| path.display().to_string()));
+/// The listener in Bitnami's `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`.
+fn client_auth_listener(name: &str) -> Option<&str> {
+    name.strip_prefix("KAFKA_TLS_")?.strip_suffix("_CLIENT_AUTH")
+}
+
+/// Applies the variables of the Apache and Confluent images.
+pub(super) fn of_secrets(variables: &Variables<'_>, settings: &mut Settings) -> anyhow::Result<()> {
+    for (name, option) in STORES {
+        settings.derive(name, option, variables.file(name).map(|path| path.display().to_string()));
     }
-    for (name, option) in [
-        ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
-        ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
-        ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
-    ] {
-        set(given, option, variables.content(name)?);
+    for (name, option) in PASSWORDS {
+        settings.derive(name, option, variables.content(name)?);
     }
     Ok(())
 }
 
-/// What Bitnami's image does where a listener has TLS.
-pub(super) fn of_bitnami(variables: &Variables<'_>, given: &mut Properties) -> anyhow::Result<()> {
-    let map = given.get("listener.security.protocol.map").or(given.get("listeners"));
-    if !map.unwrap_or_default().to_uppercase().contains("SSL") {
+/// Applies Bitnami's variables. With `is_bitnami`, that image's defaults apply too.
+pub(super) fn of_bitnami(
+    variables: &Variables<'_>,
+    settings: &mut Settings,
+    is_bitnami: bool,
+) -> anyhow::Result<()> {
+    let text = |name: &str| variables.get(name).map(str::to_owned);
+    settings.derive(CLIENT_AUTH, "ssl.client.auth", text(CLIENT_AUTH));
+    for name in variables.names() {
+        if let Some(listener) = client_auth_listener(name) {
+            let option = format!("listener.name.{}.ssl.client.auth", listener.to_lowercase());
+            settings.derive(name, &option, text(name));
+        }
+    }
+    let given = &settings.properties;
+    let protocols = given.get("listener.security.protocol.map").or(given.get("listeners"));
+    let has_tls = protocols.unwrap_or_default().to_uppercase().contains("SSL");
+    let has_keystore = given.iter().any(|(option, _)| {
+        option.ends_with("ssl.keystore.location") || option.ends_with("ssl.keystore.key")
+    });
+    let mut set = BITNAMI_STORES.into_iter().filter(|name| variables.get(name).is_some());
+    if !has_tls {
+        set.for_each(|name| settings.report.warn(name, "has no effect: no listener uses TLS"));
         return Ok(());
     }
-    let is_pem = variables.get("KAFKA_TLS_TYPE") == Some("PEM");
-    let ending = if is_pem { "pem" } else { "jks" };
-    let keystore = format!("kafka.keystore.{ending}");
-    let folder = BITNAMI.into_iter().find(|it| variables.has_file(&Path::new(it).join(&keystore)));
-    let folder = Path::new(folder.unwrap_or(BITNAMI[1]));
-    let truststore = variables.get("KAFKA_TLS_TRUSTSTORE_FILE").map(PathBuf::from);
-    let truststore =
-        truststore.unwrap_or_else(|| folder.join(format!("kafka.truststore.{ending}")));
-    if is_pem {
-        for (option, path) in [
-            ("ssl.keystore.certificate.chain", folder.join(keystore)),
-            ("ssl.keystore.key", folder.join("kafka.keystore.key")),
-            ("ssl.truststore.certificates", truststore),
-        ] {
-            let text = variables.text(&path).context("KAFKA_TLS_TYPE=PEM")?;
-            set(given, option, Some(text));
-        }
-    } else {
-        set(given, "ssl.keystore.location", Some(folder.join(keystore).display().to_string()));
-        set(given, "ssl.truststore.location", Some(truststore.display().to_string()));
+    let kind = variables.get(TYPE).unwrap_or("JKS").to_uppercase();
+    if !["JKS", "PEM", "PKCS12"].contains(&kind.as_str()) {
+        settings.report.reject(TYPE, "must be PEM, JKS or PKCS12");
     }
-    let password = variables.secret("KAFKA_CERTIFICATE_PASSWORD")?;
+    let is_pem = kind == "PEM";
+    let store = |path: &Path| match is_pem {
+        true => variables.text(path).context("KAFKA_TLS_TYPE=PEM"),
+        false => Ok(path.display().to_string()),
+    };
+    let truststore = if is_pem { "ssl.truststore.certificates" } else { "ssl.truststore.location" };
+    let named = variables.get(TRUSTSTORE).map(PathBuf::from);
+    settings.derive(TRUSTSTORE, truststore, named.as_deref().map(store).transpose()?);
+    let password = variables.secret(PASSWORD)?;
     for option in ["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"] {
-        set(given, option, password.clone());
+        settings.derive(PASSWORD, option, password.clone());
     }
-    let auth = variables.get("KAFKA_TLS_CLIENT_AUTH").unwrap_or("required");
-    set(given, "ssl.client.auth", Some(auth.to_owned()));
+    if !is_bitnami && (has_keystore || set.next().is_none()) {
+        if variables.get(TYPE).is_some() {
+            settings.report.warn(TYPE, "has no effect: an ssl.keystore option is set");
+        }
+        return Ok(());
+    }
+    let extension = if is_pem { "pem" } else { "jks" };
+    let keystore = format!("kafka.keystore.{extension}");
+    let found = BITNAMI.into_iter().find(|it| variables.has_file(&Path::new(it).join(&keystore)));
+    let directory = Path::new(found.unwrap_or(BITNAMI[1]));
+    let mut defaults = vec![(truststore, format!("kafka.truststore.{extension}"))];
+    if is_pem {
+        defaults.push(("ssl.keystore.certificate.chain", keystore));
+        defaults.push(("ssl.keystore.key", "kafka.keystore.key".to_owned()));
+    } else {
+        defaults.push(("ssl.keystore.location", keystore));
+    }
+    for (option, file) in defaults {
+        if !settings.properties.contains(option) {
+            settings.properties.set(option, store(&directory.join(file))?);
+        }
+    }
+    settings.set_default("ssl.client.auth", "required");
     Ok(())
 }

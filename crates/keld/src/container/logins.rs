@@ -8,9 +8,10 @@ use std::io;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use keld_config::Properties;
+use keld_config::{Properties, Text};
 use keld_security::jaas::{Login, LoginModule};
 
+use super::options::Settings;
 use super::variables::Variables;
 
 /// Mechanisms where nothing says which: Bitnami's.
@@ -18,6 +19,87 @@ const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
 /// The section of a login file that is for listeners.
 const SECTION: &str = "KafkaServer";
+
+/// The JVM property that names the JAAS file.
+const JAAS_PROPERTY: &str = "-Djava.security.auth.login.config=";
+
+/// A JVM property in Kafka, and an option in Keld.
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+
+/// Variables with user names and passwords. Each also has a `_FILE` variant.
+const CREDENTIALS: [&str; 6] = [
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_CONTROLLER_USER",
+    "KAFKA_CONTROLLER_PASSWORD",
+    "KAFKA_INTER_BROKER_USER",
+    "KAFKA_INTER_BROKER_PASSWORD",
+];
+
+/// Whether this module applies or reports the variable.
+pub(super) fn reads(name: &str) -> bool {
+    CREDENTIALS.contains(&name.strip_suffix("_FILE").unwrap_or(name))
+}
+
+/// Applies `KAFKA_OPTS` and the credential variables, and returns the users to create.
+pub(super) fn apply(
+    variables: &Variables<'_>,
+    settings: &mut Settings,
+) -> anyhow::Result<Vec<User>> {
+    const OPTS: &str = "KAFKA_OPTS";
+    let users = Users::read(variables)?;
+    let options = variables.get(OPTS).unwrap_or_default();
+    let has_sasl = !with_logins(&settings.properties).is_empty();
+    let is_broker =
+        settings.properties.get("process.roles").is_some_and(|it| it.contains("broker"));
+    let jaas = of_file(options, &mut settings.properties, variables.read)?;
+    let overridden = users.admit(&mut settings.properties);
+    let is_complete = has_all_logins(&settings.properties);
+    let (reason, is_fatal) = match jaas {
+        JaasFile::NotNamed | JaasFile::Applied => ("", false),
+        JaasFile::Missing => ("names a JAAS file that does not exist", !is_complete),
+        JaasFile::Unused { has_server_section: true } if !has_sasl => {
+            ("names a JAAS file with a KafkaServer section, but no listener uses SASL", is_broker)
+        }
+        JaasFile::Unused { .. } => {
+            ("names a JAAS file with no KafkaServer login that a listener uses", !is_complete)
+        }
+    };
+    if !reason.is_empty() {
+        let path = file_of(options).unwrap_or_default();
+        settings.report.add(OPTS, &format!("{reason}: {path}"), is_fatal);
+    }
+    for word in jvm_words(options).filter(|word| !word.starts_with(JAAS_PROPERTY)) {
+        // Only the name is reported: the value may be a password.
+        let (name, value) = word.split_once('=').unwrap_or((word, ""));
+        if name.strip_prefix("-D") == Some(ALLOWED_URLS) {
+            settings.derive(OPTS, ALLOWED_URLS, Some(value.to_owned()));
+        } else if name.starts_with('-') {
+            let is_misspelt_jaas = name.starts_with("-Djava.security.auth.login");
+            let reason = format!("has the JVM option {name}, which has no effect");
+            settings.report.add(OPTS, &reason, is_misspelt_jaas);
+        }
+    }
+    for name in variables.names().filter(|name| reads(name) && variables.get(name).is_some()) {
+        if !has_sasl {
+            settings.report.add(name, "has no effect: no listener uses SASL", is_broker);
+        } else if variables.get(&format!("{name}_FILE")).is_some() {
+            settings.report.warn(name, &format!("is overridden by {name}_FILE"));
+        } else if !overridden.is_empty() {
+            let reason = format!("is not used where a login is set: {}", overridden.join(", "));
+            settings.report.warn(name, &reason);
+        }
+    }
+    Ok(users.all())
+}
+
+/// Whether every mechanism of every SASL listener has a JAAS login.
+fn has_all_logins(given: &Properties) -> bool {
+    with_logins(given).iter().all(|listener| {
+        let mechanisms = mechanisms(given, listener);
+        !mechanisms.is_empty() && mechanisms.iter().all(|it| given.contains(&option(listener, it)))
+    })
+}
 
 /// Somebody with his password.
 #[derive(Clone, PartialEq, Eq)]
@@ -83,11 +165,12 @@ impl Users {
         all
     }
 
-    /// Has the listeners that ask for a login know whom to let in.
-    pub(super) fn admit(&self, given: &mut Properties) {
+    /// Sets the JAAS login of each SASL listener and password mechanism. Returns the options that were
+    /// already set, and are left unchanged.
+    fn admit(&self, given: &mut Properties) -> Vec<String> {
         let listeners = with_logins(given);
         if listeners.is_empty() || self.all().is_empty() {
-            return;
+            return Vec::new();
         }
         if !given.contains("sasl.enabled.mechanisms") {
             given.set("sasl.enabled.mechanisms", MECHANISMS);
@@ -108,6 +191,7 @@ impl Users {
             for mechanism in mechanisms(given, listener) {
                 let mut login = match mechanism.as_str() {
                     "PLAIN" => "org.apache.kafka.common.security.plain.PlainLoginModule required",
+                    "OAUTHBEARER" | "GSSAPI" => continue,
                     _scram => "org.apache.kafka.common.security.scram.ScramLoginModule required",
                 }
                 .to_owned();
@@ -123,11 +207,10 @@ impl Users {
                 logins.push((option(listener, &mechanism), login + ";"));
             }
         }
-        for (option, login) in logins {
-            if !given.contains(&option) {
-                given.set(option, login);
-            }
-        }
+        let (present, new): (Vec<_>, Vec<_>) =
+            logins.into_iter().partition(|(option, _)| given.contains(option));
+        new.into_iter().for_each(|(option, login)| given.set(option, login));
+        present.into_iter().map(|(option, _)| option).collect()
     }
 }
 
@@ -161,27 +244,51 @@ fn mechanisms(given: &Properties, listener: &str) -> Vec<String> {
     all.split(',').map(|name| name.trim().to_uppercase()).filter(|name| !name.is_empty()).collect()
 }
 
-/// The login file that options of the JVM name.
-fn file_of(options: &str) -> Option<&str> {
-    const NAME: &str = "-Djava.security.auth.login.config=";
-    let word = options.split_whitespace().find_map(|word| word.strip_prefix(NAME))?;
-    Some(word.trim_matches('"').trim_start_matches("file:"))
+/// The words of a JVM command line, without surrounding quotes.
+fn jvm_words(options: &str) -> impl DoubleEndedIterator<Item = &str> {
+    options.split_whitespace().map(|word| word.trim_matches(['"', '\'']))
 }
 
-/// Takes the logins of listeners out of the file that `KAFKA_OPTS` names.
-pub(super) fn of_file(
+/// The JAAS file that the JVM options name. As in Java, the last one counts.
+pub(super) fn file_of(options: &str) -> Option<&str> {
+    let value = jvm_words(options).rev().find_map(|word| word.strip_prefix(JAAS_PROPERTY))?;
+    Some(value.trim_start_matches(['=', '"', '\'']).trim_start_matches("file:"))
+}
+
+/// What became of the JAAS file.
+#[derive(Debug)]
+enum JaasFile {
+    NotNamed,
+    Missing,
+    /// No listener took a login from it.
+    Unused {
+        has_server_section: bool,
+    },
+    Applied,
+}
+
+/// Sets the listeners' logins from the JAAS file that `KAFKA_OPTS` names.
+fn of_file(
     options: &str,
     given: &mut Properties,
     read: fn(&Path) -> io::Result<Vec<u8>>,
-) -> anyhow::Result<()> {
-    let (Some(path), listeners) = (file_of(options), with_logins(given)) else { return Ok(()) };
-    if listeners.is_empty() {
-        return Ok(());
-    }
+) -> anyhow::Result<JaasFile> {
+    let (Some(path), listeners) = (file_of(options), with_logins(given)) else {
+        return Ok(JaasFile::NotNamed);
+    };
     let shown = || format!("{path}, which KAFKA_OPTS names");
-    let bytes = read(Path::new(path)).with_context(shown)?;
-    let text = String::from_utf8(bytes).with_context(shown)?;
+    let bytes = match read(Path::new(path)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(JaasFile::Missing),
+        Err(_) if listeners.is_empty() => Vec::new(),
+        read => read.with_context(shown)?,
+    };
+    let text = match listeners.is_empty() {
+        true => Text::of_bytes(bytes).text,
+        false => Text::decode(bytes).and_then(Text::certain).with_context(shown)?,
+    };
     let sections = sections(&text);
+    let has_server_section = sections.iter().any(|(name, _)| name.ends_with(SECTION));
+    let mut outcome = JaasFile::Unused { has_server_section };
     for listener in listeners {
         let own = format!("{listener}.{SECTION}");
         let section = sections.iter().find(|(name, _)| name.eq_ignore_ascii_case(&own));
@@ -198,11 +305,12 @@ pub(super) fn of_file(
                 let module = Login::parse(login).with_context(shown)?.module;
                 if module == wanted && !given.contains(&option) {
                     given.set(option.clone(), login.clone());
+                    outcome = JaasFile::Applied;
                 }
             }
         }
     }
-    Ok(())
+    Ok(outcome)
 }
 
 /// The sections of a login file, each with its logins as they stand there.
@@ -226,6 +334,11 @@ fn sections(text: &str) -> Vec<(String, Vec<String>)> {
             }
             (None, '/') if letters.peek() == Some(&'/') => {
                 while letters.next_if(|letter| *letter != '\n').is_some() {}
+            }
+            (None, '/') if letters.next_if_eq(&'*').is_some() => {
+                while letters.next().is_some_and(|it| it != '*' || letters.peek() != Some(&'/')) {}
+                letters.next();
+                word.push(' ');
             }
             (None, '{') if !is_inside => {
                 sections.push((std::mem::take(&mut word).trim().to_owned(), Vec::new()));
@@ -294,7 +407,7 @@ mod tests {
     fn a_login_file_of_java_is_read() {
         fn read(path: &Path) -> io::Result<Vec<u8>> {
             assert_eq!(path, Path::new("/etc/kafka/secrets/jaas.conf"));
-            Ok(b"// who may\nKafkaServer {\n  org.apache.kafka.common.security.plain.PlainLoginModule \
+            Ok(b"/* it's { old */ // users\nKafkaServer {\n  org.apache.kafka.common.security.plain.PlainLoginModule \
                  required\n  username=\"admin\" password=\"a;}b\" user_admin=\"a;}b\";\n  \
                  org.apache.kafka.common.security.scram.ScramLoginModule required;\n};\n\
                  inner.KafkaServer { x.PlainLoginModule required username=i password=j user_i=j; };\n\

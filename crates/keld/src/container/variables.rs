@@ -23,6 +23,11 @@ impl<'a> Variables<'a> {
         Self { all, read }
     }
 
+    /// The names of all variables.
+    pub(super) fn names(&self) -> impl Iterator<Item = &'a str> {
+        self.all.keys().map(String::as_str)
+    }
+
     /// A variable that is set to something.
     pub(super) fn get(&self, name: &str) -> Option<&'a str> {
         self.all.get(name).map(String::as_str).filter(|value| !value.is_empty())

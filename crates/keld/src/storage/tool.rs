@@ -84,6 +84,21 @@ fn read_config(env: &Env, path: &Path) -> Result<NodeConfig, StorageError> {
         .map_err(|error| StorageError::refused(error.to_string()))
 }
 
+/// Builds a format request for an already parsed configuration. Formatted directories are skipped.
+pub(super) fn request_from_arguments(
+    env: &Env,
+    config: &NodeConfig,
+    cluster_id: &str,
+    more: &[String],
+) -> Result<FormatRequest, StorageError> {
+    let fixed = ["format", "--ignore-formatted", "--config", "-", "--cluster-id", cluster_id];
+    let words: Vec<String> = fixed.map(str::to_owned).into_iter().chain(more.to_vec()).collect();
+    match arguments::parse(&words)? {
+        Invocation::Format(arguments) => format_request(env, config, *arguments),
+        _ => Err(StorageError::refused("expected arguments of `keld storage format`")),
+    }
+}
+
 fn format_request(
     env: &Env,
     config: &NodeConfig,

@@ -8,6 +8,7 @@ mod finding;
 mod keeping;
 mod nodes;
 mod operations;
+mod safeguards;
 mod tasks;
 mod topics;
 mod trouble;

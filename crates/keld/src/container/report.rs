@@ -1,0 +1,40 @@
+//! Collects the settings that `keld container` does not apply.
+//!
+//! Messages name the variable but never its value, which may be a secret.
+
+use anyhow::ensure;
+
+/// Warnings to log at startup, and errors that stop it.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) warnings: Vec<String>,
+    errors: Vec<String>,
+}
+
+impl Report {
+    /// Records a setting that can be ignored safely. `reason` continues a sentence after `name`.
+    pub(super) fn warn(&mut self, name: &str, reason: &str) {
+        self.add(name, reason, false);
+    }
+
+    /// Records a setting that the node must not start without.
+    pub(super) fn reject(&mut self, name: &str, reason: &str) {
+        self.add(name, reason, true);
+    }
+
+    /// Records an error if `is_fatal`, and a warning otherwise.
+    pub(super) fn add(&mut self, name: &str, reason: &str, is_fatal: bool) {
+        let list = if is_fatal { &mut self.errors } else { &mut self.warnings };
+        list.push(format!("{name} {reason}"));
+    }
+
+    /// Fails with all errors recorded so far.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.errors.is_empty(),
+            "not starting, because these settings would be ignored; correct or remove them:\n  {}",
+            self.errors.join("\n  ")
+        );
+        Ok(())
+    }
+}
