@@ -1,17 +1,17 @@
-//! Who may ask at all: pages of this console, and programs that say what they do.
+//! Protection against cross-site request forgery and DNS rebinding.
 //!
-//! A page of somebody else can make a browser send requests here, but it can neither read the answers nor
-//! name the token, which stands in one of them. Where people need no login a name counts, too: somebody
-//! else's name could come to mean this machine, and his page would then be one of this console.
+//! A page of another site can make a browser send requests here, but it cannot read the responses
+//! and so cannot learn the CSRF token. Without authentication the `Host` header is checked too: an
+//! attacker could point their own domain at this machine, which would make their page same-origin.
 
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, header};
 
-/// The header with the token.
+/// The header that carries the CSRF token.
 pub(crate) const TOKEN: &str = "x-keld-token";
 
-/// The names by which the console is known.
+/// Host names accepted in the `Host` header, beside IP addresses and `localhost`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names(pub(crate) Vec<String>);
 
@@ -39,7 +39,7 @@ fn host(address: &str) -> &str {
     }
 }
 
-/// Why a request is not looked at; nothing where it is.
+/// Returns the reason to reject the request, or `None` if its host and origin are acceptable.
 pub(crate) fn refusal(headers: &HeaderMap, names: &Names, has_login: bool) -> Option<String> {
     let asked = text(headers, header::HOST).map(host).unwrap_or_default();
     if !has_login && !names.contains(asked) {
@@ -49,7 +49,7 @@ pub(crate) fn refusal(headers: &HeaderMap, names: &Names, has_login: bool) -> Op
     }
     let is_foreign = match text(headers, "sec-fetch-site") {
         Some(site) => !matches!(site, "same-origin" | "none"),
-        // Browsers leave it out where they take the way here for unsafe.
+        // Browsers omit `Sec-Fetch-Site` for origins that are not secure.
         None => text(headers, header::ORIGIN).is_some_and(|origin| {
             let origin = host(origin);
             !origin.eq_ignore_ascii_case(asked) && !names.0.iter().any(|own| own == origin)
@@ -58,7 +58,7 @@ pub(crate) fn refusal(headers: &HeaderMap, names: &Names, has_login: bool) -> Op
     is_foreign.then(|| "this comes from a page of another site".to_owned())
 }
 
-/// A cookie by its name.
+/// The value of the cookie `name`.
 pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let all = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs =
@@ -90,12 +90,12 @@ mod tests {
             (&[("host", "10.0.0.1:9464"), ("origin", "http://10.0.0.1:9464")], false, false),
             (&[("host", "10.0.0.1:9464"), ("origin", "http://evil.example")], false, true),
             (&[("host", "10.0.0.1:9464"), ("origin", "null")], true, true),
-            // A name that was made to mean this machine.
+            // DNS rebinding.
             (&[("host", "evil.example:9464"), ("origin", "http://evil.example:9464")], false, true),
             (&[("host", "evil.example:9464"), ("sec-fetch-site", "same-origin")], false, true),
             (&[("host", "evil.example:9464"), ("sec-fetch-site", "same-origin")], true, false),
             (&[("host", "Kafka.example"), ("sec-fetch-site", "same-origin")], false, false),
-            // A proxy that asks by its own address.
+            // A proxy that rewrites `Host` to the node's address.
             (&[("host", "10.0.0.1:9464"), ("origin", "https://kafka.example")], false, false),
         ] {
             let refusal = refusal(&headers(pairs), &names, has_login);

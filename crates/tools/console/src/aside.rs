@@ -1,27 +1,28 @@
-//! Threads of one search. Once it proves long, they run only when nothing else on the machine wants to.
+//! The threads of one record search. A long search drops to idle scheduling priority.
 //!
-//! A thread cannot get its priority back, so each search has new ones, and a short one is never slowed.
+//! A thread cannot regain its priority, so each search gets new threads and short searches are
+//! never slowed.
 
 use keld_env::Env;
 use keld_env::os::{OsRuntime, run_when_idle};
 
-/// See the module's documentation. The threads end when it is dropped.
+/// One worker thread and one blocking thread, stopped on drop.
 #[derive(Debug)]
 pub(crate) struct Aside {
     runtime: Option<OsRuntime>,
-    /// Where their end is waited for, which may take a while on a busy machine.
+    /// The environment in which the threads are joined, which can be slow on a busy machine.
     home: Env,
 }
 
 impl Aside {
-    /// Starts them, and gives an environment whose work is done there.
+    /// Starts the threads and returns an environment that spawns onto them.
     pub(crate) fn start(home: &Env) -> std::io::Result<(Self, Env)> {
         let runtime = OsRuntime::start(1, 1)?;
         let env = Env { spawn: runtime.spawn(), ..home.clone() };
         Ok((Self { runtime: Some(runtime), home: home.clone() }, env))
     }
 
-    /// Has both threads give way from now on; for a task on them, with their environment.
+    /// Lowers both threads to idle priority. Call it from a task on them, with their `env`.
     pub(crate) async fn give_way(env: &Env) {
         env.block("give way", run_when_idle).await;
         run_when_idle();
@@ -42,7 +43,7 @@ mod tests {
     /// `SCHED_IDLE`.
     const IDLE: i32 = 5;
 
-    /// The 41st field of the thread's status.
+    /// The thread's scheduling policy: field 41 of its `stat` file.
     fn policy() -> i32 {
         let status = std::fs::read_to_string("/proc/thread-self/stat").expect("a status");
         let mut fields = status.rsplit_once(") ").expect("a name").1.split(' ');

@@ -1,6 +1,6 @@
-//! The pages: files that are part of the program, as they are written.
+//! The static files of the web UI, embedded in the binary without a build step.
 
-/// A file of the pages.
+/// An embedded file and its content type.
 pub(crate) struct Asset {
     pub(crate) name: &'static str,
     pub(crate) kind: &'static str,
@@ -18,7 +18,7 @@ macro_rules! assets {
     };
 }
 
-/// All of them; the first is what a browser opens.
+/// All embedded files. The first is the entry page.
 pub(crate) static ASSETS: [Asset; 22] = assets![
     "index.html" HTML,
     "style.css" STYLE,
@@ -48,7 +48,7 @@ pub(crate) static ASSETS: [Asset; 22] = assets![
 mod tests {
     use super::*;
 
-    /// What a browser loads before it shows something, as it stands; it is a third of that when packed.
+    /// Limit on the total uncompressed size. Compressed, it is about a third.
     const BYTES_MAX: usize = 300 * 1024;
 
     #[test]
@@ -57,7 +57,7 @@ mod tests {
         assert!(all < BYTES_MAX, "{all} bytes");
         for asset in &ASSETS {
             let text = std::str::from_utf8(asset.bytes).expect("text");
-            // The name of a namespace is no address.
+            // An XML namespace is not a URL that gets fetched.
             let text = text.replace("http://www.w3.org/2000/svg", "");
             assert!(!text.contains("http://") && !text.contains("https://"), "{}", asset.name);
             for way in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {

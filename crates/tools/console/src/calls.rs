@@ -1,27 +1,26 @@
-//! What pages and programs can ask: each call is a verb of `keld`, and its answer what that prints with
-//! `-o json`.
+//! The console API's endpoints. Each runs a `keld` command and returns its `-o json` output.
 //!
-//! What somebody sends only ever becomes the value of an option or a word behind `--`, so none of it can
-//! become another option.
+//! User input only ever becomes an option's value or a positional argument after `--`, so it cannot
+//! inject options.
 
 use serde_json::{Map, Value};
 
-/// A call and the verb that answers it.
+/// An API endpoint and the `keld` command behind it.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// Its place below `api/`.
+    /// The path below `api/`.
     pub(crate) at: &'static str,
-    /// Whether it changes something, and is asked for by POST.
+    /// Whether it changes state and therefore requires POST.
     pub(crate) is_change: bool,
     verb: &'static [&'static str],
     takes: &'static [Taken],
-    /// What is given to the verb as its standard input.
+    /// The parameter that is passed to the command as standard input.
     pub(crate) input: Option<&'static str>,
-    /// Whether a cluster is asked.
+    /// Whether the command connects to the cluster.
     pub(crate) is_of_cluster: bool,
 }
 
-/// Something that a call takes.
+/// A parameter of an endpoint.
 #[derive(Debug)]
 struct Taken {
     name: &'static str,
@@ -30,13 +29,13 @@ struct Taken {
 
 #[derive(Debug)]
 enum Form {
-    /// Words behind the verb.
+    /// Positional arguments.
     Words,
-    /// A word that always stands there.
+    /// A constant positional argument.
     Always,
-    /// An option with a value; several make it stand several times.
+    /// An option with a value, repeated for each value.
     Option(&'static str),
-    /// An option that is there or not.
+    /// A boolean flag.
     Switch(&'static str),
 }
 
@@ -67,7 +66,7 @@ const fn change(at: &'static str, verb: Verb, takes: &'static [Taken]) -> Call {
 }
 
 const fn with_schema(at: &'static str, verb: Verb) -> Call {
-    // The file is standard input: none of this machine can be named.
+    // The schema comes from standard input, so a request cannot name a local file.
     const TAKES: &[Taken] = &[words("subject"), always("-"), option("format", "--format")];
     Call { at, is_change: true, verb, takes: TAKES, input: Some("schema"), is_of_cluster: true }
 }
@@ -83,11 +82,10 @@ const OPERATIONS: &[Taken] = &[
 
 const OF_LINK: &[Taken] = &[words("link"), words("topic"), switch("dry_run", "--dry-run")];
 
-/// The one call that goes on when nobody waits for it, and the one that ends it.
+/// The endpoints that start and cancel a background rebalance.
 pub(crate) const MOVES_START: &str = "moves/start";
 pub(crate) const MOVES_STOP: &str = "moves/stop";
 
-/// Every call.
 pub(crate) const CALLS: [Call; 61] = [
     look("health", &["cluster", "health"], &[]),
     look("brokers", &["cluster", "info"], &[]),
@@ -167,7 +165,7 @@ pub(crate) const CALLS: [Call; 61] = [
         ],
     ),
     change("groups/redrive", &["group", "redrive", "--to-source"], &[words("group")]),
-    // The word is a name: no file of this machine is read.
+    // With `--named` the argument is a pipe name, so no local file is read.
     change(
         "pipes/create",
         &["pipe", "create", "--named"],
@@ -203,24 +201,24 @@ pub(crate) const CALLS: [Call; 61] = [
     change("links/failover", &["link", "failover"], OF_LINK),
 ];
 
-/// The call of a place.
+/// Looks up the endpoint at a path.
 pub(crate) fn find(at: &str, is_change: bool) -> Option<&'static Call> {
     CALLS.iter().find(|call| call.at == at && call.is_change == is_change)
 }
 
-/// A command line, for this process and for people.
+/// A command line, in the forms to execute and to display.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Command {
-    /// The verb and its options.
+    /// The subcommand and its options.
     options: Vec<String>,
-    /// What stands behind them.
+    /// Positional arguments.
     words: Vec<String>,
-    /// What people type.
+    /// The shell command shown to the user.
     pub(crate) shown: String,
 }
 
 impl Command {
-    /// The whole line, with options that say which cluster is meant.
+    /// All arguments, with the connection options in `common`.
     pub(crate) fn line(&self, common: &[String]) -> Vec<String> {
         let end = "--".to_owned();
         self.options.iter().chain(common).chain([&end]).chain(&self.words).cloned().collect()
@@ -233,7 +231,8 @@ impl Call {
         self.takes.iter().any(|taken| taken.name == name)
     }
 
-    /// The command for what somebody sent; `told` is the address that people give after `-b`.
+    /// Builds the command from request parameters. `bootstrap` is the address to display after
+    /// `-b`.
     pub(crate) fn command(
         &self,
         given: &Map<String, Value>,
@@ -271,7 +270,7 @@ impl Call {
             shown.push("--".to_owned());
         }
         let line = ["keld"].iter().chain(self.verb).map(|word| (*word).to_owned());
-        // People put words first, unless one looks like an option.
+        // Positional arguments are shown first, unless one looks like an option.
         let (before, after): (Vec<String>, Vec<String>) =
             match shown.last().is_some_and(|it| it == "--") {
                 true => (shown, words.iter().map(|word| quoted(word)).collect()),
@@ -282,7 +281,7 @@ impl Call {
     }
 }
 
-/// Refuses what a call does not take.
+/// Fails if `params` has a parameter that is not in `names`.
 pub(crate) fn takes_all(
     at: &str,
     names: &[&str],
@@ -294,7 +293,7 @@ pub(crate) fn takes_all(
     }
 }
 
-/// One text or several.
+/// Reads a parameter as a list of strings. A scalar is a list of one.
 fn texts(name: &str, value: Option<&Value>) -> Result<Vec<String>, String> {
     let text = |value: &Value| match value {
         Value::String(text) if text.contains('\0') => {
@@ -311,7 +310,7 @@ fn texts(name: &str, value: Option<&Value>) -> Result<Vec<String>, String> {
     }
 }
 
-/// A word as a shell reads it.
+/// Quotes a word for a POSIX shell.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
     if !word.is_empty() && word.chars().all(is_plain) {

@@ -24,31 +24,31 @@ use keld_transport::protected;
 use keld_transport::tls::Refused;
 use keld_types::Principal;
 
-/// Mechanisms that take a password, the safest first.
+/// Password mechanisms and their login modules, strongest first.
 const BY_PASSWORD: [(&str, &str); 3] = [
     ("SCRAM-SHA-512", "scram.ScramLoginModule"),
     ("SCRAM-SHA-256", "scram.ScramLoginModule"),
     ("PLAIN", "plain.PlainLoginModule"),
 ];
 
-/// What a command finds without `-b`.
+/// Bootstrap addresses that commands use without `-b`.
 const USUAL: [&str; 2] = ["localhost:9092", "127.0.0.1:9092"];
 
-/// See the module's documentation.
+/// The selected listener and the settings to connect to it.
 #[derive(Clone, Debug)]
 pub(crate) struct Door {
-    /// Where this process reaches it.
+    /// The address at which this process reaches the listener.
     pub(crate) address: Address,
-    /// Where others do, if that has to be said.
+    /// The advertised address, unless it is the default of commands.
     pub(crate) told: Option<String>,
     protocol: SecurityProtocol,
     ssl: SslOptions,
-    /// Those of [`BY_PASSWORD`] that the listener has.
+    /// The entries of [`BY_PASSWORD`] that the listener enables.
     mechanisms: Vec<(&'static str, &'static str)>,
 }
 
 impl Door {
-    /// Picks the listener of a node, whose listeners are `bound` there; or says why there is none.
+    /// Selects a listener, or explains why none is suitable. `bound` has each listener's address.
     pub(crate) fn find(
         config: &NodeConfig,
         bound: &[(String, SocketAddr)],
@@ -102,12 +102,12 @@ impl Door {
         })
     }
 
-    /// Whether people log in.
+    /// Whether users must authenticate.
     pub(crate) fn has_login(&self) -> bool {
         self.protocol.has_login()
     }
 
-    /// The machine as somebody sees it whom nobody knows.
+    /// An environment whose connections are anonymous.
     pub(crate) fn open(&self, env: &Env) -> Result<Env, String> {
         let protection = ConnectionProtection {
             protocol: self.protocol,
@@ -117,7 +117,7 @@ impl Door {
         protected(env, &protection).map_err(|error| error.to_string())
     }
 
-    /// The machine as a user sees it: every connection logs in as him. Fails unless he gets in now.
+    /// Verifies the password and returns an environment whose connections authenticate as `user`.
     pub(crate) async fn log_in(
         &self,
         env: &Env,
@@ -153,7 +153,7 @@ impl Door {
     }
 }
 
-/// A text as login configurations have it.
+/// Quotes a value for a JAAS configuration.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
@@ -206,12 +206,12 @@ fn is_usable(config: &NodeConfig, listener: &Listener) -> bool {
     }
 }
 
-/// TLS to this node's own listener. Its certificate is shown only where a login says who it is: without
-/// one it would make everybody this node.
+/// TLS settings for this node's own listener. The node's certificate is presented only if SASL
+/// determines the principal; otherwise every request would run as the node.
 fn ssl(config: &NodeConfig, listener: &Listener) -> SslOptions {
     let mut ssl = config.protection.to_brokers.ssl.clone();
     let own = config.protection.listeners.get(&listener.name).and_then(|own| own.ssl.as_ref());
-    // The certificate is for other names than the address.
+    // The certificate is issued for the advertised names, not for the bound address.
     ssl.checks_host_names = false;
     if let (true, Some(own)) = (ssl.truststore.is_empty(), own) {
         let StoreOptions { location, password, certificates, .. } = own.keystore.clone();

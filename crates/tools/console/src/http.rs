@@ -1,7 +1,7 @@
-//! The console over HTTP: files, and calls below `api/`.
+//! Routes HTTP requests to the static files, the console API (`api/`) and the REST proxy.
 //!
-//! It is found wherever `/console/` stands in a path, so that a proxy may put it below any prefix; pages
-//! name all they need by where they are themselves.
+//! `/console/` is matched anywhere in the path and the pages use relative URLs, so a reverse proxy
+//! can mount the console below any prefix.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -30,36 +30,35 @@ use crate::trouble::Trouble;
 use crate::works::Works;
 use crate::{records, rest, users};
 
-/// The largest body: records of some megabytes are written again.
+/// Large enough to produce a record of several megabytes again.
 const BODY_BYTES_MAX: usize = 48 << 20;
 
 /// The parameter of calls that support a dry run.
 const DRY_RUN: &str = "dry_run";
 
-/// How long a broker may take that is looked at: one that has just died holds up no page.
+/// Broker timeout for reads. It is short so that a dead broker does not stall a page.
 const LOOK_PATIENCE: Duration = Duration::from_secs(3);
 
-/// The same for a change, which may need another leader first.
+/// Broker timeout for changes, which may have to wait for a leader election.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(15);
 
-/// Nothing but the files here may run, be shown or be asked; nobody may put the pages into his own; and
-/// no text ever becomes a part of a page but as text.
+/// Content Security Policy: only same-origin resources, no framing, and no HTML built from strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// What the console says of where it is, and who reads schemas and pipes for it.
+/// Information about the node, and services that the binary provides to the console.
 #[derive(Clone, Debug)]
 pub struct About {
     /// The cluster's id.
     pub cluster_id: String,
-    /// The release.
+    /// Keld's version.
     pub version: &'static str,
-    /// Gives the schemas and pipes of a cluster.
+    /// Opens the cluster's schema registry and pipes.
     pub lent: Lent,
 }
 
-/// The console of a node. It costs nothing before somebody opens it.
+/// The console of a node. It starts no threads before the first request.
 #[derive(Debug)]
 pub struct Console {
     about: About,
@@ -70,7 +69,7 @@ pub struct Console {
 }
 
 impl Console {
-    /// For a node with this configuration, whose listeners are bound there.
+    /// Creates the console. `bound` has the name and bound address of each listener.
     pub fn new(config: &NodeConfig, bound: &[(String, SocketAddr)], about: About) -> Arc<Self> {
         let door = Door::find(config, bound);
         if let Err(reason) = &door {
@@ -92,13 +91,13 @@ impl Console {
         works.map_err(Trouble::unavailable)
     }
 
-    /// What a browser keeps is named after the node: browsers do not tell ports apart.
+    /// The cookie name includes the node id, because browsers do not separate cookies by port.
     fn cookie_name(&self) -> String {
         let id = self.about.cluster_id.chars().filter(char::is_ascii_alphanumeric).take(8);
         format!("keld_{}_{}", id.collect::<String>(), self.node)
     }
 
-    /// Who asks; nobody who has to log in first.
+    /// The session of a browser request, or `None` if the user must log in first.
     fn person(&self, headers: &HeaderMap) -> Result<Option<Person>, Trouble> {
         let works = self.works()?;
         if let Some(nobody) = &works.nobody {
@@ -108,7 +107,7 @@ impl Console {
         Ok(cookie(headers, &self.cookie_name()).and_then(|cookie| works.people.find(cookie, now)))
     }
 
-    /// Who a program is: by name and password, as its Kafka clients are.
+    /// Authenticates a REST proxy request with HTTP Basic and the user's Kafka credentials.
     async fn program(
         &self,
         works: &Works,
@@ -144,7 +143,7 @@ impl Console {
         Ok(person)
     }
 
-    /// Whoever asks has to log in again.
+    /// Ends the request's session.
     fn forget(&self, works: &Works, headers: &HeaderMap) {
         if let Some(cookie) = cookie(headers, &self.cookie_name()) {
             works.people.leave(cookie);
@@ -152,7 +151,7 @@ impl Console {
     }
 }
 
-/// What the console answers: everything with `/console` in its path, and the way there from `/`.
+/// Serves every path that contains `/console`, the REST proxy, and a redirect from `/`.
 pub fn routes(console: Arc<Console>) -> Router {
     Router::new().fallback(serve).with_state(console)
 }
@@ -162,7 +161,7 @@ async fn serve(State(console): State<Arc<Console>>, request: Request) -> Respons
     let path = head.uri.path().to_owned();
     let place = path.split_once("/console").map(|(_, rest)| rest);
     let mut response = match place.map(|rest| rest.strip_prefix('/').ok_or(rest)) {
-        // The next address is told from here, whatever stands before it.
+        // The redirect is relative, so it works behind any proxy prefix.
         None if path == "/" => redirect(),
         None if rest::is_path(&path) => match program(&console, head, body).await {
             Ok(response) => return response,
@@ -325,7 +324,7 @@ async fn api(
     }
 }
 
-/// Answers a program that speaks as to Confluent's REST proxy.
+/// Handles a request to the Confluent-compatible REST proxy.
 async fn program(
     console: &Arc<Console>,
     head: Parts,
@@ -347,7 +346,7 @@ async fn program(
         return Err(rest::Refusal::new(StatusCode::FORBIDDEN, 40301, reason));
     }
     let content_type = text(header::CONTENT_TYPE);
-    // A page of another site could send texts and forms without being asked for leave.
+    // Browsers send text and form bodies cross-site without a CORS preflight.
     if head.method != Method::GET && !content_type.is_empty() && !content_type.contains("json") {
         let message = format!("{content_type} is no JSON");
         return Err(rest::Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, 415, message));
@@ -380,7 +379,7 @@ async fn program(
     works.run(rest::answer(call, asked)).await.map_err(trouble)?
 }
 
-/// What a page needs to know first.
+/// The response of `api/session`, which a page requests first.
 fn session(console: &Console, door: &Door, person: Option<&Person>) -> Response {
     let told = door.told.clone().unwrap_or_else(|| "localhost:9092".to_owned());
     axum::Json(json!({
@@ -410,14 +409,14 @@ async fn log_in(
     let person = Person { user: Some(user), env, token };
     let entered = works.people.enter(person, works.env.clock.monotonic());
     let cookie = entered.map_err(Trouble::unavailable)?;
-    // Without a path it is sent to calls only, wherever a proxy has put them.
+    // Without `Path` the cookie applies only to `api/`, behind any proxy prefix.
     let secure = if is_safe { "; Secure" } else { "" };
     let name = console.cookie_name();
     let cookie = format!("{name}={cookie}; HttpOnly; SameSite=Strict{secure}");
     Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())
 }
 
-/// Somebody who asks, and what he is answered by.
+/// The context of an authenticated console API request.
 struct Caller<'a> {
     console: &'a Console,
     works: &'a Works,
@@ -425,7 +424,7 @@ struct Caller<'a> {
     person: Person,
 }
 
-/// Connections of somebody.
+/// A Kafka client that connects as the session's user.
 fn client(door: &Door, person: &Person, name: &str) -> Client {
     let mut config = ClientConfig::new(vec![door.address.clone()]);
     name.clone_into(&mut config.client_id);
@@ -438,18 +437,18 @@ impl Caller<'_> {
         client(self.door, &self.person, "keld-console")
     }
 
-    /// Whether the brokers still let him in.
+    /// Whether the brokers still accept the session's credentials.
     async fn is_known(&self) -> bool {
         if self.person.user.is_none() {
             return true;
         }
         let (network, at) = (Arc::clone(&self.person.env.network), self.door.address.clone());
         let entered = self.works.run(async move { network.connect(at).await.map(drop) }).await;
-        // A broker that is away refuses nobody.
+        // An unreachable broker does not count as a rejection.
         !matches!(entered, Ok(Err(error)) if error.kind() == std::io::ErrorKind::PermissionDenied)
     }
 
-    /// The command of a call, and its line for this process.
+    /// Builds the endpoint's command and the arguments to execute it with.
     fn line(
         &self,
         call: &Call,
@@ -463,7 +462,7 @@ impl Caller<'_> {
                 format!("--bootstrap-server={}", self.door.address),
                 format!("-Xdefault.api.timeout.ms={}", patience.as_millis()),
                 "-Xclient.id=keld-console".to_owned(),
-                // None of this machine's.
+                // Ignore the CLI profiles on this machine.
                 "--profile=".to_owned(),
             ]);
         }
@@ -471,7 +470,7 @@ impl Caller<'_> {
         Ok((command, line))
     }
 
-    /// Runs a verb that goes on when nobody waits for it.
+    /// Starts a command in the background. It outlives the request.
     fn begin(&self, call: &Call, given: &Map<String, Value>) -> Result<Value, Trouble> {
         let (command, line) = self.line(call, given)?;
         let (stopper, stop) = Stop::by_wish();
@@ -486,7 +485,7 @@ impl Caller<'_> {
         Ok(json!({ "command": command.shown, "answer": { "done": "it has begun" } }))
     }
 
-    /// Runs a verb.
+    /// Runs a command and returns its output.
     async fn call(&self, call: &Call, mut given: Map<String, Value>) -> Result<Value, Trouble> {
         let part = Part::of(&mut given).map_err(Trouble::misuse)?;
         let input = call.input.and_then(|name| given.get(name)).and_then(Value::as_str);
@@ -496,7 +495,7 @@ impl Caller<'_> {
         let work = async move {
             let (_stopper, stop) = Stop::by_wish();
             let Answered { value, said, refused } = answer(&env, &line, input, lent, stop).await;
-            // Lists may be long: this belongs to the same thread.
+            // Lists can be long, so they are paginated on the console's thread too.
             let (value, total) = part.take(value);
             (value, total, said, refused)
         };
@@ -517,7 +516,7 @@ impl Caller<'_> {
         Ok(json!({ "command": command, "answer": answer }))
     }
 
-    /// Writes a record.
+    /// Produces one record.
     async fn write(&self, given: Map<String, Value>) -> Result<Value, Trouble> {
         let topic = given.get("topic").and_then(Value::as_str).unwrap_or_default().to_owned();
         let line = given.get("record").unwrap_or(&Value::Null).to_string();

@@ -1,5 +1,5 @@
-//! The rebalance that somebody began here. It goes on when his page is closed, and ends by itself, or when
-//! somebody stops it; what is on its way then stays where it was.
+//! Tracks the rebalance started from this console. It continues after the page is closed, until it
+//! finishes or is stopped. Partitions that are still moving then keep their original replicas.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -7,24 +7,24 @@ use keld_cli::{Answered, Stopper};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-/// One run, the last one begun.
+/// The most recent rebalance.
 #[derive(Debug)]
 struct Run {
     since_ms: i64,
-    /// Who began it, where people log in.
+    /// The user who started it; `None` without authentication.
     by: Option<String>,
     stopper: Stopper,
     is_stopped: bool,
-    /// What came of it, once it has ended.
+    /// The result, once it has finished.
     outcome: Option<Value>,
     ended: watch::Receiver<bool>,
 }
 
-/// See the module's documentation.
+/// Allows one rebalance at a time and keeps its result.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Jobs(Arc<Mutex<Option<Run>>>);
 
-/// Whoever carries it out tells of its end.
+/// The handle with which the rebalance task reports its result.
 #[derive(Debug)]
 pub(crate) struct Begun {
     jobs: Jobs,
@@ -36,7 +36,7 @@ impl Jobs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins one; nothing while another one runs.
+    /// Registers a new rebalance. Returns `None` while another is running.
     pub(crate) fn begin(
         &self,
         since_ms: i64,
@@ -52,7 +52,7 @@ impl Jobs {
         Some(Begun { jobs: self.clone(), ended: sender })
     }
 
-    /// Asks the one that runs to end; completes when it has.
+    /// Stops the running rebalance and waits for it to finish.
     pub(crate) async fn stop(&self, env: &keld_env::Env) {
         let ended = self.run().as_mut().filter(|run| run.outcome.is_none()).map(|run| {
             run.is_stopped = true;
@@ -60,12 +60,12 @@ impl Jobs {
             run.ended.clone()
         });
         if let Some(mut ended) = ended {
-            // Whoever is gone has ended, too.
+            // A dropped sender means that the task has ended too.
             ended.wait_for(|ended| *ended).await.ok();
         }
     }
 
-    /// How the last one does; null before the first.
+    /// The status of the most recent rebalance, or null if there was none.
     pub(crate) fn told(&self) -> Value {
         let run = self.run();
         let Some(run) = &*run else { return Value::Null };

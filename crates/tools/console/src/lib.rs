@@ -1,10 +1,11 @@
-//! The console: pages in a browser that say what `keld`'s commands say, and the JSON behind them.
+//! The web console, its JSON API, and the Confluent-compatible REST proxy (`rest`).
 //!
-//! A call of the API is a verb of the command line, run in this process as the person who asks: `calls`
-//! has the table, `door` the way to the brokers, `people` who is there, `access` who may ask at all.
-//! `rest` is the API of Confluent's REST proxy, for programs that know that one.
-//! Records, passwords and quotas have no such verb, or are more than one answer: `records`, `users`.
-//! It all runs on a thread of its own, which begins with the first request: what people look at takes no
+//! A console API call runs a `keld` command in this process as the requesting user. `calls` maps
+//! endpoints to commands, `broker_access` selects the listener, `sessions` tracks logged-in users,
+//! and `csrf` rejects cross-site requests. `records` and `users` implement what has no single
+//! command: record streams, passwords and quotas.
+//!
+//! All work runs on a dedicated thread that starts with the first request, so the console takes no
 //! time from the threads that serve producers and consumers.
 
 mod access;

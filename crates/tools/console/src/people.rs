@@ -1,7 +1,7 @@
-//! Who uses the console: people who have logged in, and nobody in particular where nobody has to.
+//! Sessions of console and REST proxy users.
 //!
-//! A person is the machine as he sees it: each connection to a broker is his own. Passwords are kept in
-//! memory for as long as he is here, and nowhere else.
+//! Each session has its own `Env`, whose connections authenticate as that user. The password is
+//! kept only in memory, for the lifetime of the session.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,31 +12,32 @@ use keld_env::{Env, Monotonic};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-/// How long somebody may be away.
+/// A session expires after being unused for this long.
 const AWAY_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// People at the same time; whoever was away longest gives way.
+/// Beyond this many sessions, the least recently used one is evicted.
 const PEOPLE_MAX: usize = 1_000;
 
-/// Somebody.
+/// An authenticated or anonymous user.
 #[derive(Clone, Debug)]
 pub(crate) struct Person {
-    /// The name; none where nobody logs in.
+    /// `None` for the anonymous user.
     pub(crate) user: Option<String>,
-    /// The machine as he sees it.
+    /// Opens broker connections as this user.
     pub(crate) env: Env,
-    /// What his pages say with each request.
+    /// The CSRF token that pages send with each request.
     pub(crate) token: String,
 }
 
-/// A key by which somebody is found, as it would tell how much of a guess is right by the time it takes.
+/// Sessions are keyed by a hash, so lookup time does not reveal how much of a guessed secret is
+/// right.
 type Digest = Vec<u8>;
 
-/// Those who have logged in, by what their browsers keep.
+/// Active sessions and their last use, by cookie or `Authorization` header.
 #[derive(Debug, Default)]
 pub(crate) struct People(Mutex<BTreeMap<Digest, (Person, Monotonic)>>);
 
-/// Text that nobody guesses.
+/// Generates 256 random bits, in hexadecimal.
 pub(crate) fn secret() -> Result<String, String> {
     let mut bytes = [0; 32];
     let filled = SystemRandom::new().fill(&mut bytes);
@@ -52,7 +53,7 @@ fn key(secret: &str) -> Digest {
     digest(&SHA256, secret.as_bytes()).as_ref().to_vec()
 }
 
-/// Whether two texts are the same, in a time that tells nothing of where they differ.
+/// Compares two secrets. The time taken does not reveal where they differ.
 pub(crate) fn is_same(one: &str, two: &str) -> bool {
     key(one) == key(two)
 }
@@ -62,14 +63,14 @@ impl People {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets somebody in; gives what his browser shall keep.
+    /// Adds a session and returns its cookie value.
     pub(crate) fn enter(&self, person: Person, now: Monotonic) -> Result<String, String> {
         let cookie = secret()?;
         self.know(&cookie, person, now);
         Ok(cookie)
     }
 
-    /// Lets somebody in by what he says with each request.
+    /// Adds a session under the secret that the client sends with each request.
     pub(crate) fn know(&self, secret: &str, person: Person, now: Monotonic) {
         let mut held = self.held();
         held.retain(|_, (_, seen)| now.saturating_sub(*seen) < AWAY_MAX);
@@ -82,7 +83,7 @@ impl People {
         held.insert(key(secret), (person, now));
     }
 
-    /// Whose browser this is.
+    /// Looks up an unexpired session and marks it as used.
     pub(crate) fn find(&self, cookie: &str, now: Monotonic) -> Option<Person> {
         let mut held = self.held();
         let (person, seen) = held.get_mut(&key(cookie))?;
@@ -94,7 +95,7 @@ impl People {
         Some(person.clone())
     }
 
-    /// Forgets somebody.
+    /// Removes a session.
     pub(crate) fn leave(&self, cookie: &str) {
         self.held().remove(&key(cookie));
     }

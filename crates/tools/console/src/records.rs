@@ -1,11 +1,11 @@
-//! Records as server-sent events: a page of them while it is looked for, or all that come.
+//! Streams records as server-sent events: one page of results, or a live tail.
 //!
-//! | event | its data |
+//! | event | data |
 //! |---|---|
-//! | `begin` | the command that shows the same, and partitions that cannot be read now |
-//! | `records` | records, and how far it is; its id says where to go on |
-//! | `trouble` | why nothing comes now; a live view tries on |
-//! | `end` | the page is whole |
+//! | `begin` | the equivalent command, and the partitions that are unavailable |
+//! | `records` | records and progress; the event id is the position to resume from |
+//! | `trouble` | an error; a live tail keeps retrying |
+//! | `end` | the page is complete |
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -25,24 +25,24 @@ use crate::calls::{quoted, takes_all};
 use crate::trouble::Trouble;
 use crate::works::Works;
 
-/// Records of a page where nobody says, and at most.
+/// Default and maximum number of records per page.
 const COUNT: usize = 50;
 const COUNT_MAX: usize = 1_000;
 
-/// Bytes of a key or value in a list, and of one that somebody wants to see whole.
+/// Default and maximum number of bytes shown of a key or value.
 const BYTES: usize = 8 * 1024;
 const BYTES_MAX: usize = 64 << 20;
 
-/// A search that has looked through so much is a long one.
+/// A search drops to idle priority after scanning this many bytes.
 const SHORT_BYTES_MAX: u64 = 64 << 20;
 
-/// Events that wait for a reader who takes his time.
+/// Events buffered for a slow client.
 const WAITING_MAX: usize = 4;
 
-/// The pause before a live view is tried again.
+/// Backoff before a live tail is retried.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What is asked for.
+/// A parsed `api/records` request.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     wanted: Wanted,
@@ -106,7 +106,7 @@ impl Asked {
         Ok(Self { wanted, is_live, shown })
     }
 
-    /// Begins to answer.
+    /// Starts the search or tail and returns the streaming response.
     pub(crate) fn answer(self, works: &Works, client: Client) -> Response {
         let (events, mut received) = mpsc::channel::<Bytes>(WAITING_MAX);
         let turns = if self.is_live { &works.tails } else { &works.searches };
@@ -121,7 +121,7 @@ impl Asked {
                     false => self.work_aside(&client, events).await,
                 }
             };
-            // Whoever closes a page ends its search.
+            // Closing the page cancels its search.
             tokio::select! {
                 () = work => {}
                 () = gone.closed() => {}
@@ -130,7 +130,7 @@ impl Asked {
         works.env.spawn.spawn_on(0, "records", Box::pin(task));
         let body = stream::poll_fn(move |context| received.poll_recv(context));
         let body = Body::from_stream(futures_util::StreamExt::map(body, Ok::<_, Infallible>));
-        // Proxies would wait for more.
+        // Tell proxies not to buffer the stream.
         let headers =
             [(header::CONTENT_TYPE.as_str(), "text/event-stream"), ("x-accel-buffering", "no")];
         (headers, body).into_response()
@@ -166,11 +166,11 @@ impl Asked {
             Ok(()) => event("end", None, &json!({})),
             Err(refused) => event("trouble", None, &Trouble::from(refused).json()),
         };
-        // A reader who is gone needs neither.
+        // Sending fails only if the client has disconnected.
         events.send(last).await.ok();
     }
 
-    /// Runs aside.
+    /// Sends one page of records. Runs on the search's own threads.
     async fn page(self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Refused> {
         let is_search = is_search(&self.wanted);
         let mut records = Records::open(client, &self.wanted).await?;
@@ -186,7 +186,7 @@ impl Asked {
         Ok(())
     }
 
-    /// Goes on where it was when a leader changes, or a node comes back.
+    /// Tails the topic, and resumes at the same position after a leader change or a broker restart.
     async fn follow(
         mut self,
         client: &Client,
@@ -232,7 +232,7 @@ fn told(piece: &Piece) -> Bytes {
     event("records", piece.next.as_deref(), &data)
 }
 
-/// JSON in one line has no line break, which would end the event.
+/// Formats an event. Compact JSON has no line breaks, which would end the event.
 fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
     let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
     format!("event: {name}\n{id}data: {data}\n\n").into()

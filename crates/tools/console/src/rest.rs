@@ -1,9 +1,9 @@
-//! HTTP for programs, as Confluent's REST proxy has it: its v2 (records, consumers) and v3 (clusters, topics,
-//! settings, groups, records), and records as they come (`stream`).
+//! The REST proxy, compatible with Confluent's v2 API (records, consumers) and v3 API (clusters,
+//! topics, configs, ACLs, groups, records). `stream` adds server-sent events.
 //!
-//! Whoever asks says who he is by HTTP's basic authentication, with the name and password that his Kafka
-//! clients have, and may do what they may; where the console knows nobody, neither does this.
-//! [`ROUTES`] is both what is served and what `/openapi.json` tells.
+//! Clients authenticate with HTTP Basic and their Kafka credentials, and have that user's
+//! permissions. If the console is anonymous, so is the proxy. [`ROUTES`] drives both routing and
+//! `/openapi.json`.
 
 mod asked;
 mod configs;
@@ -28,7 +28,7 @@ pub(crate) use self::consumers::Consumers;
 pub(crate) use self::dry_run::is_validate_only;
 pub(crate) use self::schemas::Catalogues;
 
-/// What is asked for.
+/// A REST operation. The variant's name is its OpenAPI `operationId`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Call {
     Brokers,
@@ -92,7 +92,7 @@ pub(crate) enum Call {
 
 type Route = (&'static str, &'static str, Call, &'static str);
 
-/// Method, path, call, and what it does.
+/// Method, path pattern, operation and OpenAPI summary of each route.
 pub(crate) const ROUTES: [Route; 57] = [
     ("GET", "/brokers", Call::Brokers, "Ids of the brokers"),
     ("GET", "/topics", Call::Topics, "Names of the topics"),
@@ -343,13 +343,13 @@ pub(crate) const ROUTES: [Route; 57] = [
     ),
 ];
 
-/// Whether a path is one of these at all.
+/// Whether the path belongs to the REST proxy.
 pub(crate) fn is_path(path: &str) -> bool {
     let first = path.trim_start_matches('/').split('/').next();
     matches!(first, Some("brokers" | "topics" | "consumers" | "v3" | "openapi.json"))
 }
 
-/// The call of a method and path, and the parts that have names, in their order.
+/// Matches a route. Returns its operation and the path parameters in order.
 pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refusal> {
     let asked: Vec<&str> = path.trim_matches('/').split('/').collect();
     let parts = |pattern: &str| -> Option<Vec<String>> {
@@ -360,7 +360,7 @@ pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refu
         let mut named = Vec::new();
         for (wanted, asked) in wanted.iter().zip(&asked) {
             match wanted.starts_with('{') {
-                // `configs:alter` is no name.
+                // A path parameter cannot be empty.
                 true if asked.is_empty() => return None,
                 true => named.push(keld_http::unescaped(asked, false)),
                 false if wanted != asked => return None,
@@ -387,7 +387,7 @@ pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refu
     })
 }
 
-/// What there is, for programs that make clients of it.
+/// The OpenAPI document.
 pub(crate) fn openapi(version: &str) -> Value {
     let mut paths = serde_json::Map::new();
     for (method, path, call, summary) in ROUTES {
@@ -440,7 +440,7 @@ pub(crate) fn openapi(version: &str) -> Value {
     })
 }
 
-/// Answers a call.
+/// Executes an operation.
 pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal> {
     let value = match call {
         Call::Stream => return stream::answer(asked).await,

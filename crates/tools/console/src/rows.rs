@@ -1,16 +1,16 @@
-//! Parts of long lists: what matches, in an order, a page of it.
+//! Filters, sorts and paginates the lists in API responses.
 
 use std::cmp::Ordering;
 
 use serde_json::{Map, Value};
 
-/// Rows of a page where nobody says.
+/// Default number of rows per page.
 const LIMIT: usize = 100;
 
-/// Items of a list within an answer where nobody says.
+/// Default maximum length of a list nested in a response.
 const WITHIN_MAX: usize = 500;
 
-/// Cuts lists within an answer: `partitions_total` beside `partitions` says how long one was.
+/// Truncates nested lists. `partitions_total` beside `partitions` gives the original length.
 fn shortened(value: Value, most: usize) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(|item| shortened(item, most)).collect(),
@@ -31,19 +31,19 @@ fn shortened(value: Value, most: usize) -> Value {
     }
 }
 
-/// Which part of a list is wanted. Its names are no names of what calls take.
+/// The `match`, `sort`, `skip` and `limit` parameters. No endpoint uses these names itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Part {
-    /// Every word is in some text of the row.
+    /// Each word must occur in some string of the row.
     matching: Option<String>,
-    /// By this column; with a minus before it the largest first.
+    /// The column to sort by; descending with a leading `-`.
     sort: Option<String>,
     skip: usize,
     limit: Option<usize>,
 }
 
 impl Part {
-    /// Takes what is about the part out of what was sent.
+    /// Removes the pagination parameters from `params` and parses them.
     pub(crate) fn of(given: &mut Map<String, Value>) -> Result<Self, String> {
         let mut text = |name: &str| match given.remove(name) {
             None | Some(Value::Null) => None,
@@ -60,7 +60,8 @@ impl Part {
         Ok(Self { matching, sort, skip, limit: number("limit", limit)? })
     }
 
-    /// The part of a list, and how many rows match; other answers are whole.
+    /// Returns the page and the number of matching rows. In an object, only nested lists are
+    /// truncated.
     pub(crate) fn take(&self, value: Value) -> (Value, Option<usize>) {
         let Value::Array(mut rows) = value else {
             return (shortened(value, self.limit.unwrap_or(WITHIN_MAX)), None);
@@ -76,7 +77,7 @@ impl Part {
                 None => (&**sort, false),
             };
             rows.sort_by(|one, two| {
-                // What has none stands last, whichever way.
+                // Nulls sort last in both directions.
                 let (one, two) = (&one[column], &two[column]);
                 match (one.is_null(), two.is_null()) {
                     (false, false) if is_descending => order(two, one),

@@ -1,11 +1,11 @@
-//! Why a request has no answer, as pages and programs are told.
+//! Error responses of the console API.
 
 use axum::http::StatusCode;
 use keld_cli::Refused;
 use keld_client::{ApiError, ClientError};
 use serde_json::{Value, json};
 
-/// See the module's documentation.
+/// An HTTP status with a message and an optional hint.
 #[derive(Clone, Debug)]
 pub(crate) struct Trouble {
     pub(crate) status: StatusCode,
@@ -18,12 +18,12 @@ impl Trouble {
         Self { status, error: error.into(), hint: None }
     }
 
-    /// The request makes no sense.
+    /// 400 Bad Request.
     pub(crate) fn misuse(error: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, error)
     }
 
-    /// The console cannot work now.
+    /// 503 Service Unavailable.
     pub(crate) fn unavailable(error: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error)
     }

@@ -1,4 +1,4 @@
-//! Passwords and quotas, for which `keld` has Kafka's script `kafka-configs` and files.
+//! Endpoints for SCRAM credentials and client quotas. Their CLI equivalent is `kafka-configs`.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -10,13 +10,13 @@ use serde_json::{Map, Value, json};
 use crate::calls::quoted;
 use crate::trouble::Trouble;
 
-/// How often a password is hashed, as Kafka's tool does.
+/// SCRAM iteration count for new passwords.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("more than none");
 
-/// Whom quotas are for.
+/// The combinations of entity types that can have quotas.
 const KINDS: [&[&str]; 4] = [&["user"], &["client-id"], &["user", "client-id"], &["ip"]];
 
-/// What is asked.
+/// An operation on users or quotas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Asked {
     Users,
@@ -38,7 +38,7 @@ impl Asked {
         })
     }
 
-    /// What people type for it.
+    /// The equivalent shell command.
     pub(crate) fn command(self, given: &Map<String, Value>, bootstrap: &str) -> String {
         let script = format!("keld kafka-configs --bootstrap-server {}", quoted(bootstrap));
         let name = |name: &str| quoted(given.get(name).and_then(Value::as_str).unwrap_or_default());
@@ -136,7 +136,7 @@ async fn quotas(admin: &Admin) -> Result<Value, Trouble> {
         for (entity, values) in admin.describe_client_quotas(&wanted).await? {
             let name = |kind: &str| match entity.get(kind) {
                 None => Value::Null,
-                // Everybody without one of his own.
+                // The default entity.
                 Some(None) => json!("*"),
                 Some(Some(name)) => json!(name),
             };
@@ -151,7 +151,7 @@ async fn quotas(admin: &Admin) -> Result<Value, Trouble> {
     Ok(rows.into())
 }
 
-/// Whom a quota is for; `*` is everybody without one of his own.
+/// The quota entity that the parameters name. `*` is the default entity.
 fn entity(given: &Map<String, Value>) -> Result<QuotaEntity, Trouble> {
     let kinds = [("user", "user"), ("client-id", "client_id"), ("ip", "ip")];
     let named = kinds.into_iter().filter_map(|(kind, member)| {

@@ -1,4 +1,4 @@
-//! The thread that the console works on, with a few more for what blocks.
+//! The console's worker thread, its blocking pool, and the state shared by all requests.
 
 use std::sync::Arc;
 
@@ -13,30 +13,29 @@ use crate::people::{People, Person, secret};
 use crate::rest::{Catalogues, Consumers};
 use crate::trouble::Trouble;
 
-/// Threads for what blocks.
 const BLOCKING_THREADS_MAX: usize = 2;
 
-/// Pages of records that are looked for at the same time, each with some answers of 1 MiB in memory.
+/// Concurrent record searches. Each holds a few 1 MiB fetch responses in memory.
 const SEARCHES_MAX: usize = 4;
 
-/// People who watch records come.
+/// Concurrent live tails.
 const TAILS_MAX: usize = 100;
 
-/// See the module's documentation.
+/// Created at the first request.
 #[derive(Debug)]
 pub(crate) struct Works {
     pub(crate) env: Env,
-    /// Who everybody is where nobody logs in.
+    /// The session of all requests if the listener has no authentication.
     pub(crate) nobody: Option<Person>,
     pub(crate) people: People,
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) tails: Arc<Semaphore>,
     pub(crate) jobs: Jobs,
-    /// Consumers that programs lead by HTTP.
+    /// Consumer instances of the REST proxy.
     pub(crate) consumers: Arc<Consumers>,
-    /// Schemas that programs write and read by.
+    /// Schema caches of the REST proxy.
     pub(crate) schemas: Catalogues,
-    /// Its threads end with it.
+    /// Dropping it stops the threads.
     _runtime: OsRuntime,
 }
 
@@ -63,7 +62,7 @@ impl Works {
         })
     }
 
-    /// Does something there. It is given up when nobody waits for it any more.
+    /// Runs `work` on the console's thread. It is cancelled if the returned future is dropped.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -75,7 +74,7 @@ impl Works {
                 () = done.closed() => None,
             };
             if let Some(value) = value {
-                // Whoever has just gone does not miss it.
+                // Sending fails only if the caller has just gone away.
                 done.send(value).ok();
             }
         };

@@ -1,4 +1,4 @@
-//! A request of a program, and why it has no answer.
+//! A parsed REST proxy request, its embedded data formats, and error responses.
 
 use std::sync::Arc;
 
@@ -13,16 +13,16 @@ use serde_json::{Value, json};
 use super::schemas::Catalogue;
 use super::{Call, Consumers};
 
-/// See the module's documentation.
+/// An authenticated request, with a Kafka client that connects as its user.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) client: Client,
-    /// Who asks: consumers are of whoever made them.
+    /// The authenticated user. Consumer instances belong to the user who created them.
     pub(crate) user: Option<String>,
     pub(crate) cluster: String,
-    /// The address as the program knows it, without a path.
+    /// The scheme and host that the client used, for links in responses.
     pub(crate) base: String,
-    /// The named parts of the path.
+    /// The path parameters, in order.
     pub(crate) parts: Vec<String>,
     pub(crate) query: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
@@ -35,19 +35,19 @@ pub(crate) struct Asked {
     pub(crate) schemas: Arc<Catalogue>,
 }
 
-/// How data stand in JSON.
+/// How keys and values are embedded in JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Format {
     /// Base64.
     #[default]
     Binary,
-    /// As JSON.
+    /// Plain JSON.
     Json,
-    /// As JSON, by the schema that they name.
+    /// JSON in the request or response, serialised with a registered schema in the record.
     Schema(keld_schemas::Format),
 }
 
-/// An error as Confluent's proxy writes it.
+/// An error response in the format of Confluent's REST proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
@@ -55,7 +55,7 @@ pub(crate) struct Refusal {
     message: String,
 }
 
-/// What may stand behind the path.
+/// Names and descriptions of the operation's query parameters.
 pub(super) fn query_of(call: Call) -> &'static [(&'static str, &'static str)] {
     match call {
         Call::Records => &[
@@ -82,7 +82,7 @@ pub(super) fn query_of(call: Call) -> &'static [(&'static str, &'static str)] {
 }
 
 impl Format {
-    /// By a media type such as `application/vnd.kafka.json.v2+json`.
+    /// Parses a media type such as `application/vnd.kafka.json.v2+json`.
     pub(crate) fn of(media_type: &str) -> Result<Self, Refusal> {
         let kind = media_type.split(';').next().unwrap_or_default().trim();
         match kind {
@@ -109,7 +109,7 @@ impl Format {
         }
     }
 
-    /// By its name among the settings of a consumer.
+    /// Parses the `format` setting of a consumer instance.
     pub(crate) fn of_consumer(name: Option<&str>) -> Option<Self> {
         Some(match name {
             None | Some("binary") => Self::Binary,
@@ -121,7 +121,7 @@ impl Format {
         })
     }
 
-    /// Data of a request that has no schemas.
+    /// Converts a key or value without a schema from the request to bytes.
     pub(crate) fn read(self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
         match (self, value) {
             (_, None | Some(Value::Null)) => Ok(None),
@@ -138,7 +138,8 @@ impl Format {
         }
     }
 
-    /// The same for a key, which is mostly a plain text where values have schemas.
+    /// Like [`Self::write`], but a key without a schema id is returned as a string. Topics whose
+    /// values have schemas mostly have plain keys.
     pub(crate) async fn write_key(
         self,
         data: Option<&Bytes>,
@@ -155,7 +156,7 @@ impl Format {
         }
     }
 
-    /// Data for an answer.
+    /// Converts a key or value to JSON for the response.
     pub(crate) async fn write(
         self,
         data: Option<&Bytes>,
@@ -244,7 +245,7 @@ impl Asked {
         Admin::new(self.client.clone())
     }
 
-    /// A named part of the path.
+    /// The path parameter at `index`.
     pub(crate) fn part(&self, place: usize) -> &str {
         self.parts.get(place).map(String::as_str).unwrap_or_default()
     }
@@ -260,13 +261,13 @@ impl Asked {
         Ok(TopicPartition::new(self.topic(place)?, PartitionIndex::new(index)))
     }
 
-    /// A text behind the path.
+    /// A non-empty query parameter.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let given = self.query.iter().find(|(known, _)| known == name);
         given.map(|(_, text)| text.as_str()).filter(|text| !text.is_empty())
     }
 
-    /// A number behind the path.
+    /// A numeric query parameter.
     pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Refusal> {
         let given = self.query.iter().find(|(known, _)| known == name);
         let read = |(name, text): &(String, String)| {

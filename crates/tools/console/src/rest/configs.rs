@@ -1,4 +1,4 @@
-//! Version 3: settings of a topic, of a broker, and those that all brokers were given.
+//! REST v3: topic configs, broker configs and cluster-wide broker defaults.
 
 use axum::http::StatusCode;
 use keld_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType};
@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use super::v3::{list, object, place};
 use super::{Asked, Call, Refusal};
 
-/// Whose settings they are.
+/// The resource whose configs a request addresses.
 struct Whose<'a> {
     resource: ConfigResource,
     kind: &'static str,
     own: String,
-    /// The member that tells, and what it says.
+    /// The response field that identifies the resource, and its value.
     member: (&'static str, Value),
-    /// Whether a value is the default, by where Kafka says it comes from.
+    /// Whether a value from this Kafka config source counts as the default.
     is_default: fn(i8) -> bool,
     option: &'a str,
 }
@@ -77,7 +77,7 @@ impl<'a> Whose<'a> {
     }
 }
 
-/// What is to be changed; nothing where settings are only looked at.
+/// The requested changes, or `None` for a read.
 fn wanted(
     call: Call,
     asked: &Asked,
@@ -126,7 +126,7 @@ pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> 
     found.map(row).ok_or_else(|| Refusal::missing(404, "there is no such setting"))
 }
 
-/// Changes that a body names: a value, or none to go back to the default.
+/// Parses the `data` of an `:alter` request. An entry without a value resets the config.
 fn changes(data: &Value) -> Result<Vec<(String, ConfigOperation)>, Refusal> {
     let wrong = |what: &str| Refusal::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
     let change = |one: &Value| {

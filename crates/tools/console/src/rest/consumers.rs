@@ -1,5 +1,5 @@
-//! Version 2: consumers that a program leads by its requests. Each lives here, so the program comes back to
-//! this node (`base_uri`), and ends when nobody has asked for it for five minutes.
+//! REST v2: consumer instances. An instance lives on the node that created it (`base_uri`) and
+//! expires after five minutes without a request.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,22 +17,23 @@ use super::asked::Format;
 use super::v2::{BYTES, WAIT_MS, patience, shown};
 use super::{Asked, Call, Refusal};
 
-/// How long nobody may ask for a consumer.
 const AWAY_MAX: Duration = Duration::from_secs(300);
 
-/// Consumers at the same time.
+/// Maximum number of consumer instances on a node.
 const CONSUMERS_MAX: usize = 1_000;
 
 /// How long a consumer may take to leave its group.
 const END: Duration = Duration::from_secs(10);
 
-/// A pattern of topics is no longer: reading one takes up to some thousand bytes for each of its own.
+/// Maximum length of a topic pattern. Parsing takes up to a few thousand bytes of memory per input
+/// byte.
 const PATTERN_BYTES_MAX: usize = 8 << 10;
 
-/// Memory of a compiled pattern, which every consumer may keep; those of people need a few thousand bytes.
+/// Maximum size of a compiled pattern, which every consumer may hold. Typical patterns need a few
+/// kilobytes.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
-/// Compiles a pattern that whole names of topics have to match; an error is the reason.
+/// Compiles a pattern that must match the whole topic name.
 fn compiled(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!("`topic_pattern` is longer than {PATTERN_BYTES_MAX} bytes"));
@@ -45,21 +46,21 @@ fn compiled(pattern: &str) -> Result<Regex, String> {
             .dfa_size_limit(COMPILED_BYTES_MAX)
             .build()
     };
-    // Names are ASCII, and most patterns are much smaller when they know.
+    // Topic names are ASCII, and most patterns compile much smaller without Unicode support.
     build(false).or_else(|_| build(true)).map_err(|error| error.to_string())
 }
 
-/// A consumer, for one request at a time.
+/// A consumer instance. It serves one request at a time.
 #[derive(Debug)]
 struct Instance {
     consumer: Consumer,
     format: Format,
     topics: Vec<String>,
-    /// Records that were read and did not fit into the last answer.
+    /// Polled records that did not fit into the last response.
     left: std::collections::VecDeque<keld_client::ConsumerRecord>,
 }
 
-/// Whose consumer, of which group, by which name.
+/// User, group and instance name.
 type Key = (Option<String>, String, String);
 
 #[derive(Clone, Debug)]
@@ -68,7 +69,7 @@ struct Held {
     seen: Monotonic,
 }
 
-/// See the module's documentation.
+/// The consumer instances on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers(Mutex<BTreeMap<Key, Held>>);
 
@@ -77,7 +78,7 @@ impl Consumers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets those that nobody has asked for; their groups go on without them.
+    /// Drops expired instances. Their groups rebalance without them.
     fn sweep(&self, now: Monotonic) {
         let gone: Vec<Held> = {
             let mut held = self.held();
@@ -106,7 +107,7 @@ pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> 
     if call == Call::EndConsumer {
         let held = asked.consumers.held().remove(&key);
         let held = held.ok_or_else(|| Refusal::missing(40403, "Consumer instance not found."))?;
-        // A request that is still under way keeps it; then it ends with that.
+        // If a request is still using the instance, it is dropped when that request ends.
         if let Some(instance) = Arc::into_inner(held.instance) {
             instance.into_inner().consumer.close(END).await?;
         }
@@ -172,7 +173,7 @@ fn begin(asked: &Asked, now: Monotonic) -> Result<Value, Refusal> {
     Ok(json!({ "instance_id": name, "base_uri": base }))
 }
 
-/// A name as it stands in an address.
+/// Percent-encodes a path segment.
 fn escaped(name: &str) -> String {
     let letter = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
@@ -183,7 +184,7 @@ fn escaped(name: &str) -> String {
     name.bytes().map(letter).collect()
 }
 
-/// Partitions that a body names, each with what else it says.
+/// Parses a list of partitions. Each is returned with its JSON entry.
 fn named(list: &Value) -> Result<Vec<(TopicPartition, &Value)>, Refusal> {
     let wrong = || Refusal::unprocessable(422, "each has a `topic` and a `partition`");
     let name = |one| {
@@ -213,7 +214,7 @@ impl Instance {
             }
             Call::Consume => return self.records(asked).await,
             Call::Commit if body["offsets"].is_array() => {
-                // What is committed is the last record that was handled; the next one is where it goes on.
+                // The request gives the last processed offset; Kafka commits the next one.
                 let offsets = named(&body["offsets"])?.into_iter().map(|(partition, one)| {
                     let offset = Offset::new(one["offset"].as_i64().unwrap_or(-1) + 1);
                     let metadata = one["metadata"].as_str().unwrap_or_default().to_owned();
@@ -295,7 +296,7 @@ impl Instance {
             }
             match shown(record, self.format, &asked.schemas).await {
                 Ok(row) => rows.push(row),
-                // Those before it are answered first.
+                // Return the earlier records first. The next poll reports the error.
                 Err(_) if !rows.is_empty() => break,
                 Err(refusal) => return Err(refusal),
             }

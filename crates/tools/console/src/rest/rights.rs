@@ -1,4 +1,4 @@
-//! Version 3: access control lists.
+//! REST v3: access control lists (ACLs).
 
 use axum::http::StatusCode;
 use keld_security::acl::{
@@ -13,7 +13,7 @@ fn wrong(message: impl Into<String>) -> Refusal {
     Refusal::new(StatusCode::BAD_REQUEST, 400, message)
 }
 
-/// A word in capitals; none where nothing or any is meant.
+/// Parses an enum value. Returns `None` if it is absent or `ANY`.
 fn word<T: Copy + std::fmt::Display>(
     name: &str,
     text: Option<&str>,

@@ -1,4 +1,5 @@
-//! Keys and values that have schemas: written by those that a program names, read by those that they name.
+//! Serialises keys and values with the schema that a request names, and deserialises them by schema
+//! id.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,21 +16,21 @@ use tokio::sync::Mutex as Turn;
 
 use super::Refusal;
 
-/// Logins whose schemas are remembered, and texts of each that were registered.
+/// Maximum number of cached sessions, and of cached registrations per session.
 const USERS_MAX: usize = 100;
 const TEXTS_MAX: usize = 1_000;
 
-/// What programs have of schemas, by login: who has another password has other connections.
+/// Schema caches by session. Each has its own client, so a new password gets new connections.
 #[derive(Debug, Default)]
 pub(crate) struct Catalogues(Mutex<BTreeMap<String, Arc<Catalogue>>>);
 
-/// The schemas of the cluster, as one user sees them.
+/// One user's access to the schema registry, with a cache.
 pub(crate) struct Catalogue {
     client: Client,
     open: OpenRegistry,
     known: Turn<Schemas>,
     registry: OnceLock<Arc<dyn SchemaRegistry>>,
-    /// Ids by subject and text.
+    /// Schema ids by subject and schema text.
     registered: Mutex<BTreeMap<(String, String), i64>>,
 }
 
@@ -62,7 +63,7 @@ impl Catalogues {
     }
 }
 
-/// Which schema a program means.
+/// How a request identifies a schema. If all fields are `None`, the latest version is used.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Meant<'a> {
     pub(super) id: Option<i64>,
@@ -70,14 +71,14 @@ pub(super) struct Meant<'a> {
     pub(super) version: Option<i64>,
 }
 
-/// Writes data by a schema.
+/// Serialises values with one schema.
 #[derive(Clone, Debug)]
 pub(super) struct Writer {
     pub(super) id: i64,
     schema: Arc<Schema>,
 }
 
-/// The name of a format in version 3 of the interface.
+/// The format's name in the v3 API.
 pub(super) fn name_of(format: Format) -> &'static str {
     match format {
         Format::Avro => "AVRO",
@@ -98,7 +99,7 @@ impl Catalogue {
         self.registry.get_or_init(|| (self.open)(self.client.env(), self.client.clone()))
     }
 
-    /// Finds the schema that is meant, and registers its text where it is new.
+    /// Resolves the selected schema. Schema text that is new is registered.
     pub(super) async fn writer(
         &self,
         subject: &str,
@@ -141,7 +142,7 @@ impl Catalogue {
         Ok(id)
     }
 
-    /// Asks the registry for something that has an id.
+    /// Calls the registry and returns the `id` of its response.
     async fn ask(&self, method: &'static str, path: &[&str], body: Value) -> Result<i64, Refusal> {
         let path = path.iter().map(|part| (*part).to_owned()).collect();
         let call = RegistryCall { method, path, query: Vec::new(), body };
@@ -152,7 +153,7 @@ impl Catalogue {
         answer["id"].as_i64().ok_or_else(|| Refusal::unprocessable(42205, "the schema has no id"))
     }
 
-    /// Data as JSON, by the schema that they name.
+    /// Deserialises a key or value to JSON, using the schema id in its header.
     pub(super) async fn read(&self, data: &[u8]) -> Result<Value, Refusal> {
         let nameless = || {
             Refusal::unprocessable(
@@ -177,7 +178,8 @@ impl Catalogue {
 }
 
 impl Writer {
-    /// Data behind the id of their schema; null stays null.
+    /// Serialises a value in the registry's wire format: magic byte, schema id, payload. Null stays
+    /// null.
     pub(super) fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
         let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
         let wrong = |reason: String| {

@@ -1,6 +1,6 @@
-//! Records as they come, as server-sent events: an event each, whose id says where all partitions stand
-//! behind it. Whoever comes back with `Last-Event-ID`, as browsers do by themselves, misses none and gets
-//! none twice.
+//! Streams a topic as server-sent events, one per record. Each event id has the next offset of
+//! every partition, so a client that reconnects with `Last-Event-ID`, as browsers do, gets each
+//! record exactly once.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,10 +20,10 @@ use tokio::sync::mpsc;
 use super::v2::described;
 use super::{Asked, Refusal};
 
-/// Events that wait for a reader who takes his time: then no more are read.
+/// Events buffered for a slow client. Consumption pauses while the buffer is full.
 const WAITING_MAX: usize = 64;
 
-/// How long nothing may be sent: proxies end connections that look dead.
+/// Keep-alive interval. Proxies close connections that look idle.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// The next offset of each partition.
@@ -56,7 +56,8 @@ pub(super) async fn answer(asked: Asked) -> Result<Response, Refusal> {
         }
     }
     for partition in &partitions {
-        // From here on: what comes while the answer is on its way is part of it.
+        // Resolve the positions now, so that records produced while the response is in flight are
+        // included.
         let position = consumer.position(partition).await?;
         stands.insert(partition.partition.get(), position.get());
     }
@@ -79,7 +80,7 @@ pub(super) async fn answer(asked: Asked) -> Result<Response, Refusal> {
 }
 
 async fn follow(consumer: &mut Consumer, mut stands: Stands, events: &mpsc::Sender<Bytes>) {
-    // Whoever has none yet can come back to here.
+    // Gives a client that has not received a record yet an id to resume from.
     let begin = format!("id: {}\nevent: begin\ndata: {{}}\n\n", written(&stands));
     let mut is_read = events.send(begin.into()).await.is_ok();
     while is_read {
@@ -97,7 +98,7 @@ async fn follow(consumer: &mut Consumer, mut stands: Stands, events: &mpsc::Send
             }
             Err(error) => {
                 let told = json!({ "message": error.to_string() });
-                // The end: the reader comes back by himself, with the last id.
+                // End the stream. The client reconnects with the last id.
                 events.send(format!("event: error\ndata: {told}\n\n").into()).await.ok();
                 return;
             }
@@ -122,7 +123,7 @@ fn read(text: &str) -> Result<Stands, Refusal> {
     })
 }
 
-/// Text as text, anything else in base64.
+/// A record as JSON. Keys and values that are not UTF-8 are base64-encoded.
 fn shown(record: &ConsumerRecord) -> Value {
     let mut shown = json!({
         "partition": record.partition.partition.get(), "offset": record.offset.get(),

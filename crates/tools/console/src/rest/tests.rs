@@ -1,4 +1,4 @@
-//! Routes and what is told of them.
+//! Tests of routing and of the OpenAPI document.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Version 2: topics, and records without a consumer.
+//! REST v2: topic metadata, producing, and fetching without a consumer instance.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use super::asked::Format;
 use super::schemas::{Catalogue, Meant, Writer};
 use super::{Asked, Call, Refusal};
 
-/// How long records are waited for where nobody says, and at most.
+/// Default and maximum time to wait for records.
 pub(super) const WAIT_MS: i64 = 1_000;
 const WAIT_MS_MAX: i64 = 30_000;
 
-/// Bytes of an answer where nobody says, and at most.
+/// Default and maximum bytes of records in a response.
 pub(super) const BYTES: i64 = 1 << 20;
 const BYTES_MAX: i64 = 64 << 20;
 
-/// How long a producer that has nothing more to write may take to end.
+/// Timeout for closing an idle producer.
 const END: Duration = Duration::from_secs(10);
 
 pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
@@ -106,7 +106,7 @@ pub(super) async fn bounds(
     Ok((first, end))
 }
 
-/// How long to wait for records, and how many bytes of them are wanted.
+/// Reads the `timeout` and `max_bytes` parameters, within their limits.
 pub(super) fn patience(
     asked: &Asked,
     (wait_ms, bytes): (i64, i64),
@@ -131,7 +131,7 @@ pub(super) async fn shown(
     }))
 }
 
-/// Records of one partition, for whoever remembers himself how far he is.
+/// Fetches from one partition, for clients that track their own offset.
 async fn records(asked: &Asked) -> Result<Value, Refusal> {
     let (partition, format) = (asked.partition(0)?, Format::of(&asked.accept)?);
     let (wait, bytes_max) = patience(asked, (WAIT_MS, BYTES))?;
@@ -161,14 +161,14 @@ async fn records(asked: &Asked) -> Result<Value, Refusal> {
     Ok(rows.into())
 }
 
-/// How the keys or the values of a request are written.
+/// How the keys or the values of a produce request are serialised.
 enum Data {
     Plain(Format),
     By(Writer),
 }
 
 impl Data {
-    /// By the schema that the request names for its keys or values, where its format has schemas.
+    /// Uses the request's key or value schema if the format has schemas.
     async fn of(
         asked: &Asked,
         format: Format,
@@ -210,7 +210,7 @@ impl Data {
     }
 }
 
-/// Writes records; each has an outcome.
+/// Produces records and returns an offset or an error for each.
 async fn produce(asked: &Asked, is_to_partition: bool) -> Result<Value, Refusal> {
     let format = Format::of(&asked.content_type)?;
     let (topic, body) = (asked.topic(0)?, asked.json()?);
@@ -221,7 +221,7 @@ async fn produce(asked: &Asked, is_to_partition: bool) -> Result<Value, Refusal>
     let Some(records) = body["records"].as_array() else {
         return Err(Refusal::unprocessable(422, "`records` is a list of records"));
     };
-    // A topic is made by those who make topics.
+    // Fail if the topic does not exist: producing never creates one.
     described(&asked.admin(), &topic).await?;
     let keys = Data::of(asked, format, "key", (&topic, &body)).await?;
     let values = Data::of(asked, format, "value", (&topic, &body)).await?;
@@ -250,7 +250,7 @@ async fn produce(asked: &Asked, is_to_partition: bool) -> Result<Value, Refusal>
                 "partition": written.partition.partition.get(), "offset": written.offset.get(),
                 "error_code": null, "error": null,
             }),
-            // 1: not to be tried again; 2: to be tried again.
+            // Error code 1 is not retriable, and 2 is.
             Err(error) => {
                 let may_retry = error.code().is_none_or(|code| code.is_retriable());
                 json!({

@@ -1,4 +1,4 @@
-//! Version 3: the cluster, topics with their settings, groups with their lag, and writing records.
+//! REST v3: the cluster, brokers, topics, consumer groups and their lag, and producing.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use super::{Asked, Call, Refusal};
 
 const END: Duration = Duration::from_secs(10);
 
-/// An object as version 3 has it.
+/// Wraps `fields` in the v3 envelope with `kind` and `metadata`.
 pub(super) fn object(kind: &str, own: &str, fields: Value) -> Value {
     let mut object = json!({ "kind": kind, "metadata": { "self": own, "resource_name": null } });
     if let (Some(object), Value::Object(fields)) = (object.as_object_mut(), fields) {
@@ -34,7 +34,7 @@ pub(super) fn list(kind: &str, own: &str, data: Vec<Value>) -> Value {
     json!({ "kind": kind, "metadata": { "self": own, "next": null }, "data": data })
 }
 
-/// The address of the cluster, if that is the one that is asked for.
+/// The cluster's URL. Fails with 404 if the request names another cluster.
 pub(super) fn place(asked: &Asked) -> Result<String, Refusal> {
     if asked.part(0) != asked.cluster {
         return Err(Refusal::missing(404, format!("this is the cluster {}", asked.cluster)));
@@ -202,12 +202,12 @@ async fn create(asked: &Asked, admin: &Admin, at: &str) -> Result<Value, Refusal
     Ok(topic(&described(admin, &name).await?, asked, at))
 }
 
-/// Where a group is in a partition.
+/// A group's position in one partition.
 struct Lag {
     partition: TopicPartition,
     current: i64,
     end: i64,
-    /// Who reads it: member and client.
+    /// Member id and client id of the assigned consumer.
     reader: Option<(String, String)>,
 }
 
@@ -310,7 +310,8 @@ async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
     Ok(list("KafkaConsumerLagList", &format!("{own}/lags"), lags.iter().map(row).collect()))
 }
 
-/// Data of a record, `{"type": "JSON", "data": …}`, and what is told of them.
+/// Serialises a key or value given as `{"type": "JSON", "data": …}`, and describes it for the
+/// response.
 async fn data(
     asked: &Asked,
     (topic, part): (&TopicName, &str),
@@ -390,7 +391,7 @@ async fn record(
     Ok((record, key_told, value_told))
 }
 
-/// Writes records, each an object behind the one before; as many objects are the answer.
+/// Produces a sequence of concatenated JSON objects, and responds with one object for each.
 pub(super) async fn write(asked: Asked) -> Result<Response, Refusal> {
     if asked.part(0) != asked.cluster {
         return Err(Refusal::missing(404, format!("this is the cluster {}", asked.cluster)));
@@ -434,7 +435,7 @@ pub(super) async fn write(asked: Asked) -> Result<Response, Refusal> {
         }));
     }
     producer.close(END).await?;
-    // What is wrong with the only one is the answer's own status.
+    // The error of a single record becomes the HTTP status.
     if let [Err(refusal)] = &answers[..] {
         return Err(refusal.clone());
     }
