@@ -1,6 +1,6 @@
-//! Writes the audit log down: to a file, and to a topic that every node of the cluster shares.
+//! Writes the audit log to a file and to a topic that all nodes share.
 //!
-//! A place that cannot be written to holds nobody up: the log says afterwards what it lacks.
+//! An unwritable destination never blocks requests. The log later records which events it lost.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
@@ -19,14 +19,14 @@ use keld_types::{ErrorCode, TopicName};
 use crate::own_client::own_client;
 
 const TOPIC: &str = "_keld_audit";
-/// Replicas of the topic, where there are as many brokers.
+/// Replication factor of the topic, if there are enough brokers.
 const REPLICAS: usize = 3;
-/// The pause after a place could not be written to.
+/// Backoff after a failed write.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a stop waits until everything is written.
+/// How long shutdown waits for pending events to be written.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 
-/// Finds out before the node starts whether its file can be written.
+/// Checks before the node starts that the audit file is writable.
 pub(crate) fn check(config: &NodeConfig) -> anyhow::Result<()> {
     let Some(file) = config.audit.as_ref().and_then(|audit| audit.file.as_ref()) else {
         return Ok(());
@@ -34,7 +34,7 @@ pub(crate) fn check(config: &NodeConfig) -> anyhow::Result<()> {
     append(file, &[]).with_context(|| format!("keld.audit.file={}: cannot write", file.display()))
 }
 
-/// Begins to write what the node tells.
+/// Starts a writer task for each configured destination.
 pub(crate) fn start(node: &Node, env: &Env) {
     let Some(log) = node.audit() else { return };
     let config = node.config();
@@ -56,7 +56,7 @@ pub(crate) fn start(node: &Node, env: &Env) {
     }
 }
 
-/// Waits a moment until everything is written that was told so far.
+/// Waits, up to a timeout, until all events so far are written.
 pub(crate) async fn settle(node: &Node, env: &Env) {
     let Some(log) = node.audit() else { return };
     let deadline = env.clock.monotonic() + SETTLE_MAX;
@@ -68,7 +68,7 @@ pub(crate) async fn settle(node: &Node, env: &Env) {
     }
 }
 
-/// The file is opened for each batch, so that whoever rotates logs may rename it.
+/// The file is reopened for each batch, so log rotation can rename it.
 fn append(file: &Path, text: &[u8]) -> io::Result<()> {
     OpenOptions::new().append(true).create(true).mode(0o640).open(file)?.write_all(text)
 }
@@ -77,7 +77,7 @@ async fn write_file(env: Env, log: Arc<AuditLog>, file: PathBuf) {
     let mut is_broken = false;
     loop {
         let batch = log.next(AuditPlace::File).await;
-        // What was written before may end in the middle of a line.
+        // A failed write may have left a partial line.
         let mut text = if is_broken { b"\n".to_vec() } else { Vec::new() };
         for line in &batch.lines {
             text.extend_from_slice(line);
@@ -125,7 +125,7 @@ async fn write_topic(client: Client, log: Arc<AuditLog>) {
     }
 }
 
-/// The producer; the topic is there once it is.
+/// Returns the producer. The first call creates the topic and the producer.
 async fn ready<'a>(
     client: &Client,
     topic: &TopicName,
@@ -142,7 +142,7 @@ async fn create_topic(client: &Client, topic: &TopicName) -> Result<(), ClientEr
     let admin = Admin::new(client.clone());
     let brokers = admin.describe_cluster(false).await?.brokers.len();
     let wanted = NewTopic {
-        // One order for all that happens.
+        // A single partition keeps all events in one order.
         partitions: Some(1),
         replication_factor: i16::try_from(brokers.clamp(1, REPLICAS)).ok(),
         ..NewTopic::new(topic.clone())
@@ -155,7 +155,7 @@ async fn create_topic(client: &Client, topic: &TopicName) -> Result<(), ClientEr
     }
 }
 
-/// Why each line could not be written, if it could not.
+/// Produces the batch and returns the error, if any, of each line.
 async fn send(producer: &Producer, topic: &TopicName, batch: &AuditBatch) -> Vec<Option<String>> {
     let mut deliveries = Vec::with_capacity(batch.lines.len());
     for line in &batch.lines {

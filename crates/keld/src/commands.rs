@@ -1,10 +1,9 @@
-//! All commands of the binary with their options, for completions and the manual.
+//! The binary's complete command tree, for shell completions and man pages.
 
 use clap::{Arg, Command};
 
 use crate::{completions, container, demo, dev, manual, start};
 
-/// Everything that the binary takes.
 pub(crate) fn all() -> Command {
     let file =
         || Arg::new("config").short('c').long("config").value_hint(clap::ValueHint::FilePath);

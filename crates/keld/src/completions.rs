@@ -1,4 +1,4 @@
-//! `keld completions SHELL`: a script by which a shell completes verbs, options and their values.
+//! `keld completions SHELL`: prints a shell completion script.
 
 use std::process::ExitCode;
 
@@ -7,7 +7,7 @@ use clap_complete::{Shell, generate};
 
 use crate::output;
 
-/// Prints a script by which a shell completes keld's verbs, options and values.
+/// Prints a shell completion script for keld's commands, options and values.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld completions",
@@ -19,12 +19,11 @@ struct Arguments {
     shell: Shell,
 }
 
-/// Its options.
 pub(crate) fn command() -> Command {
     Arguments::command()
 }
 
-/// Prints the script for everything that `whole` takes.
+/// Prints the completion script for the command tree `whole`.
 pub(crate) fn run(words: &[String], mut whole: Command) -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse_from(words);
     let mut script = Vec::new();

@@ -1,4 +1,4 @@
-//! The console of this process: pages beside health and metrics, for people who come in as clients do.
+//! Creates the web console and the REST proxy, which share the port of health and metrics.
 
 use axum::Router;
 use keld_broker::Node;
@@ -7,7 +7,7 @@ use keld_console::{About, Console, routes};
 
 use crate::{pipes, schema};
 
-/// Its routes; none on a node that clients do not speak to, or where it is switched off.
+/// The console's routes. `None` without the broker role, or if the console is disabled.
 pub(crate) fn console(node: &Node) -> Option<Router> {
     let config = node.config();
     if !config.roles.broker || !config.console.is_enabled {

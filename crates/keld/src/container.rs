@@ -37,7 +37,7 @@ const DEFAULT_CONFIG: &str = "/mnt/shared/config/server.properties";
 const BITNAMI_CONFIGS: [&str; 2] =
     ["/bitnami/kafka/config/server.properties", "/opt/bitnami/kafka/config/server.properties"];
 
-/// Runs a node by the variables of its environment, as images of Apache Kafka do.
+/// Runs a node that is configured with environment variables, like Apache Kafka's images.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld container",
@@ -49,7 +49,7 @@ struct Arguments {
     config: PathBuf,
 }
 
-/// Its options, for completions.
+/// The command's definition, for completions and man pages.
 pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }

@@ -1,7 +1,7 @@
-//! Nodes in the background: `kafka-server-start -daemon`, and `kafka-server-stop` for those.
+//! Background nodes: `kafka-server-start -daemon` and `kafka-server-stop`.
 //!
-//! Kafka's script for stopping signals every broker of the machine. This one knows the nodes that
-//! were started with `-daemon` and the same log folder, and leaves others alone.
+//! Kafka's stop script signals every broker on the machine. This one stops only the nodes that were
+//! started with `-daemon` and the same `LOG_DIR`.
 
 use std::env;
 use std::fs::{self, File, OpenOptions};
@@ -17,20 +17,20 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::output::say;
 
-/// What the nodes print, by the name that Kafka's scripts give it.
+/// The nodes' output file, named as by Kafka's scripts.
 const OUTPUT: &str = "kafkaServer.out";
 
-/// A line for each node: its process and its id.
+/// The PID file. Each line has a process id and a node id.
 const NODES: &str = "kafkaServer.pid";
 
-/// `$LOG_DIR` as Kafka's scripts know it, else `logs` in the current folder: below Kafka's home, from
-/// where its documents call the script.
+/// `$LOG_DIR`, or `logs` in the working directory. Kafka's documentation runs the scripts from its
+/// home directory, which gives the same path.
 fn folder() -> PathBuf {
     let named = env::var_os("LOG_DIR").filter(|name| !name.is_empty());
     named.map_or_else(|| PathBuf::from("logs"), PathBuf::from)
 }
 
-/// Adds to a file of the folder.
+/// Opens a file in the log directory for appending.
 fn open(name: &str) -> anyhow::Result<File> {
     let folder = folder();
     let path = folder.join(name);
@@ -39,7 +39,7 @@ fn open(name: &str) -> anyhow::Result<File> {
         .with_context(|| format!("cannot write {}: set LOG_DIR to another folder", path.display()))
 }
 
-/// Starts the node of a command line with `-daemon` and returns.
+/// Starts the node in the background with the same arguments, and returns.
 pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<ExitCode> {
     let (output, mut nodes) = (open(OUTPUT)?, open(NODES)?);
     let others =
@@ -50,7 +50,7 @@ pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<Exi
         .stdin(Stdio::null())
         .stdout(output.try_clone()?)
         .stderr(output)
-        // Neither Ctrl-C nor the end of the terminal is for it.
+        // A process group of its own detaches the node from Ctrl-C and terminal hangup.
         .process_group(0)
         .spawn()
         .context("cannot start the node")?;
@@ -73,7 +73,7 @@ struct Stop {
     node_id: Option<i32>,
 }
 
-/// The options for stopping, for the manual.
+/// The definition of `kafka-server-stop`, for its man page.
 pub(crate) fn command() -> clap::Command {
     Stop::command()
 }
@@ -107,7 +107,7 @@ pub(crate) fn stop(words: &[String]) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the process with this id still is a node: ids are given anew.
+/// Whether the process is still a node. Process ids are reused.
 fn is_node(process: &str) -> bool {
     let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
     line.split(|byte| *byte == 0).nth(1) == Some(b"start")

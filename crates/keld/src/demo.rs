@@ -1,10 +1,9 @@
-//! `keld demo [FILE]`: the whole of it on real input, in one process.
+//! `keld demo [FILE]`: an end-to-end demonstration on real input, in one process.
 //!
-//! A node is started; every line of the machine's own logs (or of a file) becomes an event, sent to
-//! a topic by how much it matters; a group of two consumers reads them; one is killed and the other
-//! takes over; the node is restarted, and everything is read again. The table at the end compares
-//! what went in with what came out, twice. With `--shop` the events are those of a shop, and become
-//! its figures.
+//! It starts a node and produces each line of the machine's logs (or of a file) to a topic chosen
+//! by severity. A group of two consumers reads them; one is killed and the other takes over. The
+//! node is then restarted and everything is read again. The final table compares the input with
+//! both reads. With `--shop`, simulated shop events are aggregated into live statistics instead.
 
 mod event;
 mod input;
@@ -41,16 +40,16 @@ use crate::logging::{self, Captured};
 use crate::output::say;
 use crate::start;
 
-/// Partitions of each topic: enough that two consumers share every one of them.
+/// Partitions per topic: enough for both consumers to get a part of each topic.
 const PARTITIONS: i32 = 4;
 
-/// How long any one step may make no progress before the demo says that it does not work.
+/// The demo fails if a step makes no progress for this long.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// How long each half of the events takes where somebody watches: long enough to see them come.
+/// On a terminal, each half of the events is spread over this time so that progress is visible.
 const WATCHED: Duration = Duration::from_secs(4);
 
-/// Shows Keld at work on your machine's own log files (or on FILE), self-contained.
+/// Runs a self-contained demonstration on your machine's log files, or on FILE.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld demo",
@@ -60,10 +59,10 @@ struct Arguments {
     /// A text file whose lines become events [default: the readable logs below /var/log].
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Events of a shop instead: revenue a minute, top searches, carts left behind.
+    /// Use simulated shop events instead: revenue per minute, top searches, abandoned carts.
     #[arg(long, conflicts_with = "file")]
     shop: bool,
-    /// How long the shop is open; a minute of its own takes a second.
+    /// How long the shop runs; one simulated minute takes a second.
     #[arg(long, value_name = "N", default_value_t = 20, requires = "shop", value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: u32,
     /// Leave the node running, and its data in place.
@@ -71,12 +70,12 @@ struct Arguments {
     keep: bool,
 }
 
-/// Its options, for completions.
+/// The command's definition, for completions and man pages.
 pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }
 
-/// The demo's own folder, named by this process's id: it goes however the demo ends.
+/// The demo's data directory, named after the process id and removed on drop unless it is kept.
 struct Folder {
     path: PathBuf,
     is_kept: bool,
@@ -107,7 +106,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         directory: folder.path.clone(),
         port: free_port()?,
         controller_port: free_port()?,
-        // So that the group notices the killed consumer within the demo's patience.
+        // Lets the group detect the killed consumer quickly.
         options: vec![
             ("group.min.session.timeout.ms".to_owned(), "1000".to_owned()),
             ("keld.http.listeners".to_owned(), String::new()),
@@ -134,7 +133,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         anyhow::Ok(Some(is_whole))
     };
     let told = runtime.block_on(story).context("the demo's main task panicked");
-    // What still runs of it ends with its threads, and only then its folder can go.
+    // Stop all remaining tasks before their directory is removed.
     drop(runtime);
     drop(folder);
     match told?? {
@@ -144,13 +143,13 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// What becomes events.
+/// The source of the events.
 #[derive(Debug)]
 enum Input {
     Files(Vec<Source>),
-    /// No file can be read: what Keld itself has logged once the node is up.
+    /// Keld's own startup log, used if no log file is readable.
     OwnLog(Captured),
-    /// A shop that is open for so long.
+    /// A simulated shop that runs for this long.
     Shop(Duration),
 }
 
@@ -167,7 +166,7 @@ fn input(file: Option<&Path>, show: &Show) -> anyhow::Result<Input> {
     Ok(Input::Files(files))
 }
 
-/// The demo, start to end: the node, and whether everything that went in came out.
+/// Runs the log demo. Returns the node, and whether every event was read back.
 async fn tell(
     env: &Env,
     local: &LocalNode,
@@ -252,7 +251,7 @@ async fn connect(env: &Env, local: &LocalNode) -> anyhow::Result<Client> {
     Ok(Client::connect(env.clone(), config).await?)
 }
 
-/// Makes topics: critical, normal, debug.
+/// Creates the critical, normal and debug topics, in that order.
 async fn create_topics(client: &Client, names: [&'static str; 3]) -> anyhow::Result<()> {
     let topics = names.map(|name| {
         let mut topic = NewTopic::new(TopicName::new(name));

@@ -15,17 +15,18 @@ use crate::output::say;
 use crate::roles::{self, Roles};
 use crate::{logging, start};
 
-/// Runs a broker, or a cluster, for development: no configuration, data kept in one folder.
+/// Runs a broker or a cluster for development, without configuration and with its data in one
+/// directory.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld dev",
     after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, a process each"
 )]
 struct Arguments {
-    /// The port clients use, of the first node; 0 for any free ones.
+    /// The client port of the first node; 0 picks free ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
-    /// How many nodes, each a process with both roles; the next ports are theirs.
+    /// Number of nodes. Each is a process with both roles, on the next port.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX))]
     nodes: u16,
     /// Where the data is kept [default: keld/dev, or keld/dev-NODES, in your data directory].
@@ -39,7 +40,7 @@ struct Arguments {
     log_level: String,
 }
 
-/// Its options, for completions.
+/// The command's definition, for completions and man pages.
 pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }

@@ -1,6 +1,6 @@
-//! Health and metrics over HTTP: `/health/live`, `/health/ready`, `/metrics`, `/metrics/kafka`, and what clients
-//! pushed of their own metrics (KIP-714): `/client-metrics`, `/client-metrics/<instance id>`. The
-//! console is beside them.
+//! The HTTP endpoints `/health/live`, `/health/ready`, `/metrics` and `/metrics/kafka`, and the
+//! metrics that clients push (KIP-714) at `/client-metrics` and `/client-metrics/<instance id>`.
+//! The console is served on the same port.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,13 +20,13 @@ use crate::otlp::Exporter;
 use crate::pipes::NodePipes;
 use crate::process::{Workers, process_metrics};
 
-/// The format before OpenMetrics, for people and for what reads no other.
+/// The Prometheus text format that preceded OpenMetrics.
 const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// How a text of OpenMetrics ends.
+/// The last line of an OpenMetrics exposition.
 const END: &str = "# EOF\n";
 
-/// Starts the endpoint on every configured address and says where it listens.
+/// Starts the endpoint on every configured address and returns the bound addresses.
 pub(crate) async fn serve(
     node: &Arc<Node>,
     env: &Env,
@@ -68,14 +68,15 @@ async fn ready(State(node): State<Arc<Node>>) -> Response {
     })
 }
 
-/// A node serves although a few partitions are damaged; who looks is told first.
+/// A node with damaged partitions is still ready. They are listed before the status.
 fn ready_text(troubled: &[(TopicPartition, String)]) -> String {
     let lines =
         troubled.iter().map(|(partition, reason)| format!("damaged: {partition}: {reason}\n"));
     lines.chain(["ready\n".to_owned()]).collect()
 }
 
-/// OpenMetrics for those who ask for it, or for nothing.
+/// Responds with OpenMetrics if `Accept` allows it explicitly or is absent, and with plain text
+/// otherwise.
 fn metrics(node: &Node, headers: &HeaderMap, others: String) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let (kind, format) = match accepted {
@@ -85,7 +86,7 @@ fn metrics(node: &Node, headers: &HeaderMap, others: String) -> Response {
         _ => (OPEN_METRICS_TYPE, MetricsFormat::OpenMetrics),
     };
     let text = node.metrics_in(format);
-    // OpenMetrics has a line behind everything.
+    // `# EOF` must stay the last line.
     let (before, end) = match text.strip_suffix(END) {
         Some(before) => (before, END),
         None => (&*text, ""),
@@ -93,20 +94,20 @@ fn metrics(node: &Node, headers: &HeaderMap, others: String) -> Response {
     ([(header::CONTENT_TYPE, kind)], format!("{before}{others}{end}")).into_response()
 }
 
-/// The same under Kafka's names, for dashboards that were made for it.
+/// Metrics under Kafka's names, for existing Kafka dashboards.
 fn kafka_metrics(node: &Node, query: Option<&str>, others: &str) -> Response {
     let has_partitions = query != Some("partitions=false");
     let text = node.kafka_metrics(has_partitions) + &process_metrics() + others;
     ([(header::CONTENT_TYPE, PLAIN_TYPE)], text).into_response()
 }
 
-/// A line for each client instance that has pushed: its id and the bytes of its latest push.
+/// Lists each client instance that has pushed metrics, with the size of its latest push.
 async fn client_instances(State(node): State<Arc<Node>>) -> String {
     let pushes = node.client_metrics();
     pushes.iter().map(|(id, metrics)| format!("{id} {}\n", metrics.len())).collect()
 }
 
-/// The latest push of an instance as it came, decompressed: OTLP `MetricsData` in protobuf.
+/// An instance's latest push, decompressed: OTLP `MetricsData` in Protobuf.
 async fn client_metrics(State(node): State<Arc<Node>>, Path(instance): Path<String>) -> Response {
     let pushed = node.client_metrics().into_iter().find(|(id, _)| id.to_string() == instance);
     match pushed {

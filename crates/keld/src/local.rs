@@ -1,5 +1,5 @@
-//! A node in this process, without a configuration file: what `dev` and `demo` run, and the
-//! built-in configuration, which the nodes of `dev --nodes` have as files.
+//! An in-process node without a configuration file, for `dev` and `demo`. `dev --nodes` writes the
+//! same built-in configuration to files.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -12,26 +12,25 @@ use keld_env::{Address, Env};
 use crate::roles::{self, Roles};
 use crate::{registry, storage};
 
-/// Replicas of a topic when nobody says how many: as many as there are nodes, up to this.
+/// The default replication factor is the number of nodes, up to this limit.
 const REPLICAS_MAX: usize = 3;
 
-/// Where such a node lives and listens.
+/// The data directory and ports of an in-process node.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalNode {
     pub(crate) directory: PathBuf,
     pub(crate) port: u16,
     pub(crate) controller_port: u16,
-    /// Options on top of the built-in ones.
+    /// Overrides of the built-in options.
     pub(crate) options: Vec<(String, String)>,
 }
 
 impl LocalNode {
-    /// Its bootstrap address.
     pub(crate) fn address(&self) -> Address {
         Address { host: Ipv4Addr::LOCALHOST.to_string(), port: self.port }
     }
 
-    /// Formats the directory if it is new, and starts.
+    /// Formats the directory if it is new, and starts the node.
     pub(crate) async fn start(&self, env: &Env) -> anyhow::Result<Roles> {
         let properties = self.properties();
         let config = NodeConfig::from_properties(&properties)
@@ -52,7 +51,7 @@ impl LocalNode {
     }
 }
 
-/// A node's number and ports on this machine.
+/// A local node's id and ports.
 #[derive(Clone, Debug)]
 pub(crate) struct Seat {
     pub(crate) id: u16,
@@ -60,8 +59,7 @@ pub(crate) struct Seat {
     pub(crate) controller_port: u16,
 }
 
-/// The configuration of the node at `seat` in a cluster of `all`, broker and controller each, with
-/// `options` on top.
+/// The configuration of `node` in a cluster of `all`, each with both roles. `options` override it.
 pub(crate) fn properties(
     seat: &Seat,
     all: &[Seat],
@@ -73,7 +71,7 @@ pub(crate) fn properties(
     let voter = |voter: &Seat| format!("{}@127.0.0.1:{}", voter.id, voter.controller_port);
     let voters: Vec<String> = all.iter().map(voter).collect();
     let replicas = all.len().min(REPLICAS_MAX);
-    // With three replicas one may be missing and acks=all still means that two have the record.
+    // With three replicas, one may be down and `acks=all` still means two copies.
     let in_sync = if replicas < REPLICAS_MAX { 1 } else { replicas - 1 };
     let built_in = [
         ("process.roles", "broker,controller".to_owned()),
@@ -96,7 +94,7 @@ pub(crate) fn properties(
         ("share.coordinator.state.topic.num.partitions", "4".to_owned()),
         ("keld.pipes.enable", "true".to_owned()),
         ("keld.pipes.folders", "/var/log".to_owned()),
-        // One machine, one person: nobody else is about to join.
+        // In development there are no further members to wait for.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];
     for (name, value) in built_in {

@@ -1,8 +1,8 @@
-//! Several nodes on this machine, each a process of its own: what `keld dev --nodes` runs.
+//! A local cluster with one process per node, for `keld dev --nodes`.
 //!
-//! Each node has a folder with its `server.properties`, its data and its log lines, and is run by
-//! `keld start`, so that any one of them can be killed, looked into and started again by hand. A
-//! node ends when the pipe to its standard input does: with this process, however that ended.
+//! Each node has a directory with its `server.properties`, data and log, and runs under
+//! `keld start`, so it can be killed, inspected and restarted by hand. A node stops when its
+//! standard input closes, and so ends with this process however that ends.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
@@ -21,25 +21,25 @@ use crate::local::{Seat, properties};
 use crate::output::say;
 use crate::storage::format_for;
 
-/// More nodes than this on one machine show nothing that fewer do not.
+/// More nodes on one machine would not demonstrate anything new.
 pub(crate) const NODES_MAX: i64 = 9;
 
 /// How long the nodes may take to form a cluster.
 const START_PATIENCE: Duration = Duration::from_secs(90);
 
-/// How long a node may take to stop: more than a clean stop without a quorum needs.
+/// How long a node may take to stop. It exceeds a clean shutdown without a quorum.
 const STOP_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Between two looks at processes or at the cluster.
+/// Interval between checks of the processes or the cluster.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Of the lines a node wrote before it ended, so many are shown.
+/// Number of log lines shown of a node that has exited.
 const LAST_LINES: usize = 5;
 
 const OPTION_HTTP: &str = "keld.http.listeners";
 const OPTION_REGISTRY: &str = "keld.registry.listeners";
 
-/// Nodes that are to be started.
+/// A cluster that has not been started yet.
 #[derive(Debug)]
 pub(crate) struct LocalCluster {
     directory: PathBuf,
@@ -47,7 +47,7 @@ pub(crate) struct LocalCluster {
     options: Vec<(String, String)>,
 }
 
-/// A node that was started.
+/// A node's child process.
 #[derive(Debug)]
 struct Member {
     seat: Seat,
@@ -58,7 +58,7 @@ struct Member {
     ended: Option<ExitStatus>,
 }
 
-/// A node's folder.
+/// A node's directory.
 #[derive(Debug)]
 struct Home(PathBuf);
 
@@ -75,7 +75,7 @@ impl Home {
         self.0.join("output.log")
     }
 
-    /// The end of what the node wrote.
+    /// The last lines of the node's log.
     fn last_lines(&self) -> String {
         let text = fs::read(self.output()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -117,7 +117,7 @@ impl LocalCluster {
         Ok(Self { directory, seats, options })
     }
 
-    /// Runs the nodes until told to stop.
+    /// Runs the nodes until a stop signal arrives.
     pub(crate) async fn serve(self, env: &Env, mut stop: StopSignals) -> anyhow::Result<()> {
         let began = env.clock.monotonic();
         let mut members = self.start(env)?;
@@ -156,7 +156,7 @@ impl LocalCluster {
         self.directory.join("node-*/output.log").display().to_string()
     }
 
-    /// Formats what is new, writes every node's configuration, and starts the processes.
+    /// Formats new directories, writes each node's configuration, and starts the processes.
     fn start(&self, env: &Env) -> anyhow::Result<Vec<Member>> {
         let cluster_id = self.cluster_id()?.unwrap_or_else(|| env.random.uuid().to_string());
         let mut members = Vec::new();
@@ -185,7 +185,7 @@ impl LocalCluster {
         Ok(members)
     }
 
-    /// The id of the cluster whose data is there.
+    /// The cluster id of existing data, if there is any.
     fn cluster_id(&self) -> anyhow::Result<Option<String>> {
         let path = Home(self.directory.join("node-1")).data().join("meta.properties");
         if !path.exists() {
@@ -197,7 +197,7 @@ impl LocalCluster {
         Ok(Some(id.with_context(|| format!("no cluster.id in {}", path.display()))?.to_owned()))
     }
 
-    /// Waits until every broker takes part.
+    /// Waits until all brokers have joined the cluster.
     async fn form(
         &self,
         env: &Env,
@@ -262,7 +262,7 @@ impl LocalCluster {
 }
 
 impl Member {
-    /// How the process ended, if that is news.
+    /// Returns the exit status once, when the process is first seen to have exited.
     fn look(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         if self.ended.is_some() {
             return Ok(None);
@@ -272,13 +272,13 @@ impl Member {
     }
 
     fn kill(&mut self) {
-        // Fails only when it has ended after all.
+        // Fails only if the process has already exited.
         self.child.kill().ok();
         self.child.wait().ok();
     }
 }
 
-/// Tells of nodes that end; completes when all have.
+/// Reports nodes that exit, and completes when all have.
 async fn watch(env: &Env, members: &mut [Member]) {
     loop {
         for member in &mut *members {
@@ -297,7 +297,7 @@ async fn watch(env: &Env, members: &mut [Member]) {
     }
 }
 
-/// Closes the pipes, all at once, and waits for the processes; those that take too long are killed.
+/// Closes every node's standard input and waits for the processes. Slow ones are killed.
 async fn stop_all(env: &Env, members: &mut [Member]) {
     for member in &mut *members {
         member.child.stdin = None;
@@ -324,7 +324,7 @@ fn spawn(home: &Home) -> anyhow::Result<Child> {
         .stdin(Stdio::piped())
         .stdout(output.try_clone()?)
         .stderr(output)
-        // Ctrl-C is for this process, which then stops the nodes.
+        // Ctrl-C goes only to this process, which then stops the nodes.
         .process_group(0)
         .spawn()
         .context("cannot start a node")
@@ -334,7 +334,7 @@ fn address(seat: &Seat) -> Address {
     Address { host: "127.0.0.1".to_owned(), port: seat.port }
 }
 
-/// The text of a properties file.
+/// Formats `properties` as a properties file.
 fn file(properties: &Properties) -> String {
     let line = |(name, value): (&str, &str)| format!("{name}={}\n", value.replace('\\', "\\\\"));
     let mut text = "# Written by `keld dev --nodes`, anew at each start.\n".to_owned();
@@ -342,7 +342,7 @@ fn file(properties: &Properties) -> String {
     text
 }
 
-/// Whether a folder is that of a cluster of nodes.
+/// Whether the directory holds the data of a multi-node cluster.
 pub(crate) fn holds_cluster(directory: &Path) -> bool {
     directory.join("node-1").exists()
 }

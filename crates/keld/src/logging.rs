@@ -1,4 +1,4 @@
-//! The log lines of the process: one subscriber, on standard error.
+//! Sets up the process's `tracing` subscriber, which writes to standard error.
 
 use std::io::Write;
 use std::str::FromStr;
@@ -26,8 +26,7 @@ pub(crate) fn start(level: &str, as_json: bool) {
     started.ok();
 }
 
-/// Starts showing, on standard error, what commands should know while they work: warnings, and what
-/// the client tells of its connections.
+/// Starts logging for CLI commands: warnings, and the client's connection messages.
 pub(crate) fn start_for_commands() {
     let shown = Targets::new()
         .with_default(LevelFilter::WARN)
@@ -36,7 +35,7 @@ pub(crate) fn start_for_commands() {
     tracing_subscriber::registry().with(lines.with_filter(shown)).try_init().ok();
 }
 
-/// `warning: text name=value`.
+/// Formats events as `warning: text name=value`.
 struct Notes;
 
 impl<S, N> FormatEvent<S, N> for Notes
@@ -61,12 +60,11 @@ where
     }
 }
 
-/// Log lines kept in memory instead of shown.
+/// A log that is kept in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Captured(Arc<Mutex<Vec<u8>>>);
 
 impl Captured {
-    /// What was logged so far.
     pub(crate) fn text(&self) -> String {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         String::from_utf8_lossy(&lines).into_owned()
@@ -84,7 +82,7 @@ impl Write for Captured {
     }
 }
 
-/// Starts logging into memory, everything from debug up.
+/// Starts logging to memory at debug level.
 pub(crate) fn capture() -> Captured {
     let captured = Captured::default();
     let writer = captured.clone();

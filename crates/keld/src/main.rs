@@ -1,4 +1,4 @@
-//! The keld binary: which job is asked for, and its exit code. Everything else is in the crates.
+//! The `keld` binary: dispatches to a command and returns its exit code.
 
 mod audit;
 mod commands;
@@ -32,8 +32,8 @@ use std::process::ExitCode;
 use keld_cli::Lent;
 use output::answer;
 
-/// The allocator: memory that was used once is kept for the next request, as first-touched pages
-/// cost more than anything the broker does with them.
+/// mimalloc keeps freed memory for the next request. Page faults on new memory cost more than
+/// anything the broker does with it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -91,9 +91,9 @@ Example:
 ";
 
 fn main() -> ExitCode {
-    // Huge pages are zeroed whole at the first touch, which was half of a start and of an idle node's
-    // memory. The allocator asks for none (`no_thp`), but some systems give them to everybody; one
-    // without them has nothing to turn off.
+    // A huge page is zeroed entirely on first touch, which accounted for half of the startup time
+    // and of an idle node's memory. The allocator requests none (`no_thp`), but some systems enable
+    // them for all processes. On a system without them the call fails harmlessly.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let words: Vec<OsString> = std::env::args_os().collect();
     match run(words) {
@@ -111,7 +111,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         words.remove(1);
         words.push("--help".into());
     }
-    // A replaced letter would be another file or folder.
+    // A lossy conversion could name a different file.
     let text = |word: &OsString| {
         let word = word.clone().into_string();
         word.map_err(|word| anyhow::anyhow!("argument {} is not UTF-8", word.display()))

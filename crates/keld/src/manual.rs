@@ -1,4 +1,4 @@
-//! `keld man FOLDER`: the pages of the manual, where `man` finds them.
+//! `keld man FOLDER`: generates man pages.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,24 +10,24 @@ use keld_cli::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 
 use crate::{daemon, output, start, storage};
 
-/// Writes a page of the manual for each command and each of Kafka's scripts.
+/// Writes a man page for each command and each of Kafka's scripts.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld man",
     after_help = "Example:\n  keld man ~/.local/share/man/man1 && man keld-topic"
 )]
 struct Arguments {
-    /// Where the pages go: a folder `man1` of a folder that `manpath` names.
+    /// The output directory: `man1` below a directory that `manpath` lists.
     #[arg(value_name = "FOLDER")]
     folder: PathBuf,
 }
 
-/// Its options, for completions.
+/// The command's definition, for completions and man pages.
 pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }
 
-/// Writes the pages of everything that `whole` takes.
+/// Writes the pages for the command tree `whole` and for Kafka's scripts.
 pub(crate) fn run(words: &[String], whole: &clap::Command) -> anyhow::Result<ExitCode> {
     let folder = Arguments::parse_from(words).folder;
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;

@@ -1,5 +1,5 @@
-//! Tells the supervisor that has started this process how it is, where it asked for that
-//! (`Type=notify` of systemd): a line in a datagram to the socket that `NOTIFY_SOCKET` names.
+//! Readiness notifications for systemd (`Type=notify`): one datagram to the socket in
+//! `NOTIFY_SOCKET`.
 
 use std::ffi::OsStr;
 use std::io;
@@ -7,15 +7,15 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// What it is told.
+/// A state to report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum State {
-    /// Clients are served.
+    /// The node serves clients.
     Ready,
     Stopping,
 }
 
-/// Tells it; without a supervisor that asks nothing happens.
+/// Reports the state. Does nothing if `NOTIFY_SOCKET` is not set.
 pub(crate) fn tell(state: State) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
         return;

@@ -1,7 +1,7 @@
-//! Sends metrics and spans to an OpenTelemetry collector, by OTLP over HTTP.
+//! Exports metrics and spans to an OpenTelemetry collector with OTLP over HTTP.
 //!
-//! Nobody waits for the collector: where it is away, slow or refuses, it is asked again after ever longer
-//! pauses, metrics are those of that moment, and of the spans that come meanwhile the newest are left out and
+//! Requests never wait for the collector. Failed exports are retried with increasing backoff. A
+//! metrics retry sends current values. If spans accumulate meanwhile, the newest are dropped and
 //! counted.
 
 mod settings;
@@ -20,14 +20,14 @@ use keld_transport::https::{Endpoint, Request};
 use crate::pipes::NodePipes;
 use settings::{Settings, Signal};
 
-/// Spans of one request, and how long they are gathered.
+/// Maximum spans per export request, and how long they are batched.
 const SPANS_MAX: usize = 512;
 const GATHERING: Duration = Duration::from_secs(5);
 
-/// More of an answer is not read.
+/// Maximum number of response bytes to read.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// What became of a signal.
+/// Export counters of one signal.
 #[derive(Debug, Default)]
 struct Counts {
     sent: AtomicU64,
@@ -35,31 +35,31 @@ struct Counts {
     dropped: AtomicU64,
 }
 
-/// See the module; nothing where no collector is named.
+/// The counters for metrics and for traces. Empty if no collector is configured.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exporter(Option<Arc<(Counts, Counts)>>);
 
-/// A signal on its way.
+/// Exports one signal.
 struct Sender {
     env: Env,
     endpoint: Endpoint,
     head: String,
     timeout: Duration,
     what: &'static str,
-    /// Since the last request was not taken.
+    /// The backoff state, while exports are failing.
     failures: Option<Restarts>,
 }
 
-/// What an answer means.
+/// The outcome of an export request.
 enum Taken {
     Yes,
-    /// It never will be.
+    /// The collector rejected it permanently.
     Never,
-    /// Nobody knows, or later.
+    /// It failed, or its outcome is unknown, and it can be retried.
     NotNow,
 }
 
-/// Begins to send, if somebody wants that.
+/// Starts exporting if a collector is configured.
 pub(crate) async fn start(
     node: &Arc<Node>,
     env: &Env,
@@ -103,7 +103,7 @@ pub(crate) async fn start(
 }
 
 impl Exporter {
-    /// What became of it, for Prometheus.
+    /// The export counters in Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
         let Some(counts) = &self.0 else { return String::new() };
         let signals = [("metrics", &counts.0), ("traces", &counts.1)];
@@ -148,7 +148,7 @@ impl Sender {
         self.env.clock.sleep_until(self.env.clock.monotonic() + time).await;
     }
 
-    /// Sends a body, and waits a while where it is not taken.
+    /// Sends one request, and backs off if it fails.
     async fn send(&mut self, body: &[u8], counts: &Counts) -> Taken {
         let request = Request {
             method: "POST",
@@ -186,7 +186,8 @@ impl Sender {
         if may_retry { Taken::NotNow } else { Taken::Never }
     }
 
-    /// Sends a body until it is taken, or refused for good; whether it was taken.
+    /// Retries until the request is accepted or permanently rejected. Returns whether it was
+    /// accepted.
     async fn deliver(&mut self, body: &[u8], counts: &Counts) -> bool {
         loop {
             match self.send(body, counts).await {
@@ -218,7 +219,7 @@ impl Sender {
                 if let Taken::Yes = self.send(&body, &counts.0).await {
                     break;
                 }
-                // The next ones count on from the same beginning, and are newer.
+                // The metrics are cumulative, so the next export replaces this one.
                 counts.0.dropped.fetch_add(1, Ordering::Relaxed);
             }
         }

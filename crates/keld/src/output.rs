@@ -1,16 +1,16 @@
-//! Lines of the binary's own commands on standard output.
+//! Standard output of the binary's own commands.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 
 use anyhow::Context;
 
-/// A line of a command that has other work to do: it goes on when nobody reads any more.
+/// Prints a status line. Write errors are ignored, because the command has other work to do.
 pub(crate) fn say(text: impl Display) {
     writeln!(io::stdout(), "{text}").ok();
 }
 
-/// What a command was asked for: an error unless its reader has it, or has seen enough.
+/// Prints a command's result. Write errors other than a closed pipe are returned.
 pub(crate) fn answer(text: impl Display) -> anyhow::Result<()> {
     let mut out = io::stdout();
     match write!(out, "{text}").and_then(|()| out.flush()) {

@@ -1,12 +1,12 @@
-//! How roles of this process speak to its own broker: by the listener of brokers, where it can log in,
-//! as any client would.
+//! The Kafka client that pipes, the registry and the audit log use to reach this node's broker. It
+//! connects to the inter-broker listener with the node's own credentials.
 
 use keld_broker::Node;
 use keld_client::{Client, ClientConfig, ConnectionProtection};
 use keld_config::NodeConfig;
 use keld_env::{Address, Env};
 
-/// `None` for a node that clients do not speak to.
+/// `None` on a node without the broker role.
 pub(crate) fn own_client(node: &Node, env: &Env, client_id: &str) -> Option<Client> {
     let config = node.config();
     let own = config.inter_broker_listener_name.as_str();
@@ -19,7 +19,8 @@ pub(crate) fn own_client(node: &Node, env: &Env, client_id: &str) -> Option<Clie
     Some(Client::lazy(env.clone(), client))
 }
 
-/// The certificate is for other names than the address.
+/// The inter-broker settings without host name verification: the certificate does not name the
+/// bound address.
 fn own_protection(config: &NodeConfig) -> ConnectionProtection {
     let mut protection = config.protection.to_brokers.clone();
     protection.ssl.checks_host_names = false;

@@ -1,4 +1,5 @@
-//! Pipes in this process: the role beside the broker, and what commands ask of the cluster's pipes.
+//! Runs pipes and the Connect API beside the broker, and gives CLI commands access to the cluster's
+//! pipes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use keld_types::TopicName;
 
 use crate::own_client::own_client;
 
-/// How often is looked whether anybody has declared a pipe.
+/// How often to check whether the topic of pipe declarations exists.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The pipes that a node runs, if it does.
+/// The node's pipe runtime, if it has one.
 #[derive(Clone, Debug)]
 pub(crate) struct NodePipes(Option<(Running, Place)>);
 
@@ -35,7 +36,7 @@ pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodePipes {
         https: config.pipes.https.clone(),
     };
     let (node, clock) = (Arc::downgrade(node), Arc::clone(&env.clock));
-    // The node knows all topics, so that waiting costs next to nothing.
+    // This polls the local metadata image, so it costs almost nothing.
     let wanted = async move {
         let topic = TopicName::new(TOPIC);
         while node.upgrade().is_some_and(|node| node.image().topic(&topic).is_none()) {
@@ -48,7 +49,7 @@ pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodePipes {
     NodePipes(Some((keld_connect::start(place.clone(), Box::pin(wanted)), place)))
 }
 
-/// Answers as a worker of Kafka Connect where the node is told to.
+/// Serves the Kafka Connect REST API on `keld.connect.listeners`.
 pub(crate) async fn serve(node: &Node, env: &Env) -> anyhow::Result<()> {
     let config = &node.config().connect;
     if config.listeners.is_empty() {
@@ -70,12 +71,12 @@ pub(crate) async fn serve(node: &Node, env: &Env) -> anyhow::Result<()> {
 }
 
 impl NodePipes {
-    /// Counts of what they did, for Prometheus.
+    /// The pipes' counters in Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
         self.0.as_ref().map_or_else(String::new, |(running, _)| running.metrics())
     }
 
-    /// Lets other nodes take over.
+    /// Stops the pipes so that other nodes can take them over.
     pub(crate) async fn stop(&self) {
         if let Some((running, place)) = &self.0 {
             running.stop(place).await;
@@ -83,7 +84,7 @@ impl NodePipes {
     }
 }
 
-/// The pipes of the cluster that a client knows.
+/// Opens the pipes of the cluster that `client` connects to.
 pub(crate) fn open(env: &Env, client: Client) -> Arc<dyn Pipes> {
     Arc::new(Known { env: env.clone(), client })
 }

@@ -1,23 +1,25 @@
-//! What this process uses, under the names that Prometheus' clients and the JMX exporter have for it.
+//! Process metrics, under the names that Prometheus client libraries and the JMX exporter use.
 
 use keld_env::Monotonic;
 use std::fmt::Write as _;
 use std::fs;
 use std::sync::{Mutex, PoisonError};
 
-/// The same threads read, handle and answer: Kafka's figures of both kinds of threads are theirs.
+/// Keld's workers are both network and request handler threads, so Kafka's idle metrics share one
+/// value.
 const IDLE_NAMES: [&str; 3] = [
     "kafka_network_socketserver_networkprocessoravgidle_percent",
     "kafka_network_socketserver_networkprocessoravgidlepercent",
     "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
 ];
 
-/// The threads that serve requests: when they were looked at last, and how long each had been busy.
+/// The time of the last scrape, and the workers' average busy seconds at that time.
 #[derive(Debug, Default)]
 pub(crate) struct Workers(Mutex<Option<(Monotonic, f64)>>);
 
 impl Workers {
-    /// Prometheus' text of how idle they were since the last call; nothing at the first.
+    /// The workers' idle ratio since the last call, in Prometheus text format. Empty on the first
+    /// call.
     pub(crate) fn metrics(&self, now: Monotonic) -> String {
         let Some(idle) = self.idle(now) else { return String::new() };
         let help =
@@ -36,7 +38,7 @@ impl Workers {
     }
 }
 
-/// How long a worker has run or waited for a processor, on average.
+/// The average time that a worker has spent running or waiting for a CPU.
 fn busy_seconds() -> Option<f64> {
     let threads = fs::read_dir("/proc/self/task").ok()?.flatten();
     let workers = threads.filter_map(|thread| {
@@ -49,7 +51,7 @@ fn busy_seconds() -> Option<f64> {
     (!each_ns.is_empty()).then(|| each_ns.iter().sum::<f64>() / each_ns.len() as f64 / 1e9)
 }
 
-/// Prometheus' text; without what the system does not tell.
+/// Process metrics in Prometheus text format. Values that the system does not provide are omitted.
 pub(crate) fn process_metrics() -> String {
     let status = ["/proc/self/status", "/proc/self/io"].map(fs::read_to_string);
     let status: String = status.into_iter().flatten().collect();
@@ -95,7 +97,7 @@ pub(crate) fn process_metrics() -> String {
     text
 }
 
-/// What the system counts in hundredths of a second.
+/// User and system CPU time. The kernel counts it in hundredths of a second.
 fn processor_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let (_, fields) = stat.rsplit_once(')')?;

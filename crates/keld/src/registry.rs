@@ -1,5 +1,5 @@
-//! The schema registry's role in this process: HTTP in front, this node's own listener behind, and
-//! beside it the broker, which asks it for topics that have `keld.schema.validation`.
+//! Runs the schema registry in the node. It serves HTTP, stores schemas through this node's
+//! listener, and validates records for topics with `keld.schema.validation`.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +14,7 @@ use keld_registry::{About, Expected, Fault, Registry, routes};
 
 use crate::own_client::own_client;
 
-/// Where `keld dev` has it unless told otherwise.
+/// The registry's listeners for `keld dev`: 127.0.0.1:8081 unless they are configured.
 pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {
     let at = HostPort { host: "127.0.0.1".to_owned(), port: 8081 };
     match &config.registry {
@@ -23,7 +23,7 @@ pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {
     }
 }
 
-/// The registry of a node: it begins to read the schemas when somebody first asks for them.
+/// A registry that starts reading `_schemas` on first use.
 #[derive(Debug)]
 struct Lazy {
     env: Env,
@@ -33,7 +33,7 @@ struct Lazy {
 }
 
 impl Lazy {
-    /// `None` for a node that clients do not speak to.
+    /// `None` on a node without the broker role.
     fn of(node: &Node, env: &Env) -> Option<Self> {
         let client = own_client(node, env, "keld-registry")?;
         let about = About {
@@ -70,10 +70,10 @@ impl Schemas for Lazy {
     }
 }
 
-/// Lends the node the registry's schemas, starts the registry on every configured address and says
-/// where it listens.
+/// Connects the registry to the broker's schema validation, starts it on every configured address,
+/// and returns the bound addresses.
 ///
-/// As with metrics, a port in use is an error only when the option was set.
+/// As with metrics, a port in use is an error only if the option was set.
 pub(crate) async fn serve(
     node: &Node,
     env: &Env,

@@ -1,4 +1,4 @@
-//! The roles of a process: the node, and what is served over HTTP beside it.
+//! Starts and stops the node and the services that run beside it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,19 +10,20 @@ use keld_env::Env;
 use crate::pipes::{self, NodePipes};
 use crate::{audit, health, otlp, registry};
 
-/// Roles that run.
+/// The running node and its services.
 #[derive(Debug)]
 pub(crate) struct Roles {
     pub(crate) node: Arc<Node>,
-    /// Where health and metrics are.
+    /// Addresses of the health and metrics endpoint.
     pub(crate) health: Vec<SocketAddr>,
-    /// Where the schema registry is.
+    /// Addresses of the schema registry.
     pub(crate) registry: Vec<SocketAddr>,
-    /// The cluster's pipes, as far as this node runs them.
+    /// The pipes that run on this node.
     pub(crate) pipes: NodePipes,
 }
 
-/// Starts the node, then what needs one. The schema registry listens where `registry` says.
+/// Starts the node, then the services that depend on it. `registry` has the schema registry's
+/// listeners.
 pub(crate) async fn start(
     properties: Properties,
     config: &NodeConfig,
@@ -40,7 +41,7 @@ pub(crate) async fn start(
     Ok(Roles { node, health, registry, pipes })
 }
 
-/// Stops the node, once its pipes have ended and what it has told is written.
+/// Stops the pipes, flushes the audit log, and then stops the node.
 pub(crate) async fn stop(node: &Arc<Node>, pipes: &NodePipes, env: &Env) {
     pipes.stop().await;
     audit::settle(node, env).await;

@@ -1,7 +1,7 @@
-//! The schema registry for commands: one of this process's own, for a moment.
+//! A short-lived, in-process schema registry for CLI commands.
 //!
-//! It reads `_schemas` from the brokers and writes there as they do, so it works whether anybody serves
-//! the registry over HTTP or not.
+//! It reads and writes `_schemas` as the brokers do, so it works without a registry served over
+//! HTTP.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use keld_env::{BoxFuture, Env};
 use keld_registry::{About, Answer, Call, Refusal, Registry};
 use serde_json::Value;
 
-/// Follows the schemas of the cluster that the client knows.
+/// Opens the schemas of the cluster that `client` connects to.
 pub(crate) fn open(env: &Env, client: Client) -> Arc<dyn SchemaRegistry> {
     Arc::new(Own(Registry::start(env, client, About::default())))
 }

@@ -1,4 +1,5 @@
-//! `keld start server.properties [--override name=value ...]`: runs a node until it is told to stop.
+//! `keld start server.properties [--override name=value ...]`: runs a node until it receives a stop
+//! signal.
 
 use std::fs;
 use std::io;
@@ -20,7 +21,7 @@ use tokio::net::unix::pipe;
 use crate::roles::{self, Roles};
 use crate::{daemon, logging, notify};
 
-/// Threads for what blocks: fsync, recovery, deletion.
+/// Threads for blocking work: fsync, recovery, deletion.
 const BLOCKING_THREADS_MAX: usize = 8;
 
 /// Runs a node.
@@ -30,20 +31,21 @@ const BLOCKING_THREADS_MAX: usize = 8;
     after_help = "Example:\n  keld storage format -t $(keld storage random-uuid) -c server.properties --standalone\n  keld start server.properties --override log.retention.hours=24"
 )]
 struct Arguments {
-    /// The node's configuration, by Kafka's names (docs/config.md).
+    /// The node's properties file, with Kafka's option names (docs/config.md).
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Replaces one option of the file; may be repeated.
     #[arg(long = "override", value_name = "NAME=VALUE", value_parser = name_and_value)]
     overrides: Vec<(String, String)>,
-    /// Starts without `listeners`: on every interface, for everybody who reaches it.
+    /// Allows starting without `listeners`, which accepts unauthenticated clients on every
+    /// interface.
     #[arg(long)]
     insecure: bool,
-    /// Stops also when standard input, which must be a pipe, ends: a node whose parent is gone.
+    /// Also stops when standard input closes, so the node ends with its parent. It must be a pipe.
     #[arg(long, hide = true)]
     stop_with_input: bool,
-    /// Return at once; the node goes on in the background. What it prints is in kafkaServer.out, in
-    /// the folder that the environment variable LOG_DIR names, else in `logs`.
+    /// Runs the node in the background. Its output goes to kafkaServer.out in the directory that
+    /// the environment variable LOG_DIR names, or in `logs`.
     #[arg(long)]
     daemon: bool,
 }
@@ -55,7 +57,7 @@ fn name_and_value(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Its options, for completions.
+/// The command's definition, for completions and man pages.
 pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }
@@ -86,7 +88,7 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     run_node(properties, config, arguments.stop_with_input, |_| Ok(()))
 }
 
-/// Runs a node in this process until it is told to stop; `prepare` comes before it.
+/// Calls `prepare`, then runs a node in this process until it receives a stop signal.
 pub(crate) fn run_node(
     properties: Properties,
     config: NodeConfig,
@@ -108,13 +110,13 @@ pub(crate) fn run_node(
     Ok(ExitCode::SUCCESS)
 }
 
-/// The threads of a node: one worker a core.
+/// Starts the node's runtime, with one worker thread per core.
 pub(crate) fn runtime() -> anyhow::Result<OsRuntime> {
     let workers = available_parallelism().map_or(1, usize::from);
     OsRuntime::start(workers, BLOCKING_THREADS_MAX).context("cannot start threads")
 }
 
-/// Who started this node and holds the other end of its standard input, if anybody does.
+/// The pipe from the parent process, with `--stop-with-input`.
 struct Parent(Option<pipe::Receiver>);
 
 impl Parent {
@@ -142,7 +144,7 @@ async fn serve(
     env: Env,
     mut parent: Parent,
 ) -> anyhow::Result<()> {
-    // From here on, so that a signal that arrives during the start is not lost.
+    // Installed first, so that a signal during startup is not lost.
     let mut signals = StopSignals::catch()?;
     let clock = Arc::clone(&env.clock);
     let Roles { node, health, registry, pipes } =
@@ -158,7 +160,7 @@ async fn serve(
         () = signals.received() => {}
         () = parent.gone() => {}
         reason = node.failed() => {
-            // What is left on disk is recovered at the next start.
+            // The next start recovers the data on disk.
             anyhow::bail!(reason);
         }
     }

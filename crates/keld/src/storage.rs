@@ -1,4 +1,4 @@
-//! `keld storage ...`, and the directories of nodes that nobody configured.
+//! `keld storage ...`, and automatic formatting for `dev`, `demo` and `container`.
 
 mod tool;
 
@@ -24,12 +24,12 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::from(tool::run(rest, &env, &mut io::stdout(), &mut io::stderr())))
 }
 
-/// Formats the directories of a node that nobody configured, with an id of its own.
+/// Formats a node's directories with a new random cluster id.
 pub(crate) fn format_new(env: &Env, config: &NodeConfig) -> anyhow::Result<()> {
     format_for(env, config, env.random.uuid().to_string(), Vec::new())
 }
 
-/// What a new cluster knows of users with their passwords, for each kind of SCRAM that a node offers.
+/// SCRAM credential records for `users`, for each SCRAM mechanism that the node enables.
 pub(crate) fn passwords<'a>(
     env: &Env,
     users: impl Iterator<Item = (&'a str, &'a str)>,
@@ -45,7 +45,7 @@ pub(crate) fn passwords<'a>(
     users.flat_map(of_user).collect()
 }
 
-/// Formats the directories of a node of a cluster, those that are not formatted yet.
+/// Formats the node's directories that are not formatted yet.
 pub(crate) fn format_for(
     env: &Env,
     config: &NodeConfig,

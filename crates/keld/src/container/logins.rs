@@ -1,8 +1,8 @@
-//! Who may log in to a node, by the variables of the images: users with their passwords, or a login file
-//! of Java's (`KafkaServer { ... };`).
+//! SASL credentials from the images' variables: user and password lists, or a JAAS file
+//! (`KafkaServer { ... };`).
 //!
-//! Both become the options `listener.name.<name>.<mechanism>.sasl.jaas.config`; what is set already
-//! stays.
+//! Both become `listener.name.<name>.<mechanism>.sasl.jaas.config` options, unless those are
+//! already set.
 
 use std::io;
 use std::path::Path;
@@ -14,10 +14,10 @@ use keld_security::jaas::{Login, LoginModule};
 use super::options::Settings;
 use super::variables::Variables;
 
-/// Mechanisms where nothing says which: Bitnami's.
+/// The default mechanisms, as in Bitnami's image.
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
-/// The section of a login file that is for listeners.
+/// The JAAS section that configures listeners.
 const SECTION: &str = "KafkaServer";
 
 /// The JVM property that names the JAAS file.
@@ -101,7 +101,7 @@ fn has_all_logins(given: &Properties) -> bool {
     })
 }
 
-/// Somebody with his password.
+/// A user name and password. `Debug` hides the password.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct User {
     pub(super) name: String,
@@ -114,7 +114,7 @@ impl std::fmt::Debug for User {
     }
 }
 
-/// All of them: clients, and as whom nodes connect to each other.
+/// Client users, and the users that brokers and controllers authenticate as.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Users {
     clients: Vec<User>,
@@ -154,7 +154,7 @@ impl Users {
         })
     }
 
-    /// Everybody, once.
+    /// The client users, and the node users that are not among them.
     pub(super) fn all(&self) -> Vec<User> {
         let mut all = self.clients.clone();
         for node in self.brokers.iter().chain(&self.controllers) {
@@ -222,7 +222,7 @@ fn option(listener: &str, mechanism: &str) -> String {
     format!("listener.name.{listener}.{}.sasl.jaas.config", mechanism.to_lowercase())
 }
 
-/// The listeners whose clients log in, in small letters.
+/// The names of the SASL listeners, in lower case.
 fn with_logins(given: &Properties) -> Vec<String> {
     let map = given.get("listener.security.protocol.map").unwrap_or_default();
     let protocol = |name: &str| {
@@ -237,7 +237,7 @@ fn with_logins(given: &Properties) -> Vec<String> {
     names.map(str::to_lowercase).collect()
 }
 
-/// How the clients of a listener log in.
+/// The SASL mechanisms that a listener enables.
 fn mechanisms(given: &Properties, listener: &str) -> Vec<String> {
     let own = given.get(&format!("listener.name.{listener}.sasl.enabled.mechanisms"));
     let all = own.or_else(|| given.get("sasl.enabled.mechanisms")).unwrap_or_default();
@@ -255,7 +255,7 @@ pub(super) fn file_of(options: &str) -> Option<&str> {
     Some(value.trim_start_matches(['=', '"', '\'']).trim_start_matches("file:"))
 }
 
-/// What became of the JAAS file.
+/// The outcome of reading the JAAS file.
 #[derive(Debug)]
 enum JaasFile {
     NotNamed,
@@ -313,7 +313,7 @@ fn of_file(
     Ok(outcome)
 }
 
-/// The sections of a login file, each with its logins as they stand there.
+/// Splits a JAAS file into sections, each with the text of its login modules.
 fn sections(text: &str) -> Vec<(String, Vec<String>)> {
     let mut sections: Vec<(String, Vec<String>)> = Vec::new();
     let (mut word, mut quote, mut is_inside) = (String::new(), None, false);

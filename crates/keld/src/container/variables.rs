@@ -1,4 +1,4 @@
-//! The variables of the environment, some of which stand in files.
+//! Reads environment variables and the files that they name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-/// Where the images of Apache and Confluent look for keys and passwords.
+/// Where the Apache and Confluent images look for keys and passwords.
 const SECRETS: &str = "/etc/kafka/secrets";
 
-/// See the module's documentation.
+/// The environment, and a function that reads files.
 pub(super) struct Variables<'a> {
     all: &'a BTreeMap<String, String>,
     pub(super) read: fn(&Path) -> io::Result<Vec<u8>>,
@@ -28,12 +28,12 @@ impl<'a> Variables<'a> {
         self.all.keys().map(String::as_str)
     }
 
-    /// A variable that is set to something.
+    /// The value of a variable, unless it is unset or empty.
     pub(super) fn get(&self, name: &str) -> Option<&'a str> {
         self.all.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// A variable, or the content of the file that the same name with `_FILE` behind it has.
+    /// The content of the file that `<name>_FILE` names, or else the value of `name`.
     pub(super) fn secret(&self, name: &str) -> anyhow::Result<Option<String>> {
         let place = format!("{name}_FILE");
         match (self.get(name), self.get(&place)) {
@@ -42,25 +42,25 @@ impl<'a> Variables<'a> {
         }
     }
 
-    /// A file below the folder of secrets, by the variable that has its name.
+    /// The path in the secrets directory that the variable names.
     pub(super) fn file(&self, name: &str) -> Option<PathBuf> {
         self.get(name).map(|file| Path::new(SECRETS).join(file))
     }
 
-    /// What stands in such a file.
+    /// The content of the secrets file that the variable names.
     pub(super) fn content(&self, name: &str) -> anyhow::Result<Option<String>> {
         let path = self.file(name);
         path.map(|path| self.text(&path).with_context(|| name.to_owned())).transpose()
     }
 
-    /// A text without the end of its last line.
+    /// Reads a text file without its trailing line break.
     pub(super) fn text(&self, path: &Path) -> anyhow::Result<String> {
         let shown = || format!("cannot read {}", path.display());
         let text = String::from_utf8((self.read)(path).with_context(shown)?).with_context(shown)?;
         Ok(text.trim_end_matches(['\r', '\n']).to_owned())
     }
 
-    /// Whether there is such a file.
+    /// Whether the file is readable.
     pub(super) fn has_file(&self, path: &Path) -> bool {
         (self.read)(path).is_ok()
     }

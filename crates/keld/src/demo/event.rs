@@ -1,12 +1,12 @@
-//! One line of a log file as an event: level, source, time, text.
+//! Parses a log line into an event with a level, source and time.
 //!
-//! The level decides, as in the cluster's pipes, which class of criticality the event is in.
+//! As in pipes, the level determines the event's criticality class.
 
 use std::sync::LazyLock;
 
 use keld_pipes::{Classes, Level, Line};
 
-/// How much an event matters; decides its topic and so its durability.
+/// An event's class, which selects its topic and so its durability.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Criticality {
     /// Errors and worse: acknowledged only when on stable storage.
@@ -20,7 +20,6 @@ pub(crate) enum Criticality {
 impl Criticality {
     pub(crate) const ALL: [Self; 3] = [Self::Critical, Self::Normal, Self::Debug];
 
-    /// The topic its events go to.
     pub(crate) const fn topic(self) -> &'static str {
         match self {
             Self::Critical => "events.critical",
@@ -29,7 +28,6 @@ impl Criticality {
         }
     }
 
-    /// In a word.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Critical => "critical",
@@ -38,7 +36,7 @@ impl Criticality {
         }
     }
 
-    /// Which words put an event there.
+    /// Examples of the words that put a line into this class.
     pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::Critical => "error, failed, fatal, ...",
@@ -47,7 +45,7 @@ impl Criticality {
         }
     }
 
-    /// When its events are safe: what its producer waits for.
+    /// The durability that the class's producer waits for, as shown in the demo.
     pub(crate) const fn durability(self) -> &'static str {
         match self {
             Self::Critical => "on the disk",
@@ -57,14 +55,14 @@ impl Criticality {
     }
 }
 
-/// By which levels events are in which class, as long as nobody says otherwise.
+/// The default mapping from levels to classes.
 static CLASSES: LazyLock<Classes> = LazyLock::new(Classes::default);
 
-/// What was read out of one line. Borrowed from the line.
+/// A parsed log line. It borrows from the line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Event<'a> {
     pub(crate) level: Level,
-    /// The word that says so; none where nothing does.
+    /// The word that determined the level, if there is one.
     pub(crate) because: Option<&'a str>,
     /// The program the line names, or the file it came from.
     pub(crate) source: &'a str,
@@ -84,7 +82,6 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// How much it matters.
     pub(crate) fn criticality(&self) -> Criticality {
         let class = CLASSES.of_level(self.level.name());
         let known = Criticality::ALL.into_iter().find(|known| known.name() == class.name);
@@ -92,7 +89,7 @@ impl<'a> Event<'a> {
     }
 }
 
-/// What a line says behind its time.
+/// The text of a line after its timestamp.
 pub(crate) fn message(line: &str) -> &str {
     Line::read(line).message
 }

@@ -1,4 +1,4 @@
-//! Where the demo's events come from: the file the user names, else the machine's own logs.
+//! The demo's input: the file that the user names, or the machine's own logs.
 
 use std::fs;
 use std::io::Read;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use keld_config::Text;
 
-/// Bytes read at the most: the demo is a demonstration, not an import.
+/// Maximum number of bytes that the demo reads.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// The lines of one file.
@@ -15,25 +15,25 @@ const BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub(crate) struct Source {
     pub(crate) path: PathBuf,
     pub(crate) text: String,
-    /// Whether the file was longer than what the demo reads.
+    /// Whether the file was truncated to the demo's limit.
     pub(crate) cut: bool,
     /// How many lines are not UTF-8 and were read as Windows-1252.
     pub(crate) guessed: usize,
 }
 
 impl Source {
-    /// The name events carry when their line names no program.
+    /// The source name for lines that name no program.
     pub(crate) fn name(&self) -> &str {
         self.path.file_name().and_then(|name| name.to_str()).unwrap_or("input")
     }
 
-    /// The lines that have something to say.
+    /// The lines that are not blank.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &str> {
         self.text.lines().filter(|line| !line.trim().is_empty())
     }
 }
 
-/// Reads the file the user asked for; an empty one is refused, as there would be nothing to show.
+/// Reads the file that the user named. An empty file is an error.
 pub(crate) fn named(path: &Path) -> anyhow::Result<Vec<Source>> {
     let source = read(path, BYTES_MAX)
         .with_context(|| format!("cannot read {}: name a readable text file", path.display()))?;
@@ -60,7 +60,7 @@ pub(crate) fn system_logs(dir: &Path) -> Vec<Source> {
     sources
 }
 
-/// Keld's own log of this process so far, for a machine that shows no logs.
+/// This process's own log so far, for a machine without readable logs.
 pub(crate) fn own_log(captured: &crate::logging::Captured) -> Source {
     Source { path: PathBuf::from("keld.log"), text: captured.text(), cut: false, guessed: 0 }
 }
@@ -86,15 +86,15 @@ fn collect(dir: &Path, depth: u32, found: &mut Vec<(u64, PathBuf)>) {
     }
 }
 
-/// Lines that are not UTF-8 are read all the same: a letter wrong is no reason to stop. What is no
-/// text at all, such as a compressed log, is an error.
+/// Reads a log file. Lines that are not UTF-8 are decoded on a best-effort basis. Binary content,
+/// such as a compressed log, is an error.
 fn read(path: &Path, bytes_max: u64) -> std::io::Result<Source> {
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
     let cut = bytes.len() as u64 > bytes_max;
     if cut {
         let whole = bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0);
-        // UTF-16, which begins with one of these, has two bytes a line end.
+        // These bytes start a UTF-16 byte order mark. Cut at a two-byte boundary.
         let wide = usize::from(matches!(bytes.first(), Some(0xfe | 0xff)));
         bytes.truncate(whole - whole % (1 + wide));
     }

@@ -1,21 +1,21 @@
-//! Pictures of lines that are drawn over each other, on a terminal that is large enough.
+//! Redraws frames of text in place, if the terminal is large enough.
 
 use std::io::{self, Write as _};
 
-/// A picture fits the smallest terminal that people have.
+/// Frames fit a standard 80x24 terminal.
 pub(crate) const WIDTH: usize = 80;
 pub(crate) const HEIGHT: usize = 24;
 
-/// See the module's documentation.
+/// Draws frames on standard output.
 #[derive(Debug)]
 pub(crate) struct Painter {
     is_live: bool,
-    /// Lines of the picture that stands there.
+    /// Number of lines in the previous frame.
     drawn: usize,
 }
 
 impl Painter {
-    /// Draws on the process's terminal, or nothing where there is none, or one of fewer lines.
+    /// The painter draws nothing unless standard output is a terminal of at least 80x24.
     pub(crate) fn new() -> Self {
         let size = terminal_size::terminal_size_of(io::stdout());
         let fits = |(width, height): (terminal_size::Width, terminal_size::Height)| {
@@ -28,12 +28,12 @@ impl Painter {
         self.is_live
     }
 
-    /// Draws over the last picture.
+    /// Replaces the previous frame.
     pub(crate) fn draw(&mut self, lines: &[String]) {
         if !self.is_live {
             return;
         }
-        // Letters that are wider than they count must not push the rest into the next line.
+        // Disable line wrapping, so that wide characters cannot push text to the next line.
         let mut text = String::from("\x1b[?7l");
         if self.drawn > 0 {
             text += &format!("\x1b[{}A", self.drawn);
@@ -44,12 +44,12 @@ impl Painter {
         text += "\x1b[J\x1b[?7h";
         self.drawn = lines.len();
         let mut out = io::stdout();
-        // Nobody to draw for when the terminal is gone.
+        // Write errors are ignored: the terminal is gone.
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).ok();
     }
 }
 
-/// A text in so many columns, cut where it is longer.
+/// Pads or truncates `text` to `width` columns.
 pub(crate) fn column(text: &str, width: usize) -> String {
     let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().count() <= width {
@@ -59,7 +59,7 @@ pub(crate) fn column(text: &str, width: usize) -> String {
     format!("{cut}…")
 }
 
-/// A bar as long as its part of all, at most `width`; something is never nothing.
+/// A bar of `part / all` times `width`. A non-zero part gets at least one cell.
 pub(crate) fn bar(part: u64, all: u64, width: usize) -> String {
     let length = match all {
         0 => 0,

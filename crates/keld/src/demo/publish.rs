@@ -1,4 +1,4 @@
-//! Lines to events to topics, each level by its own producer.
+//! Produces log lines as events, with one producer per class.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use super::event::{Criticality, Event};
 use super::input::Source;
 use super::tally::Tally;
 
-/// Deliveries waited for at a time; the producers' memory is the other bound.
+/// Maximum deliveries in flight. The producers' buffer memory is the other limit.
 const WINDOW: usize = 5_000;
 
-/// Keys of one program's events: one key alone would bring all of them to one partition, and to one
+/// Keys per program. With a single key, all of a program's events would go to one partition and one
 /// consumer.
 const KEYS: usize = 16;
 
-/// Pieces that lines are sent in where somebody watches.
+/// Number of chunks over which sending is paced.
 const PIECES: usize = 50;
 
-/// A line by its place: which source, and the bytes of it.
+/// A line's position: its source and its byte range.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
     source: usize,
@@ -45,7 +45,7 @@ pub(crate) fn lines(sources: &[Source]) -> Vec<Line> {
     lines
 }
 
-/// A producer for each level, in their order: each waits for what its events are worth.
+/// One producer per class, in class order, with that class's acks and linger.
 pub(crate) fn producers(client: &Client) -> anyhow::Result<[Producer; 3]> {
     let with = |acks, idempotence, linger_ms| {
         let linger = Duration::from_millis(linger_ms);
@@ -72,7 +72,7 @@ impl Publisher {
         Ok(Self { producers, tally, now_ms })
     }
 
-    /// Sends lines over this time and waits until each is acknowledged.
+    /// Sends `lines` spread over the duration `over`, and waits for all acks.
     pub(crate) async fn publish(
         &self,
         env: &Env,
@@ -140,7 +140,7 @@ impl Publisher {
         record
     }
 
-    /// Ends the producers.
+    /// Closes the producers.
     pub(crate) async fn finish(self) -> anyhow::Result<()> {
         for producer in self.producers {
             producer.close(super::PATIENCE).await?;

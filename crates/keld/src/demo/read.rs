@@ -1,4 +1,4 @@
-//! The group of two consumers, and the reading-again after the restart.
+//! The demo's group of two consumers, and the second read after the restart.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,10 +17,10 @@ use super::event::Criticality;
 use super::partitions;
 use super::tally::Tally;
 
-/// How long a poll waits: how often a consumer looks up.
+/// The poll timeout, which is also how often a consumer checks for shutdown.
 const POLL: Duration = Duration::from_millis(100);
 
-/// What a consumer task tells.
+/// The error of a consumer task, if it has failed.
 #[derive(Debug, Default)]
 struct Status {
     failed: Mutex<Option<String>>,
@@ -72,13 +72,13 @@ impl Group {
         Ok(Self { env: env.clone(), tally: Arc::clone(tally), a, b, stop, changed })
     }
 
-    /// Partitions of A and of B.
+    /// The number of partitions assigned to A and to B.
     pub(crate) fn shares(&self) -> (usize, usize) {
         let [a, b] = &self.tally.members;
         (a.partitions.load(Ordering::SeqCst), b.partitions.load(Ordering::SeqCst))
     }
 
-    /// Ends B as a crash would: its task is gone, the group is not told.
+    /// Aborts B as a crash would, without leaving the group.
     pub(crate) fn kill_b(&mut self) {
         if let Some(b) = self.b.take() {
             b.task.abort();
@@ -88,7 +88,8 @@ impl Group {
         }
     }
 
-    /// Waits until all that was acknowledged has been read, and (while both live) both have a share.
+    /// Waits until all acknowledged events are read and, while both consumers run, both have
+    /// partitions.
     pub(crate) async fn caught_up(&self, patience: Duration) -> anyhow::Result<()> {
         let is_caught_up = || {
             let acknowledged = self.tally.acknowledged.load(Ordering::SeqCst);
@@ -115,7 +116,7 @@ impl Group {
         let (mut deadline, mut read) = (after(), 0);
         loop {
             let changed = self.changed.notified();
-            // A long input takes long: only without progress is there something wrong.
+            // A large input takes long, so only a lack of progress times out.
             let read_now = self.tally.read.load(Ordering::SeqCst);
             if read_now > read {
                 (deadline, read) = (after(), read_now);

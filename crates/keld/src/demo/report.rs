@@ -1,4 +1,4 @@
-//! What the demo shows: a picture that moves on a terminal, lines elsewhere, the table at the end.
+//! The demo's output: a live view on a terminal or plain lines elsewhere, and the final table.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,16 +15,16 @@ use super::painter::{Painter, WIDTH, bar, column};
 use super::tally::{Counts, Seen, Tally};
 use crate::output::say;
 
-/// How often the picture is drawn.
+/// Interval between frames.
 const REFRESH: Duration = Duration::from_millis(100);
 
-/// Columns of a consumer's bar.
+/// Width of a consumer's bar.
 const BAR_WIDTH: usize = 24;
 
-/// What happens, in the order in which it does.
+/// The demo's steps, in order.
 const STEPS: [&str; 4] = ["two consumers", "kill one", "restart the node", "read it all again"];
 
-/// Times worth telling.
+/// The durations shown in the summary.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Report {
     pub(crate) took: Duration,
@@ -40,17 +40,17 @@ pub(crate) struct Show {
     told: Arc<Mutex<Told>>,
 }
 
-/// What was said so far.
+/// The text of the live view.
 #[derive(Clone, Debug, Default)]
 struct Told {
-    /// Where the events are from.
+    /// A description of the input.
     source: String,
-    /// How many steps were begun.
+    /// Number of steps started.
     step: usize,
     latest: String,
 }
 
-/// Draws until it is dropped.
+/// The task that redraws the view. Dropping this stops it.
 #[derive(Debug)]
 pub(crate) struct Drawing(JoinHandle<()>);
 
@@ -65,7 +65,7 @@ impl Show {
         Self { painter: Arc::new(Mutex::new(Painter::new())), told: Arc::default() }
     }
 
-    /// Whether somebody watches, who wants to see things happen.
+    /// Whether the output is a live view on a terminal.
     pub(crate) fn is_live(&self) -> bool {
         self.painter.lock().unwrap_or_else(PoisonError::into_inner).is_live()
     }
@@ -74,7 +74,7 @@ impl Show {
         change(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Something that was found out.
+    /// Shows a status message.
     pub(crate) fn line(&self, text: &str) {
         if self.is_live() {
             text.clone_into(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner).latest);
@@ -83,7 +83,7 @@ impl Show {
         }
     }
 
-    /// What happens next.
+    /// Announces the next step.
     pub(crate) fn step(&self, text: &str) {
         self.tell(|told| told.step += 1);
         let mark = if self.is_live() { "" } else { "\n== " };
@@ -125,7 +125,7 @@ impl Show {
         }
     }
 
-    /// Draws what is counted until the drawing is dropped.
+    /// Redraws the counters until the returned handle is dropped.
     pub(crate) fn draw(&self, tally: &Arc<Tally>, env: &Env) -> Drawing {
         let (show, tally, clock) = (self.clone(), Arc::clone(tally), Arc::clone(&env.clock));
         Drawing(tokio::spawn(async move {
@@ -142,7 +142,7 @@ impl Show {
         self.painter.lock().unwrap_or_else(PoisonError::into_inner).draw(&picture);
     }
 
-    /// Prints the table; whether in = out on every row.
+    /// Prints the final table and returns whether input and output match in every row.
     pub(crate) fn table(&self, tally: &Tally, report: &Report) -> bool {
         if self.is_live() {
             self.draw_now(tally);
@@ -168,7 +168,7 @@ impl Show {
     }
 }
 
-/// The picture of one moment.
+/// Renders one frame.
 fn picture(told: &Told, tally: &Tally) -> Vec<String> {
     let mut lines = vec![format!("Keld demo: {} become events", told.source), String::new()];
     let steps = STEPS.iter().enumerate().map(|(at, name)| match at + 1 == told.step {
@@ -215,14 +215,14 @@ fn picture(told: &Told, tally: &Tally) -> Vec<String> {
     lines.iter().map(|line| column(line, WIDTH).trim_end().to_owned()).collect()
 }
 
-/// Written, read by the group, read again.
+/// Counts of events produced, read by the group, and read after the restart.
 type Row = [Counts; 3];
 
 fn is_equal([written, group, again]: &Row) -> bool {
     written == group && written == again
 }
 
-/// Fits a terminal of 80 columns with tens of millions of events; cells are wrapped in a narrower one.
+/// Fits 80 columns with tens of millions of events. Cells wrap in a narrower terminal.
 fn table(rows: &[(Criticality, Row)], columns: Option<u16>) -> Table {
     let mut table = Table::new();
     if let Some(columns) = columns.filter(|columns| usize::from(*columns) < WIDTH) {

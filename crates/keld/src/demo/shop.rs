@@ -1,7 +1,7 @@
-//! `keld demo --shop`: what a shop's site tells, and what becomes of it at once.
+//! `keld demo --shop`: aggregates the events of a simulated web shop in real time.
 //!
-//! Orders are critical, searches normal, clicks debug: each has a topic that is as safe as it is worth.
-//! A consumer makes figures of them that people can read. A minute of the shop takes a second.
+//! Orders are critical, searches normal and clicks debug; each has a topic with matching
+//! durability. A consumer computes statistics from them. One simulated minute takes a second.
 
 mod figures;
 mod picture;
@@ -28,17 +28,17 @@ use super::{PARTITIONS, PATIENCE, connect, create_topics};
 use crate::local::LocalNode;
 use crate::output::say;
 
-/// Orders, searches, clicks: by how much they matter.
+/// The topics, from most to least critical.
 pub(super) const TOPICS: [&str; 3] = ["shop.orders", "shop.searches", "shop.clicks"];
 
-/// How often visitors do something, and the picture changes.
+/// Interval between simulation steps and frames.
 const TICK: Duration = Duration::from_millis(100);
 
-/// What a tick is to the shop.
+/// Simulated time per tick.
 const TICK_OF_SHOP_MS: i64 = 6_000;
 
-/// Opens the shop for so long; gives the node, and whether every order was counted. `None` when it was
-/// asked to end before anything could be shown.
+/// Runs the shop for the duration `open`. Returns the node and whether every order was counted, or
+/// `None` if it was stopped during startup.
 pub(super) async fn tell(
     env: &Env,
     local: &LocalNode,
@@ -84,10 +84,10 @@ struct Shop {
     producers: [keld_client::Producer; 3],
     consumer: Consumer,
     figures: Figures,
-    /// Of each topic, once acknowledged.
+    /// Acknowledged events per topic.
     written: Arc<[AtomicU64; 3]>,
     sent: [u64; 3],
-    /// What customers have paid, by the site's own books.
+    /// Total revenue according to the simulation, to check the consumer's total against.
     cents: u64,
 }
 
@@ -115,14 +115,14 @@ impl Shop {
         })
     }
 
-    /// Lets visitors do what they do in a tick, and sends what the site tells of it.
+    /// Advances the simulation by one tick and produces its events.
     async fn tick(&mut self) -> anyhow::Result<()> {
         for event in self.site.tick(TICK_OF_SHOP_MS) {
             let at = event.topic();
             if let Event::Order { cents, .. } = &event {
                 self.cents += cents;
             }
-            // A cart's events are in one partition, in their order.
+            // The cart is the key, so its events in each topic stay in order.
             let value = Bytes::from(event.to_json().to_string());
             let mut record = ProducerRecord::new(TopicName::new(TOPICS[at]), value)
                 .with_key(event.cart().to_string());
@@ -139,7 +139,7 @@ impl Shop {
         Ok(())
     }
 
-    /// Takes in what comes until then; whether somebody wants it to end.
+    /// Consumes until `until`. Returns whether a stop signal arrived.
     async fn read_until(
         &mut self,
         env: &Env,
@@ -159,7 +159,7 @@ impl Shop {
         }
     }
 
-    /// Reads on until every event that was sent is counted.
+    /// Consumes until every produced event is counted.
     async fn read_rest(&mut self, env: &Env) -> anyhow::Result<()> {
         for producer in &self.producers {
             producer.flush().await;
@@ -187,7 +187,7 @@ impl Shop {
         Picture { address, now_ms: self.site.now_ms(), figures: &self.figures, written }
     }
 
-    /// Says whether the figures are the site's own.
+    /// Prints and returns whether the consumer's totals match the simulation's.
     fn check(&self) -> bool {
         let (orders, cents) = self.figures.orders();
         let is_whole = orders == self.sent[0] && cents == self.cents;

@@ -1,4 +1,4 @@
-//! What went in and what came out, counted from both ends.
+//! Counts events as they are produced and consumed, so that the two can be compared.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -9,19 +9,19 @@ use keld_types::TopicPartition;
 
 use super::event::{Criticality, message};
 
-/// Events that are remembered of each level as they were read, for whoever watches: critical ones are
-/// rare, and what they are worth seeing for.
+/// Number of recently read events of each class that the live view shows. Classes are kept apart so
+/// that the rare critical events stay visible.
 const LATEST_MAX: [usize; 3] = [2, 3, 1];
 
-/// Letters of them: more than a line has.
+/// Characters kept of each such event. This is more than fit in a line.
 const LETTERS_MAX: usize = 100;
 
-/// One level's figures.
+/// Totals of one class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) events: u64,
     pub(crate) bytes: u64,
-    /// Sum over the events of a hash of the text: equal sums mean equal events, whatever the order.
+    /// The sum of the events' hashes. It compares sets of events regardless of order.
     pub(crate) fingerprint: u64,
 }
 
@@ -48,23 +48,23 @@ pub(crate) struct Member {
     pub(crate) is_gone: AtomicBool,
 }
 
-/// An event as a consumer saw it.
+/// A recently consumed event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Seen {
     pub(crate) level: Criticality,
-    /// Which consumer.
+    /// The index of the consumer that read it.
     pub(crate) member: usize,
     /// The word that decided the level.
     pub(crate) because: String,
     pub(crate) text: String,
 }
 
-/// Shared by publisher, readers and whoever shows the progress.
+/// Counters shared by the publisher, the consumers and the live view.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) acknowledged: AtomicU64,
     pub(crate) read: AtomicU64,
-    /// Read by both consumers: the killed one had not committed them.
+    /// Events read twice because the killed consumer had not committed them.
     pub(crate) redelivered: AtomicU64,
     pub(crate) members: [Member; 2],
     inner: Mutex<Inner>,
@@ -81,14 +81,13 @@ struct Inner {
 }
 
 impl Tally {
-    /// An event was acknowledged.
+    /// Counts an acknowledged event.
     pub(crate) fn wrote(&self, level: Criticality, text: &[u8]) {
         self.with(|inner| inner.written[level as usize].add(text));
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A member of the group read records; those that were read before are only counted as
-    /// redelivered.
+    /// Counts the records that a group member read. Repeated records count only as redelivered.
     pub(crate) fn group_read(&self, member: usize, records: &[ConsumerRecord]) {
         for record in records {
             self.group_read_one(member, record);
@@ -125,14 +124,14 @@ impl Tally {
         }
     }
 
-    /// A record was read again after the restart.
+    /// Counts a record that was read after the restart.
     pub(crate) fn read_again(&self, record: &ConsumerRecord) {
         if let Some((level, text)) = parts(record) {
             self.with(|inner| inner.again[level as usize].add(text));
         }
     }
 
-    /// Written, read by the group, read again, of a level.
+    /// A class's totals: produced, read by the group, and read after the restart.
     pub(crate) fn of(&self, level: Criticality) -> [Counts; 3] {
         let at = level as usize;
         self.with(|inner| [inner.written[at], inner.group[at], inner.again[at]])
@@ -142,7 +141,7 @@ impl Tally {
         self.with(|inner| inner.again.iter().map(|counts| counts.events).sum())
     }
 
-    /// The events of each level that were read last, the newest at the end.
+    /// The most recently read events of each class, oldest first.
     pub(crate) fn latest(&self) -> Vec<Seen> {
         self.with(|inner| inner.latest.iter().flatten().cloned().collect())
     }

@@ -1,4 +1,5 @@
-//! What the options say of the collector, and what the variables say that OpenTelemetry's own libraries read.
+//! OTLP exporter settings, from the `keld.otlp.*` options and the standard `OTEL_*` environment
+//! variables.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,21 +7,20 @@ use std::time::Duration;
 use anyhow::ensure;
 use keld_config::{OtlpConfig, SslOptions, StoreOptions};
 
-/// How often metrics are sent, how much of all requests is traced, and how long an answer may take, where
-/// nobody says.
+/// Defaults for the metrics interval, the trace sampling ratio and the request timeout.
 const INTERVAL: Duration = Duration::from_secs(60);
 const RATIO: f64 = 0.01;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where a signal goes.
+/// The destination of one signal (metrics or traces).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Signal {
     pub(super) url: String,
-    /// Lines of the request's head.
+    /// The HTTP header lines.
     pub(super) head: String,
 }
 
-/// See the module.
+/// The resolved settings. Options take precedence over variables.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Settings {
     pub(super) metrics: Option<Signal>,
@@ -33,7 +33,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// `None` where no collector is named.
+    /// Returns `None` if no collector is configured.
     pub(super) fn read(
         config: &OtlpConfig,
         variable: impl Fn(&str) -> Option<String>,
@@ -119,7 +119,8 @@ impl Settings {
     }
 }
 
-/// Towards the collector: its certificate counts where this machine trusts it, or the file that is named.
+/// TLS settings for the collector. It trusts `OTEL_EXPORTER_OTLP_CERTIFICATE`, or else the system's
+/// CAs.
 fn tls(variable: impl Fn(&str) -> Option<String>) -> SslOptions {
     let file = |name: &str| variable(&format!("OTEL_EXPORTER_OTLP_{name}")).map(PathBuf::from);
     let store = |location| StoreOptions { location, ..StoreOptions::default() };
@@ -131,7 +132,7 @@ fn tls(variable: impl Fn(&str) -> Option<String>) -> SslOptions {
     }
 }
 
-/// Reads `name=value,other=value`, in which `%2C` and its like stand for what they are.
+/// Parses `name=value,other=value` with percent-encoded values.
 fn pairs(text: &str) -> Vec<(String, String)> {
     let pairs = text.split(',').map(str::trim).filter(|pair| !pair.is_empty());
     let pair = |pair: &str| {

@@ -1,6 +1,6 @@
-//! What `kafka-storage` of 4.4.0 does, with its flags, output and exit codes.
+//! `kafka-storage`, with the flags, output and exit codes of Kafka 4.4.0.
 //!
-//! [`run`] takes the arguments after the program's name. What `format` writes is `keld-quorum`'s.
+//! [`run`] takes the arguments after the program's name. `keld-quorum` does the formatting itself.
 
 mod arguments;
 mod scram;
@@ -21,10 +21,10 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Largest configuration file that is read.
+/// Maximum size of the configuration file.
 const CONFIG_BYTES_MAX: u64 = 16 << 20;
 
-/// Runs the tool; gives the exit code.
+/// Runs the tool and returns its exit code.
 pub(super) fn run(
     arguments: &[String],
     env: &Env,
@@ -34,7 +34,7 @@ pub(super) fn run(
     match run_parsed(arguments, env, out, errors) {
         Ok(code) => code,
         Err(error) => {
-            // There is nowhere left to complain when even this fails.
+            // A failure to print the error cannot be reported.
             writeln!(errors, "{error}").unwrap_or(());
             1
         }

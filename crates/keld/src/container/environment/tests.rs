@@ -99,7 +99,7 @@ fn variables_win_over_the_file() {
     assert_eq!(properties.get("log.dirs"), Some("/a"));
 }
 
-/// The example with TLS beside Apache's image, as it is but for its files.
+/// The TLS example of Apache's image, unchanged except for its files.
 #[test]
 fn keystores_and_their_passwords_are_below_the_secrets() {
     fn secrets(path: &Path) -> io::Result<Vec<u8>> {

@@ -1,4 +1,4 @@
-//! What the events add up to, of nothing but what a consumer was given.
+//! Shop statistics, computed only from consumed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use super::TOPICS;
 
-/// A cart is left behind when nobody has touched it for so long.
+/// A cart is abandoned after this long without activity.
 const LEFT_AFTER_MS: i64 = 3 * MINUTE_MS;
 
-/// Carts are forgotten after this, and so is that one of them was paid.
+/// Carts that have been idle for this long are dropped when there are too many.
 const FORGOTTEN_AFTER_MS: i64 = 60 * MINUTE_MS;
 
 pub(super) const MINUTE_MS: i64 = 60_000;
@@ -21,27 +21,27 @@ struct Cart {
     touched_ms: i64,
 }
 
-/// See the module's documentation.
+/// Running totals of orders, searches and carts.
 #[derive(Debug, Default)]
 pub(super) struct Figures {
     read: [u64; 3],
     orders: u64,
     cents: u64,
-    /// Cents by the minute since 1970.
+    /// Revenue in cents, by minute since the Unix epoch.
     minutes: BTreeMap<i64, u64>,
     searches: BTreeMap<String, u64>,
     carts: BTreeMap<u64, Cart>,
-    /// Carts that were paid: their clicks may be read after the order.
+    /// Paid carts. Their clicks may be consumed after the order.
     paid: BTreeSet<u64>,
 }
 
 impl Figures {
-    /// Events of each topic so far.
+    /// Events consumed per topic.
     pub(super) fn read(&self) -> [u64; 3] {
         self.read
     }
 
-    /// How many orders, and what they are worth.
+    /// The number of orders and their total in cents.
     pub(super) fn orders(&self) -> (u64, u64) {
         (self.orders, self.cents)
     }
@@ -79,21 +79,21 @@ impl Figures {
         }
         if self.carts.len() + self.paid.len() > CARTS_MAX {
             self.carts.retain(|_, cart| cart.touched_ms > at_ms - FORGOTTEN_AFTER_MS);
-            // Carts are numbered in the order in which they were taken.
+            // Cart ids are increasing, so this drops the oldest.
             while self.paid.len() > CARTS_MAX / 2 {
                 self.paid.pop_first();
             }
         }
     }
 
-    /// Revenue of the last minutes, oldest first, up to the one that is not over.
+    /// Revenue of the last `count` minutes, oldest first, including the current one.
     pub(super) fn minutes(&self, now_ms: i64, count: i64) -> Vec<(i64, u64)> {
         let now = now_ms.div_euclid(MINUTE_MS);
         let cents = |minute| self.minutes.get(&minute).copied().unwrap_or_default();
         (now - count + 1..=now).map(|minute| (minute, cents(minute))).collect()
     }
 
-    /// What is sought most.
+    /// The most frequent search queries.
     pub(super) fn top_searches(&self, count: usize) -> Vec<(&str, u64)> {
         let mut all: Vec<(&str, u64)> =
             self.searches.iter().map(|(query, count)| (query.as_str(), *count)).collect();
@@ -102,7 +102,7 @@ impl Figures {
         all
     }
 
-    /// Carts with something in them that nobody has touched for a while: how many, and their worth.
+    /// The number of non-empty abandoned carts, and their total in cents.
     pub(super) fn left_behind(&self, now_ms: i64) -> (u64, u64) {
         let left = self.carts.values();
         let left = left.filter(|cart| cart.cents > 0 && cart.touched_ms <= now_ms - LEFT_AFTER_MS);
@@ -110,7 +110,7 @@ impl Figures {
     }
 }
 
-/// Carts that are remembered at once.
+/// Number of tracked carts above which old ones are dropped.
 const CARTS_MAX: usize = 200_000;
 
 #[cfg(test)]
@@ -128,7 +128,7 @@ mod tests {
         figures.count(2, &add(2), 0);
         figures.count(2, &json!({ "cart": 3, "action": "look" }), 0);
         figures.count(0, &json!({ "cart": 2, "order": 1, "cents": 500 }), MINUTE_MS);
-        // Read after the order, as clicks have partitions of their own.
+        // Clicks are in another topic, so one can arrive after its order.
         figures.count(2, &add(2), 0);
         assert_eq!(figures.left_behind(MINUTE_MS), (0, 0));
         assert_eq!(figures.left_behind(LEFT_AFTER_MS), (1, 500));

@@ -1,4 +1,4 @@
-//! The shop's figures in 24 lines of 80 columns.
+//! Renders the shop's statistics in 80 columns and 24 lines.
 
 use indicatif::HumanCount;
 
@@ -7,16 +7,16 @@ use super::figures::{Figures, MINUTE_MS};
 use crate::demo::event::Criticality;
 use crate::demo::painter::{WIDTH, bar, column};
 
-/// Minutes whose revenue is shown.
+/// Number of minutes in the revenue chart.
 const MINUTES: i64 = 7;
 
-/// Columns of the longest bar.
+/// Width of the longest bar.
 const BAR_WIDTH: usize = 50;
 
-/// Searches that are shown.
+/// Number of top searches shown.
 const SEARCHES: usize = 5;
 
-/// What went through a topic.
+/// A topic's event counts and rate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
     pub(super) sent: u64,
@@ -24,17 +24,17 @@ pub(super) struct Written {
     pub(super) a_second: u64,
 }
 
-/// One moment.
+/// The data of one frame.
 #[derive(Debug)]
 pub(super) struct Picture<'a> {
     pub(super) address: &'a str,
-    /// By the shop's clock.
+    /// The simulated time.
     pub(super) now_ms: i64,
     pub(super) figures: &'a Figures,
     pub(super) written: [Written; 3],
 }
 
-/// An amount of cents with its thousands apart.
+/// Formats cents as euros with thousands separators.
 pub(super) fn money(cents: u64) -> String {
     format!("{}.{:02} EUR", HumanCount(cents / 100), cents % 100)
 }

@@ -1,10 +1,11 @@
-//! The shop's visitors: they search, look, fill carts, and some of them buy. Deterministic by its seed.
+//! Simulates visitors who search, browse, fill carts and sometimes buy. The seed determines all
+//! events.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-/// What is sold, what people type to find it, and its price in cents.
+/// Each product's name, search query and price in cents.
 const PRODUCTS: [(&str, &str, u64); 12] = [
     ("winter boots", "boots", 8_995),
     ("rain coat", "rain coat", 6_490),
@@ -20,13 +21,13 @@ const PRODUCTS: [(&str, &str, u64); 12] = [
     ("linen towel", "towel", 1_690),
 ];
 
-/// Visitors who come in a tick.
+/// Exclusive upper bound on new visitors per tick.
 const NEW_VISITORS: u64 = 12;
 
-/// Visitors at a time: more than the shop has after minutes.
+/// Maximum number of concurrent visitors. The simulation normally stays below it.
 const VISITORS_MAX: usize = 5_000;
 
-/// Something that the site tells.
+/// An event that the web shop emits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Event {
     Search { cart: u64, query: &'static str },
@@ -35,7 +36,7 @@ pub(super) enum Event {
 }
 
 impl Event {
-    /// Which of the topics it goes to.
+    /// The index of the event's topic.
     pub(super) fn topic(&self) -> usize {
         match self {
             Self::Order { .. } => 0,
@@ -68,14 +69,14 @@ impl Event {
     }
 }
 
-/// See the module's documentation.
+/// The simulation's state.
 #[derive(Debug)]
 pub(super) struct Site {
     state: u64,
     now_ms: i64,
     next_cart: u64,
     next_order: u64,
-    /// What is in the carts of those who are there, in cents.
+    /// The value of each active visitor's cart, in cents.
     carts: BTreeMap<u64, u64>,
 }
 
@@ -85,12 +86,12 @@ impl Site {
         Self { state: seed | 1, now_ms, next_cart: 1, next_order: 1, carts: BTreeMap::new() }
     }
 
-    /// The shop's own time.
+    /// The simulated time.
     pub(super) fn now_ms(&self) -> i64 {
         self.now_ms
     }
 
-    /// A number below `bound`: xorshift, which is random enough for shoppers.
+    /// A pseudo-random number below `bound`, from xorshift.
     fn below(&mut self, bound: u64) -> u64 {
         self.state ^= self.state << 13;
         self.state ^= self.state >> 7;
@@ -98,15 +99,15 @@ impl Site {
         self.state % bound
     }
 
-    /// Some things are sought more than others.
+    /// Picks a product. Earlier products are more popular.
     fn product(&mut self) -> (&'static str, &'static str, u64) {
         let count = PRODUCTS.len() as u64;
         let at = self.below(count).min(self.below(count));
-        // The remainder is below the length.
+        // `at` is below the length.
         PRODUCTS[at as usize]
     }
 
-    /// What happens until so much later.
+    /// Advances the simulation by `ms` and returns the events.
     pub(super) fn tick(&mut self, ms: i64) -> Vec<Event> {
         self.now_ms += ms;
         let mut events = Vec::new();
@@ -127,7 +128,7 @@ impl Site {
                     events.push(Event::Click { cart, product, added_cents: Some(price) });
                 }
                 6 => {
-                    // One of three pays; the others go, and what they have chosen stays.
+                    // One in three visitors pays. The others abandon their carts.
                     let cents = self.carts.remove(&cart).unwrap_or_default();
                     if cents > 0 && self.below(3) == 0 {
                         let number = self.next_order;

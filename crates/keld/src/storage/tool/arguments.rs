@@ -25,7 +25,7 @@ commands:
   random-uuid            Print a random UUID.
 ";
 
-/// What is asked.
+/// A parsed subcommand.
 #[derive(Debug)]
 pub(super) enum Invocation {
     Help,
@@ -50,7 +50,7 @@ pub(super) struct FormatArguments {
     pub(super) scram: Vec<String>,
 }
 
-/// Flags as they were given.
+/// Flags as given on the command line.
 #[derive(Debug, Default)]
 struct Given {
     values: Vec<(&'static str, String)>,

@@ -1,4 +1,4 @@
-//! `--add-scram`: users that a new cluster knows from its first record on.
+//! `--add-scram`: SCRAM credentials that are written when a cluster is formatted.
 //!
 //! ```text
 //! SCRAM-SHA-256=[name=alice,iterations=8192,password=alice-secret]
@@ -15,7 +15,7 @@ use keld_wire::metadata_records::UserScramCredentialRecord;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-/// The record of one argument.
+/// Parses one `--add-scram` argument into a credential record.
 pub(super) fn credential(env: &Env, argument: &str) -> Result<VersionedRecord, StorageError> {
     let refused = |text: String| Err(StorageError::refused(text));
     let argument = argument.trim();
@@ -97,7 +97,7 @@ fn drawn(env: &Env) -> Vec<u8> {
     format!("{}", env.random.uuid()).into_bytes()
 }
 
-/// The record of a user with this password.
+/// A credential record for a user and password, with a random salt.
 pub(in crate::storage) fn user(
     env: &Env,
     hash: ScramHash,
