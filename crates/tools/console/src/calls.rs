@@ -235,16 +235,16 @@ impl Call {
     /// `-b`.
     pub(crate) fn command(
         &self,
-        given: &Map<String, Value>,
-        told: Option<&str>,
+        params: &Map<String, Value>,
+        bootstrap: Option<&str>,
     ) -> Result<Command, String> {
         let taken = self.takes.iter().filter(|taken| !matches!(taken.form, Form::Always));
         let names: Vec<&str> = taken.map(|taken| taken.name).chain(self.input).collect();
-        takes_all(self.at, &names, given)?;
+        takes_all(self.at, &names, params)?;
         let mut options: Vec<String> = self.verb.iter().map(|word| (*word).to_owned()).collect();
         let (mut words, mut shown) = (Vec::new(), Vec::new());
         for Taken { name, form } in self.takes {
-            let values = texts(name, given.get(*name))?;
+            let values = texts(name, params.get(*name))?;
             match form {
                 Form::Always => words.push((*name).to_owned()),
                 Form::Words => words.extend(values),
@@ -264,8 +264,8 @@ impl Call {
                 },
             }
         }
-        let told = told.filter(|_| self.is_of_cluster);
-        shown.extend(told.map(|told| format!("-b {}", quoted(told))));
+        let bootstrap = bootstrap.filter(|_| self.is_of_cluster);
+        shown.extend(bootstrap.map(|bootstrap| format!("-b {}", quoted(bootstrap))));
         if words.iter().any(|word| word.starts_with('-') && word != "-") {
             shown.push("--".to_owned());
         }
@@ -285,9 +285,9 @@ impl Call {
 pub(crate) fn takes_all(
     at: &str,
     names: &[&str],
-    given: &Map<String, Value>,
+    params: &Map<String, Value>,
 ) -> Result<(), String> {
-    match given.keys().find(|name| !names.contains(&name.as_str())) {
+    match params.keys().find(|name| !names.contains(&name.as_str())) {
         Some(name) => Err(format!("{at} takes no `{name}`, but {}", names.join(", "))),
         None => Ok(()),
     }
@@ -325,9 +325,9 @@ mod tests {
 
     use super::*;
 
-    fn command(at: &str, is_change: bool, given: Value) -> Result<Command, String> {
-        let Value::Object(given) = given else { panic!("an object") };
-        find(at, is_change).expect("a call").command(&given, None)
+    fn command(at: &str, is_change: bool, params: Value) -> Result<Command, String> {
+        let Value::Object(params) = params else { panic!("an object") };
+        find(at, is_change).expect("a call").command(&params, None)
     }
 
     #[test]
@@ -341,8 +341,8 @@ mod tests {
             found.shown,
             "keld group describe --watch=0 -- '-X ssl.keystore.location=/etc/passwd'"
         );
-        let given = json!({ "group": "a", "to": "--execute", "topic": ["t", "--help"] });
-        let found = command("groups/reset", true, given).expect("valid");
+        let params = json!({ "group": "a", "to": "--execute", "topic": ["t", "--help"] });
+        let found = command("groups/reset", true, params).expect("valid");
         let options =
             ["group", "reset", "--topic=t", "--topic=--help", "--to=--execute", "--", "a"];
         assert_eq!(found.line(&[]), options);
@@ -350,27 +350,27 @@ mod tests {
 
     #[test]
     fn commands_can_be_typed_as_they_are_shown() {
-        for (given, shown) in [
+        for (params, shown) in [
             (json!({ "topic": "orders" }), "keld topic describe orders"),
             (json!({ "topic": ["a", "b c"] }), "keld topic describe a 'b c'"),
             (json!({ "topic": "it's" }), r"keld topic describe 'it'\''s'"),
         ] {
-            assert_eq!(command("partitions", false, given).expect("valid").shown, shown);
+            assert_eq!(command("partitions", false, params).expect("valid").shown, shown);
         }
-        let Value::Object(given) = json!({ "topic": "t" }) else { panic!("an object") };
+        let Value::Object(params) = json!({ "topic": "t" }) else { panic!("an object") };
         let call = find("partitions", false).expect("a call");
-        let found = call.command(&given, Some("kafka:9093")).expect("valid");
+        let found = call.command(&params, Some("kafka:9093")).expect("valid");
         assert_eq!(found.shown, "keld topic describe t -b kafka:9093");
     }
 
     #[test]
     fn what_a_call_does_not_take_is_refused() {
-        for (given, reason) in [
+        for (params, reason) in [
             (json!({ "topics": "a" }), "partitions takes no `topics`, but topic"),
             (json!({ "topic": { "a": 1 } }), "`topic` is a text, or a list of texts"),
             (json!({ "topic": "a\0" }), "`topic` holds a null character"),
         ] {
-            assert_eq!(command("partitions", false, given), Err(reason.to_owned()));
+            assert_eq!(command("partitions", false, params), Err(reason.to_owned()));
         }
         assert!(command("topics", false, json!({ "all": "yes" })).is_err());
         let file = json!({ "subject": "a", "-": "/etc/passwd" });

@@ -20,14 +20,14 @@ use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
 use keld_security::base64;
 use serde_json::{Map, Value, json};
 
-use crate::access::{Names, TOKEN, cookie, refusal};
 use crate::assets::ASSETS;
+use crate::broker_access::BrokerAccess;
 use crate::calls::{Call, Command, MOVES_START, MOVES_STOP, find, quoted};
-use crate::door::Door;
-use crate::people::{Person, is_same, secret};
-use crate::rows::Part;
-use crate::trouble::Trouble;
-use crate::works::Works;
+use crate::csrf::{AllowedHosts, TOKEN_HEADER, cookie, refusal};
+use crate::http_error::HttpError;
+use crate::pagination::Pagination;
+use crate::runtime::ConsoleRuntime;
+use crate::sessions::{Session, is_same, secret};
 use crate::{records, rest, users};
 
 /// Large enough to produce a record of several megabytes again.
@@ -37,13 +37,13 @@ const BODY_BYTES_MAX: usize = 48 << 20;
 const DRY_RUN: &str = "dry_run";
 
 /// Broker timeout for reads. It is short so that a dead broker does not stall a page.
-const LOOK_PATIENCE: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Broker timeout for changes, which may have to wait for a leader election.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(15);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Content Security Policy: only same-origin resources, no framing, and no HTML built from strings.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
@@ -63,32 +63,32 @@ pub struct About {
 pub struct Console {
     about: About,
     node: i32,
-    door: Result<Door, String>,
-    names: Names,
-    works: OnceLock<Result<Works, String>>,
+    broker_access: Result<BrokerAccess, String>,
+    names: AllowedHosts,
+    runtime: OnceLock<Result<ConsoleRuntime, String>>,
 }
 
 impl Console {
     /// Creates the console. `bound` has the name and bound address of each listener.
     pub fn new(config: &NodeConfig, bound: &[(String, SocketAddr)], about: About) -> Arc<Self> {
-        let door = Door::find(config, bound);
-        if let Err(reason) = &door {
+        let broker_access = BrokerAccess::find(config, bound);
+        if let Err(reason) = &broker_access {
             tracing::info!("no console: {reason}");
         }
         let hosts = config.advertised_listeners.iter().filter_map(|listener| listener.host.clone());
-        let names = Names(hosts.chain(config.console.hosts.iter().cloned()).collect());
+        let names = AllowedHosts(hosts.chain(config.console.hosts.iter().cloned()).collect());
         let node = config.node_id.get();
-        Arc::new(Self { about, node, door, names, works: OnceLock::new() })
+        Arc::new(Self { about, node, broker_access, names, runtime: OnceLock::new() })
     }
 
-    fn door(&self) -> Result<&Door, Trouble> {
-        self.door.as_ref().map_err(Trouble::unavailable)
+    fn broker_access(&self) -> Result<&BrokerAccess, HttpError> {
+        self.broker_access.as_ref().map_err(HttpError::unavailable)
     }
 
-    fn works(&self) -> Result<&Works, Trouble> {
-        let door = self.door()?;
-        let works = self.works.get_or_init(|| Works::start(door)).as_ref();
-        works.map_err(Trouble::unavailable)
+    fn runtime(&self) -> Result<&ConsoleRuntime, HttpError> {
+        let broker_access = self.broker_access()?;
+        let runtime = self.runtime.get_or_init(|| ConsoleRuntime::start(broker_access)).as_ref();
+        runtime.map_err(HttpError::unavailable)
     }
 
     /// The cookie name includes the node id, because browsers do not separate cookies by port.
@@ -98,30 +98,31 @@ impl Console {
     }
 
     /// The session of a browser request, or `None` if the user must log in first.
-    fn person(&self, headers: &HeaderMap) -> Result<Option<Person>, Trouble> {
-        let works = self.works()?;
-        if let Some(nobody) = &works.nobody {
-            return Ok(Some(nobody.clone()));
+    fn session(&self, headers: &HeaderMap) -> Result<Option<Session>, HttpError> {
+        let runtime = self.runtime()?;
+        if let Some(anonymous) = &runtime.anonymous {
+            return Ok(Some(anonymous.clone()));
         }
-        let now = works.env.clock.monotonic();
-        Ok(cookie(headers, &self.cookie_name()).and_then(|cookie| works.people.find(cookie, now)))
+        let now = runtime.env.clock.monotonic();
+        Ok(cookie(headers, &self.cookie_name())
+            .and_then(|cookie| runtime.sessions.find(cookie, now)))
     }
 
     /// Authenticates a REST proxy request with HTTP Basic and the user's Kafka credentials.
-    async fn program(
+    async fn authenticate(
         &self,
-        works: &Works,
-        door: &Door,
+        runtime: &ConsoleRuntime,
+        broker_access: &BrokerAccess,
         authorization: &str,
-    ) -> Result<Person, rest::Refusal> {
-        if let Some(nobody) = &works.nobody {
-            return Ok(nobody.clone());
+    ) -> Result<Session, rest::RestError> {
+        if let Some(anonymous) = &runtime.anonymous {
+            return Ok(anonymous.clone());
         }
-        let now = works.env.clock.monotonic();
-        if let Some(known) = works.people.find(authorization, now) {
+        let now = runtime.env.clock.monotonic();
+        if let Some(known) = runtime.sessions.find(authorization, now) {
             return Ok(known);
         }
-        let unknown = |reason: &str| rest::Refusal::new(StatusCode::UNAUTHORIZED, 40101, reason);
+        let unknown = |reason: &str| rest::RestError::new(StatusCode::UNAUTHORIZED, 40101, reason);
         let login =
             authorization.strip_prefix("Basic ").and_then(|text| base64::decode(text.trim()));
         let login = login.and_then(|bytes| String::from_utf8(bytes).ok());
@@ -131,22 +132,22 @@ impl Console {
                 "say who you are by basic authentication, as your Kafka clients do",
             ));
         };
-        let (own, env) = (door.clone(), works.env.clone());
+        let (own, env) = (broker_access.clone(), runtime.env.clone());
         let (user, password) = (user.to_owned(), password.to_owned());
         let name = user.clone();
         let work = async move { own.log_in(&env, &name, &password).await };
-        let env = works.run(work).await.map_err(|trouble| unknown(&trouble.error))?;
+        let env = runtime.run(work).await.map_err(|http_error| unknown(&http_error.error))?;
         let env = env.map_err(|reason| unknown(&reason))?;
         let token = secret().map_err(|reason| unknown(&reason))?;
-        let person = Person { user: Some(user), env, token };
-        works.people.know(authorization, person.clone(), now);
-        Ok(person)
+        let session = Session { user: Some(user), env, token };
+        runtime.sessions.insert(authorization, session.clone(), now);
+        Ok(session)
     }
 
     /// Ends the request's session.
-    fn forget(&self, works: &Works, headers: &HeaderMap) {
+    fn forget(&self, runtime: &ConsoleRuntime, headers: &HeaderMap) {
         if let Some(cookie) = cookie(headers, &self.cookie_name()) {
-            works.people.leave(cookie);
+            runtime.sessions.remove(cookie);
         }
     }
 }
@@ -163,7 +164,7 @@ async fn serve(State(console): State<Arc<Console>>, request: Request) -> Respons
     let mut response = match place.map(|rest| rest.strip_prefix('/').ok_or(rest)) {
         // The redirect is relative, so it works behind any proxy prefix.
         None if path == "/" => redirect(),
-        None if rest::is_path(&path) => match program(&console, head, body).await {
+        None if rest::is_path(&path) => match rest_proxy(&console, head, body).await {
             Ok(response) => return response,
             Err(refusal) => return refusal.response(),
         },
@@ -172,7 +173,9 @@ async fn serve(State(console): State<Arc<Console>>, request: Request) -> Respons
         Some(Ok(place)) => match place.strip_prefix("api/") {
             Some(call) => match api(&console, call, head, body).await {
                 Ok(response) => response,
-                Err(trouble) => (trouble.status, axum::Json(trouble.json())).into_response(),
+                Err(http_error) => {
+                    (http_error.status, axum::Json(http_error.json())).into_response()
+                }
             },
             None => file(place),
         },
@@ -187,7 +190,7 @@ fn redirect() -> Response {
 
 fn protect(headers: &mut HeaderMap) {
     for (name, value) in [
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::CONTENT_SECURITY_POLICY, CSP),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
         (header::X_FRAME_OPTIONS, "DENY"),
@@ -210,41 +213,41 @@ fn file(name: &str) -> Response {
 /// The parameters of the call `at`: the query string of a GET, or the JSON body of a POST.
 ///
 /// A dry-run flag becomes the parameter `dry_run` if the call has one, and is an error otherwise.
-async fn given(at: &str, head: &Parts, body: Body) -> Result<Map<String, Value>, Trouble> {
+async fn read_params(at: &str, head: &Parts, body: Body) -> Result<Map<String, Value>, HttpError> {
     if head.method == Method::GET {
-        let mut given = Map::new();
+        let mut params = Map::new();
         for (name, value) in pairs(head.uri.query().unwrap_or_default()) {
-            match given.get_mut(&name) {
+            match params.get_mut(&name) {
                 None => {
-                    given.insert(name, value.into());
+                    params.insert(name, value.into());
                 }
                 Some(Value::Array(all)) => all.push(value.into()),
                 Some(one) => *one = json!([one.take(), value]),
             }
         }
-        return Ok(given);
+        return Ok(params);
     }
     let bytes = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
         let error = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
-        Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, error)
+        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error)
     })?;
-    let mut given = match serde_json::from_slice(&bytes) {
-        Ok(Value::Object(given)) => given,
-        Ok(_) => return Err(Trouble::misuse("the body is a JSON object")),
+    let mut params = match serde_json::from_slice(&bytes) {
+        Ok(Value::Object(params)) => params,
+        Ok(_) => return Err(HttpError::bad_request("the body is a JSON object")),
         Err(_) if bytes.is_empty() => Map::new(),
-        Err(error) => return Err(Trouble::misuse(format!("the body is not JSON: {error}"))),
+        Err(error) => return Err(HttpError::bad_request(format!("the body is not JSON: {error}"))),
     };
     let has_dry_run = find(at, true).is_some_and(|call| call.takes(DRY_RUN));
     // Like every switch of a call, `dry_run` may also be the string "true" or "false".
-    let is_switch = given.get(DRY_RUN).is_some_and(|value| value == "true" || value == "false");
+    let is_switch = params.get(DRY_RUN).is_some_and(|value| value == "true" || value == "false");
     let body: &[u8] = if has_dry_run && is_switch { &[] } else { &bytes };
-    if is_dry_run(head.uri.query().unwrap_or_default(), body).map_err(Trouble::misuse)? {
+    if is_dry_run(head.uri.query().unwrap_or_default(), body).map_err(HttpError::bad_request)? {
         if !has_dry_run {
-            return Err(Trouble::misuse(DRY_RUN_UNSUPPORTED));
+            return Err(HttpError::bad_request(DRY_RUN_UNSUPPORTED));
         }
-        given.insert(DRY_RUN.to_owned(), true.into());
+        params.insert(DRY_RUN.to_owned(), true.into());
     }
-    Ok(given)
+    Ok(params)
 }
 
 async fn api(
@@ -252,71 +255,73 @@ async fn api(
     at: &str,
     head: Parts,
     body: Body,
-) -> Result<Response, Trouble> {
-    let door = console.door()?;
+) -> Result<Response, HttpError> {
+    let broker_access = console.broker_access()?;
     let is_change = match head.method {
         Method::GET => false,
         Method::POST => true,
-        _ => return Err(Trouble::new(StatusCode::METHOD_NOT_ALLOWED, "ask by GET or POST")),
+        _ => return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "ask by GET or POST")),
     };
-    if let Some(reason) = refusal(&head.headers, &console.names, door.has_login()) {
-        return Err(Trouble::new(StatusCode::FORBIDDEN, reason));
+    if let Some(reason) = refusal(&head.headers, &console.names, broker_access.has_login()) {
+        return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
     }
-    let works = console.works()?;
-    let person = console.person(&head.headers)?;
+    let runtime = console.runtime()?;
+    let session = console.session(&head.headers)?;
     match (at, is_change) {
-        ("session", false) => return Ok(session(console, door, person.as_ref())),
+        ("session", false) => return Ok(session_info(console, broker_access, session.as_ref())),
         ("login", true) => {
             let origin = head.headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
             let is_safe = origin.is_some_and(|origin| origin.starts_with("https://"));
-            return log_in(console, given(at, &head, body).await?, is_safe).await;
+            return log_in(console, read_params(at, &head, body).await?, is_safe).await;
         }
         _ => {}
     }
-    let person = person.ok_or_else(|| Trouble::new(StatusCode::UNAUTHORIZED, "log in first"))?;
-    let token = head.headers.get(TOKEN).and_then(|token| token.to_str().ok());
-    if !token.is_some_and(|token| is_same(token, &person.token)) {
-        let error = format!("say {TOKEN}: api/session tells it");
-        return Err(Trouble::new(StatusCode::FORBIDDEN, error));
+    let session =
+        session.ok_or_else(|| HttpError::new(StatusCode::UNAUTHORIZED, "log in first"))?;
+    let token = head.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
+    if !token.is_some_and(|token| is_same(token, &session.token)) {
+        let error = format!("say {TOKEN_HEADER}: api/session tells it");
+        return Err(HttpError::new(StatusCode::FORBIDDEN, error));
     }
-    let given = given(at, &head, body).await?;
-    let caller = Caller { console, works, door, person };
+    let params = read_params(at, &head, body).await?;
+    let caller = Caller { console, runtime, broker_access, session };
     let answered = match (at, is_change) {
         ("logout", true) => {
-            console.forget(works, &head.headers);
+            console.forget(runtime, &head.headers);
             return Ok(StatusCode::NO_CONTENT.into_response());
         }
         ("records", false) => {
             let last = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
-            let asked = records::Asked::of(&given, last, door.told.as_deref())?;
-            return Ok(asked.answer(works, caller.client()));
+            let request =
+                records::RecordsRequest::of(&params, last, broker_access.advertised.as_deref())?;
+            return Ok(request.answer(runtime, caller.client()));
         }
-        ("record", true) => caller.write(given).await,
-        ("moves/run", false) => Ok(json!({ "answer": works.jobs.told() })),
-        _ => match users::Asked::find(at, is_change) {
-            Some(asked) => caller.ask(asked, given).await,
+        ("record", true) => caller.write(params).await,
+        ("moves/run", false) => Ok(json!({ "answer": runtime.rebalances.status() })),
+        _ => match users::UserOperation::find(at, is_change) {
+            Some(request) => caller.ask(request, params).await,
             None => match find(at, is_change) {
-                Some(call) if at == MOVES_START => caller.begin(call, &given),
+                Some(call) if at == MOVES_START => caller.begin(call, &params),
                 Some(call) => {
                     if at == MOVES_STOP {
-                        works.jobs.stop(&works.env).await;
+                        runtime.rebalances.stop(&runtime.env).await;
                     }
-                    caller.call(call, given).await
+                    caller.call(call, params).await
                 }
                 None => {
                     let error = format!("there is nothing for {} at {at}", head.method);
-                    Err(Trouble::new(StatusCode::NOT_FOUND, error))
+                    Err(HttpError::new(StatusCode::NOT_FOUND, error))
                 }
             },
         },
     };
     match answered {
         Ok(answer) => Ok(axum::Json(answer).into_response()),
-        Err(trouble) if caller.is_known().await => Err(trouble),
+        Err(http_error) if caller.is_still_authenticated().await => Err(http_error),
         Err(_) => {
             // The password was changed, or the user deleted.
-            console.forget(works, &head.headers);
-            Err(Trouble::new(
+            console.forget(runtime, &head.headers);
+            Err(HttpError::new(
                 StatusCode::UNAUTHORIZED,
                 "the brokers do not take this login any more",
             ))
@@ -325,11 +330,11 @@ async fn api(
 }
 
 /// Handles a request to the Confluent-compatible REST proxy.
-async fn program(
+async fn rest_proxy(
     console: &Arc<Console>,
     head: Parts,
     body: Body,
-) -> Result<Response, rest::Refusal> {
+) -> Result<Response, rest::RestError> {
     let text = |name: header::HeaderName| {
         let value = head.headers.get(name).and_then(|value| value.to_str().ok());
         value.unwrap_or_default().to_owned()
@@ -337,34 +342,36 @@ async fn program(
     if head.uri.path() == "/openapi.json" {
         return Ok(axum::Json(rest::openapi(console.about.version)).into_response());
     }
-    let trouble = |trouble: Trouble| {
-        rest::Refusal::new(trouble.status, trouble.status.as_u16().into(), trouble.error)
+    let http_error = |http_error: HttpError| {
+        rest::RestError::new(http_error.status, http_error.status.as_u16().into(), http_error.error)
     };
     let (call, parts) = rest::find(head.method.as_str(), head.uri.path())?;
-    let (works, door) = (console.works().map_err(trouble)?, console.door().map_err(trouble)?);
-    if let Some(reason) = refusal(&head.headers, &console.names, door.has_login()) {
-        return Err(rest::Refusal::new(StatusCode::FORBIDDEN, 40301, reason));
+    let (runtime, broker_access) =
+        (console.runtime().map_err(http_error)?, console.broker_access().map_err(http_error)?);
+    if let Some(reason) = refusal(&head.headers, &console.names, broker_access.has_login()) {
+        return Err(rest::RestError::new(StatusCode::FORBIDDEN, 40301, reason));
     }
     let content_type = text(header::CONTENT_TYPE);
     // Browsers send text and form bodies cross-site without a CORS preflight.
     if head.method != Method::GET && !content_type.is_empty() && !content_type.contains("json") {
         let message = format!("{content_type} is no JSON");
-        return Err(rest::Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, 415, message));
+        return Err(rest::RestError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, 415, message));
     }
-    let person = console.program(works, door, &text(header::AUTHORIZATION)).await?;
+    let session =
+        console.authenticate(runtime, broker_access, &text(header::AUTHORIZATION)).await?;
     let body = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
         let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
-        rest::Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, 413, message)
+        rest::RestError::new(StatusCode::PAYLOAD_TOO_LARGE, 413, message)
     })?;
     let query = head.uri.query().unwrap_or_default();
     let validate_only = rest::is_validate_only(call, head.method.as_str(), query, &body)?;
     let last_event = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let client = client(door, &person, "keld-rest");
+    let client = client(broker_access, &session, "keld-rest");
     let lent = console.about.lent.registry;
-    let asked = rest::Asked {
-        schemas: works.schemas.of(&person.token, &client, lent),
+    let request = rest::RestRequest {
+        schemas: runtime.schemas.of(&session.token, &client, lent),
         client,
-        user: person.user,
+        user: session.user,
         cluster: console.about.cluster_id.clone(),
         base: format!("http://{}", text(header::HOST)),
         parts,
@@ -374,41 +381,46 @@ async fn program(
         content_type,
         accept: text(header::ACCEPT),
         last_event: last_event.map(str::to_owned),
-        consumers: Arc::clone(&works.consumers),
+        consumers: Arc::clone(&runtime.consumers),
     };
-    works.run(rest::answer(call, asked)).await.map_err(trouble)?
+    runtime.run(rest::answer(call, request)).await.map_err(http_error)?
 }
 
 /// The response of `api/session`, which a page requests first.
-fn session(console: &Console, door: &Door, person: Option<&Person>) -> Response {
-    let told = door.told.clone().unwrap_or_else(|| "localhost:9092".to_owned());
+fn session_info(
+    console: &Console,
+    broker_access: &BrokerAccess,
+    session: Option<&Session>,
+) -> Response {
+    let bootstrap = broker_access.advertised.clone().unwrap_or_else(|| "localhost:9092".to_owned());
     axum::Json(json!({
         "cluster_id": console.about.cluster_id,
         "node": console.node,
         "version": console.about.version,
-        "bootstrap": told,
-        "has_login": door.has_login(),
-        "user": person.and_then(|person| person.user.clone()),
-        "token": person.map(|person| person.token.clone()),
+        "bootstrap": bootstrap,
+        "has_login": broker_access.has_login(),
+        "user": session.and_then(|session| session.user.clone()),
+        "token": session.map(|session| session.token.clone()),
     }))
     .into_response()
 }
 
 async fn log_in(
     console: &Arc<Console>,
-    given: Map<String, Value>,
+    params: Map<String, Value>,
     is_safe: bool,
-) -> Result<Response, Trouble> {
-    let (works, door) = (console.works()?, console.door()?.clone());
-    let text = |name: &str| given.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let (user, password, env) = (text("user"), text("password"), works.env.clone());
+) -> Result<Response, HttpError> {
+    let (runtime, broker_access) = (console.runtime()?, console.broker_access()?.clone());
+    let text = |name: &str| params.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let (user, password, env) = (text("user"), text("password"), runtime.env.clone());
     let name = user.clone();
-    let known = works.run(async move { door.log_in(&env, &name, &password).await }).await?;
-    let env = known.map_err(|reason| Trouble::new(StatusCode::UNAUTHORIZED, reason))?;
-    let token = secret().map_err(Trouble::unavailable)?;
-    let person = Person { user: Some(user), env, token };
-    let entered = works.people.enter(person, works.env.clock.monotonic());
-    let cookie = entered.map_err(Trouble::unavailable)?;
+    let known =
+        runtime.run(async move { broker_access.log_in(&env, &name, &password).await }).await?;
+    let env = known.map_err(|reason| HttpError::new(StatusCode::UNAUTHORIZED, reason))?;
+    let token = secret().map_err(HttpError::unavailable)?;
+    let session = Session { user: Some(user), env, token };
+    let entered = runtime.sessions.create(session, runtime.env.clock.monotonic());
+    let cookie = entered.map_err(HttpError::unavailable)?;
     // Without `Path` the cookie applies only to `api/`, behind any proxy prefix.
     let secure = if is_safe { "; Secure" } else { "" };
     let name = console.cookie_name();
@@ -419,31 +431,32 @@ async fn log_in(
 /// The context of an authenticated console API request.
 struct Caller<'a> {
     console: &'a Console,
-    works: &'a Works,
-    door: &'a Door,
-    person: Person,
+    runtime: &'a ConsoleRuntime,
+    broker_access: &'a BrokerAccess,
+    session: Session,
 }
 
 /// A Kafka client that connects as the session's user.
-fn client(door: &Door, person: &Person, name: &str) -> Client {
-    let mut config = ClientConfig::new(vec![door.address.clone()]);
+fn client(broker_access: &BrokerAccess, session: &Session, name: &str) -> Client {
+    let mut config = ClientConfig::new(vec![broker_access.address.clone()]);
     name.clone_into(&mut config.client_id);
-    config.api_timeout = CHANGE_PATIENCE;
-    Client::lazy(person.env.clone(), config)
+    config.api_timeout = CHANGE_TIMEOUT;
+    Client::lazy(session.env.clone(), config)
 }
 
 impl Caller<'_> {
     fn client(&self) -> Client {
-        client(self.door, &self.person, "keld-console")
+        client(self.broker_access, &self.session, "keld-console")
     }
 
     /// Whether the brokers still accept the session's credentials.
-    async fn is_known(&self) -> bool {
-        if self.person.user.is_none() {
+    async fn is_still_authenticated(&self) -> bool {
+        if self.session.user.is_none() {
             return true;
         }
-        let (network, at) = (Arc::clone(&self.person.env.network), self.door.address.clone());
-        let entered = self.works.run(async move { network.connect(at).await.map(drop) }).await;
+        let (network, at) =
+            (Arc::clone(&self.session.env.network), self.broker_access.address.clone());
+        let entered = self.runtime.run(async move { network.connect(at).await.map(drop) }).await;
         // An unreachable broker does not count as a rejection.
         !matches!(entered, Ok(Err(error)) if error.kind() == std::io::ErrorKind::PermissionDenied)
     }
@@ -452,15 +465,17 @@ impl Caller<'_> {
     fn line(
         &self,
         call: &Call,
-        given: &Map<String, Value>,
-    ) -> Result<(Command, Vec<String>), Trouble> {
-        let command = call.command(given, self.door.told.as_deref()).map_err(Trouble::misuse)?;
+        params: &Map<String, Value>,
+    ) -> Result<(Command, Vec<String>), HttpError> {
+        let command = call
+            .command(params, self.broker_access.advertised.as_deref())
+            .map_err(HttpError::bad_request)?;
         let mut common = vec!["--output=json".to_owned()];
         if call.is_of_cluster {
-            let patience = if call.is_change { CHANGE_PATIENCE } else { LOOK_PATIENCE };
+            let timeout = if call.is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
             common.extend([
-                format!("--bootstrap-server={}", self.door.address),
-                format!("-Xdefault.api.timeout.ms={}", patience.as_millis()),
+                format!("--bootstrap-server={}", self.broker_access.address),
+                format!("-Xdefault.api.timeout.ms={}", timeout.as_millis()),
                 "-Xclient.id=keld-console".to_owned(),
                 // Ignore the CLI profiles on this machine.
                 "--profile=".to_owned(),
@@ -471,27 +486,27 @@ impl Caller<'_> {
     }
 
     /// Starts a command in the background. It outlives the request.
-    fn begin(&self, call: &Call, given: &Map<String, Value>) -> Result<Value, Trouble> {
-        let (command, line) = self.line(call, given)?;
+    fn begin(&self, call: &Call, params: &Map<String, Value>) -> Result<Value, HttpError> {
+        let (command, line) = self.line(call, params)?;
         let (stopper, stop) = Stop::by_wish();
-        let Works { env: own, jobs, .. } = self.works;
-        let begun = jobs.begin(own.clock.wall_ms(), self.person.user.clone(), stopper);
+        let ConsoleRuntime { env: own, rebalances, .. } = self.runtime;
+        let begun = rebalances.begin(own.clock.wall_ms(), self.session.user.clone(), stopper);
         let begun = begun.ok_or_else(|| {
-            Trouble::new(StatusCode::CONFLICT, "one runs already: stop it first, or let it end")
+            HttpError::new(StatusCode::CONFLICT, "one runs already: stop it first, or let it end")
         })?;
-        let (env, lent) = (self.person.env.clone(), self.console.about.lent);
+        let (env, lent) = (self.session.env.clone(), self.console.about.lent);
         let work = async move { begun.end(answer(&env, &line, Vec::new(), lent, stop).await) };
         own.spawn.spawn_on(0, "moves", Box::pin(work));
         Ok(json!({ "command": command.shown, "answer": { "done": "it has begun" } }))
     }
 
     /// Runs a command and returns its output.
-    async fn call(&self, call: &Call, mut given: Map<String, Value>) -> Result<Value, Trouble> {
-        let part = Part::of(&mut given).map_err(Trouble::misuse)?;
-        let input = call.input.and_then(|name| given.get(name)).and_then(Value::as_str);
+    async fn call(&self, call: &Call, mut params: Map<String, Value>) -> Result<Value, HttpError> {
+        let part = Pagination::of(&mut params).map_err(HttpError::bad_request)?;
+        let input = call.input.and_then(|name| params.get(name)).and_then(Value::as_str);
         let input = input.unwrap_or_default().as_bytes().to_vec();
-        let (command, line) = self.line(call, &given)?;
-        let (env, lent) = (self.person.env.clone(), self.console.about.lent);
+        let (command, line) = self.line(call, &params)?;
+        let (env, lent) = (self.session.env.clone(), self.console.about.lent);
         let work = async move {
             let (_stopper, stop) = Stop::by_wish();
             let Answered { value, said, refused } = answer(&env, &line, input, lent, stop).await;
@@ -499,7 +514,7 @@ impl Caller<'_> {
             let (value, total) = part.take(value);
             (value, total, said, refused)
         };
-        let (value, total, said, refused) = self.works.run(work).await?;
+        let (value, total, said, refused) = self.runtime.run(work).await?;
         match refused {
             Some(refused) => Err(refused.into()),
             None => Ok(json!({
@@ -508,27 +523,37 @@ impl Caller<'_> {
         }
     }
 
-    async fn ask(&self, asked: users::Asked, given: Map<String, Value>) -> Result<Value, Trouble> {
-        let told = self.door.told.as_deref().unwrap_or("localhost:9092");
-        let command = asked.command(&given, told);
+    async fn ask(
+        &self,
+        request: users::UserOperation,
+        params: Map<String, Value>,
+    ) -> Result<Value, HttpError> {
+        let bootstrap = self.broker_access.advertised.as_deref().unwrap_or("localhost:9092");
+        let command = request.command(&params, bootstrap);
         let admin = Admin::new(self.client());
-        let answer = self.works.run(async move { asked.answer(&admin, &given).await }).await??;
+        let answer =
+            self.runtime.run(async move { request.answer(&admin, &params).await }).await??;
         Ok(json!({ "command": command, "answer": answer }))
     }
 
     /// Produces one record.
-    async fn write(&self, given: Map<String, Value>) -> Result<Value, Trouble> {
-        let topic = given.get("topic").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let line = given.get("record").unwrap_or(&Value::Null).to_string();
-        let told = self.door.told.as_deref().map(|told| format!(" -b {}", quoted(told)));
-        let told = told.unwrap_or_default();
-        let command = format!("keld produce {} -J{told} <<< {}", quoted(&topic), quoted(&line));
-        let is_asked = |name: &str| given.get(name) == Some(&json!(true));
+    async fn write(&self, params: Map<String, Value>) -> Result<Value, HttpError> {
+        let topic = params.get("topic").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let line = params.get("record").unwrap_or(&Value::Null).to_string();
+        let bootstrap = self
+            .broker_access
+            .advertised
+            .as_deref()
+            .map(|bootstrap| format!(" -b {}", quoted(bootstrap)));
+        let bootstrap = bootstrap.unwrap_or_default();
+        let command =
+            format!("keld produce {} -J{bootstrap} <<< {}", quoted(&topic), quoted(&line));
+        let is_asked = |name: &str| params.get(name) == Some(&json!(true));
         let by_schema = [("key", is_asked("key_by_schema")), ("value", is_asked("by_schema"))];
         let by_schema: Vec<&str> =
             by_schema.into_iter().filter_map(|(part, is)| is.then_some(part)).collect();
         let client = self.client();
         let work = async move { write_record(&client, &topic, line.as_bytes(), &by_schema).await };
-        Ok(json!({ "command": command, "answer": self.works.run(work).await?? }))
+        Ok(json!({ "command": command, "answer": self.runtime.run(work).await?? }))
     }
 }

@@ -8,19 +8,19 @@
 //! All work runs on a dedicated thread that starts with the first request, so the console takes no
 //! time from the threads that serve producers and consumers.
 
-mod access;
-mod aside;
 mod assets;
+mod broker_access;
 mod calls;
-mod door;
+mod csrf;
 mod http;
-mod jobs;
-mod people;
+mod http_error;
+mod pagination;
+mod rebalance;
 mod records;
 mod rest;
-mod rows;
-mod trouble;
+mod runtime;
+mod search_pool;
+mod sessions;
 mod users;
-mod works;
 
 pub use http::{About, Console, routes};

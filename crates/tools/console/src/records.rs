@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `begin` | the equivalent command, and the partitions that are unavailable |
 //! | `records` | records and progress; the event id is the position to resume from |
-//! | `trouble` | an error; a live tail keeps retrying |
+//! | `http_error` | an error; a live tail keeps retrying |
 //! | `end` | the page is complete |
 
 use std::convert::Infallible;
@@ -20,10 +20,10 @@ use keld_client::Client;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::aside::Aside;
 use crate::calls::{quoted, takes_all};
-use crate::trouble::Trouble;
-use crate::works::Works;
+use crate::http_error::HttpError;
+use crate::runtime::ConsoleRuntime;
+use crate::search_pool::SearchPool;
 
 /// Default and maximum number of records per page.
 const COUNT: usize = 50;
@@ -37,25 +37,25 @@ const BYTES_MAX: usize = 64 << 20;
 const SHORT_BYTES_MAX: u64 = 64 << 20;
 
 /// Events buffered for a slow client.
-const WAITING_MAX: usize = 4;
+const BUFFERED_EVENTS_MAX: usize = 4;
 
 /// Backoff before a live tail is retried.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A parsed `api/records` request.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct RecordsRequest {
     wanted: Wanted,
     is_live: bool,
     shown: String,
 }
 
-impl Asked {
+impl RecordsRequest {
     pub(crate) fn of(
-        given: &Map<String, Value>,
+        params: &Map<String, Value>,
         last_event: Option<&str>,
-        told: Option<&str>,
-    ) -> Result<Self, Trouble> {
+        bootstrap: Option<&str>,
+    ) -> Result<Self, HttpError> {
         const NAMES: [&str; 11] = [
             "topic",
             "partition",
@@ -69,9 +69,9 @@ impl Asked {
             "bytes",
             "live",
         ];
-        takes_all("records", &NAMES, given).map_err(Trouble::misuse)?;
+        takes_all("records", &NAMES, params).map_err(HttpError::bad_request)?;
         let texts = |name: &str| -> Vec<String> {
-            let all = match given.get(name) {
+            let all = match params.get(name) {
                 Some(Value::Array(all)) => all.clone(),
                 other => other.cloned().into_iter().collect(),
             };
@@ -86,12 +86,13 @@ impl Asked {
         let number = |name: &str| {
             let read = |text: String| text.parse::<usize>();
             let number = text(name).map(read).transpose();
-            number.map_err(|_| Trouble::misuse(format!("`{name}` is a number")))
+            number.map_err(|_| HttpError::bad_request(format!("`{name}` is a number")))
         };
         let partition = number("partition")?.map(i32::try_from).transpose();
         let wanted = Wanted {
-            topic: text("topic").ok_or_else(|| Trouble::misuse("`topic` is missing"))?,
-            partition: partition.map_err(|_| Trouble::misuse("there is no such partition"))?,
+            topic: text("topic").ok_or_else(|| HttpError::bad_request("`topic` is missing"))?,
+            partition: partition
+                .map_err(|_| HttpError::bad_request("there is no such partition"))?,
             from: text("from").unwrap_or_else(|| "newest".to_owned()),
             after: text("after").or_else(|| last_event.map(str::to_owned)),
             patterns: texts("find"),
@@ -102,23 +103,23 @@ impl Asked {
             bytes_max: number("bytes")?.unwrap_or(BYTES).min(BYTES_MAX),
         };
         let is_live = is("live");
-        let shown = shown(&wanted, is_live, told);
+        let shown = shown(&wanted, is_live, bootstrap);
         Ok(Self { wanted, is_live, shown })
     }
 
     /// Starts the search or tail and returns the streaming response.
-    pub(crate) fn answer(self, works: &Works, client: Client) -> Response {
-        let (events, mut received) = mpsc::channel::<Bytes>(WAITING_MAX);
-        let turns = if self.is_live { &works.tails } else { &works.searches };
-        let turns = std::sync::Arc::clone(turns);
+    pub(crate) fn answer(self, runtime: &ConsoleRuntime, client: Client) -> Response {
+        let (events, mut received) = mpsc::channel::<Bytes>(BUFFERED_EVENTS_MAX);
+        let permits = if self.is_live { &runtime.tails } else { &runtime.searches };
+        let permits = std::sync::Arc::clone(permits);
         let task = async move {
             let gone = events.clone();
             let work = async {
                 // The semaphores are never closed.
-                let _turn = turns.acquire_owned().await.ok();
+                let _permit = permits.acquire_owned().await.ok();
                 match self.is_live {
                     true => self.work(&client, &events).await,
-                    false => self.work_aside(&client, events).await,
+                    false => self.work_in_pool(&client, events).await,
                 }
             };
             // Closing the page cancels its search.
@@ -127,7 +128,7 @@ impl Asked {
                 () = gone.closed() => {}
             }
         };
-        works.env.spawn.spawn_on(0, "records", Box::pin(task));
+        runtime.env.spawn.spawn_on(0, "records", Box::pin(task));
         let body = stream::poll_fn(move |context| received.poll_recv(context));
         let body = Body::from_stream(futures_util::StreamExt::map(body, Ok::<_, Infallible>));
         // Tell proxies not to buffer the stream.
@@ -136,13 +137,13 @@ impl Asked {
         (headers, body).into_response()
     }
 
-    async fn work_aside(self, client: &Client, events: mpsc::Sender<Bytes>) {
-        let (_threads, env) = match Aside::start(client.env()) {
+    async fn work_in_pool(self, client: &Client, events: mpsc::Sender<Bytes>) {
+        let (_threads, env) = match SearchPool::start(client.env()) {
             Ok(started) => started,
             Err(error) => {
                 let error = format!("cannot start a thread: {error}");
-                let trouble = Trouble::new(StatusCode::SERVICE_UNAVAILABLE, error);
-                events.send(event("trouble", None, &trouble.json())).await.ok();
+                let http_error = HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error);
+                events.send(event("trouble", None, &http_error.json())).await.ok();
                 return;
             }
         };
@@ -164,7 +165,7 @@ impl Asked {
         };
         let last = match ended {
             Ok(()) => event("end", None, &json!({})),
-            Err(refused) => event("trouble", None, &Trouble::from(refused).json()),
+            Err(refused) => event("trouble", None, &HttpError::from(refused).json()),
         };
         // Sending fails only if the client has disconnected.
         events.send(last).await.ok();
@@ -176,11 +177,11 @@ impl Asked {
         let mut records = Records::open(client, &self.wanted).await?;
         let missing: Vec<String> = records.missing().collect();
         let begin = json!({ "command": self.shown, "missing": missing });
-        let mut is_read = events.send(event("begin", None, &begin)).await.is_ok();
-        while is_read && let Some(piece) = records.next().await? {
-            is_read = events.send(told(&piece)).await.is_ok();
+        let mut is_connected = events.send(event("begin", None, &begin)).await.is_ok();
+        while is_connected && let Some(piece) = records.next().await? {
+            is_connected = events.send(records_event(&piece)).await.is_ok();
             if is_search && piece.bytes > SHORT_BYTES_MAX {
-                Aside::give_way(client.env()).await;
+                SearchPool::lower_priority(client.env()).await;
             }
         }
         Ok(())
@@ -193,17 +194,17 @@ impl Asked {
         events: &mpsc::Sender<Bytes>,
     ) -> Result<(), Refused> {
         let begin = json!({ "command": self.shown, "missing": [] });
-        let mut is_read = events.send(event("begin", None, &begin)).await.is_ok();
+        let mut is_connected = events.send(event("begin", None, &begin)).await.is_ok();
         let clock = &client.env().clock;
-        while is_read {
+        while is_connected {
             let error = match self.tail(client, events).await {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_misuse => return Err(error),
                 Err(error) => error,
             };
-            is_read =
-                events.send(event("trouble", None, &Trouble::from(error).json())).await.is_ok();
-            clock.sleep_until(clock.monotonic() + PAUSE).await;
+            is_connected =
+                events.send(event("trouble", None, &HttpError::from(error).json())).await.is_ok();
+            clock.sleep_until(clock.monotonic() + RETRY_BACKOFF).await;
         }
         Ok(())
     }
@@ -213,7 +214,7 @@ impl Asked {
         loop {
             let piece = tail.next().await?;
             self.wanted.after.clone_from(&piece.next);
-            if events.send(told(&piece)).await.is_err() {
+            if events.send(records_event(&piece)).await.is_err() {
                 return Ok(());
             }
         }
@@ -224,7 +225,7 @@ fn is_search(wanted: &Wanted) -> bool {
     !wanted.patterns.is_empty() || !wanted.conditions.is_empty()
 }
 
-fn told(piece: &Piece) -> Bytes {
+fn records_event(piece: &Piece) -> Bytes {
     let data = json!({
         "records": piece.records, "looked": piece.looked, "bytes": piece.bytes, "left": piece.left,
         "all": piece.all, "skipped": piece.skipped, "next": piece.next,
@@ -239,7 +240,7 @@ fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
 }
 
 /// The command that prints the same records.
-fn shown(wanted: &Wanted, is_live: bool, told: Option<&str>) -> String {
+fn shown(wanted: &Wanted, is_live: bool, bootstrap: Option<&str>) -> String {
     let mut words = vec!["keld consume".to_owned(), quoted(&wanted.topic)];
     words.extend(wanted.partition.map(|partition| format!("-p {partition}")));
     let is_search = is_search(wanted);
@@ -253,7 +254,7 @@ fn shown(wanted: &Wanted, is_live: bool, told: Option<&str>) -> String {
     words.extend(wanted.conditions.iter().map(|it| format!("--where={}", quoted(it))));
     words.extend((is_search && wanted.ignore_case).then(|| "-i".to_owned()));
     words.extend((!wanted.is_raw).then(|| "--value-format auto".to_owned()));
-    words.extend(told.map(|told| format!("-b {}", quoted(told))));
+    words.extend(bootstrap.map(|bootstrap| format!("-b {}", quoted(bootstrap))));
     words.join(" ")
 }
 
@@ -261,14 +262,14 @@ fn shown(wanted: &Wanted, is_live: bool, told: Option<&str>) -> String {
 mod tests {
     use super::*;
 
-    fn asked(given: Value) -> Result<Asked, String> {
-        let Value::Object(given) = given else { panic!("an object") };
-        Asked::of(&given, None, None).map_err(|trouble| trouble.error)
+    fn request(params: Value) -> Result<RecordsRequest, String> {
+        let Value::Object(params) = params else { panic!("an object") };
+        RecordsRequest::of(&params, None, None).map_err(|http_error| http_error.error)
     }
 
     #[test]
     fn the_command_shows_the_same_records() {
-        for (given, shown) in [
+        for (params, shown) in [
             (json!({ "topic": "t" }), "keld consume t --last 50 --value-format auto"),
             (
                 json!({ "topic": "t", "from": "-10", "partition": "3", "raw": "true" }),
@@ -283,10 +284,10 @@ mod tests {
                 "keld consume t -F -o end --grep=x",
             ),
         ] {
-            assert_eq!(asked(given).expect("valid").shown, shown);
+            assert_eq!(request(params).expect("valid").shown, shown);
         }
-        assert_eq!(asked(json!({})).expect_err("refused"), "`topic` is missing");
-        let unknown = asked(json!({ "topic": "t", "grep": "x" })).expect_err("refused");
+        assert_eq!(request(json!({})).expect_err("refused"), "`topic` is missing");
+        let unknown = request(json!({ "topic": "t", "grep": "x" })).expect_err("refused");
         assert!(unknown.starts_with("records takes no `grep`"), "{unknown}");
     }
 

@@ -5,11 +5,11 @@
 //! permissions. If the console is anonymous, so is the proxy. [`ROUTES`] drives both routing and
 //! `/openapi.json`.
 
-mod asked;
+mod acls;
 mod configs;
 mod consumers;
 mod dry_run;
-mod rights;
+mod request;
 mod schemas;
 mod stream;
 mod v2;
@@ -23,10 +23,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-pub(crate) use self::asked::{Asked, Refusal};
 pub(crate) use self::consumers::Consumers;
 pub(crate) use self::dry_run::is_validate_only;
-pub(crate) use self::schemas::Catalogues;
+pub(crate) use self::request::{RestError, RestRequest};
+pub(crate) use self::schemas::SchemaCaches;
 
 /// A REST operation. The variant's name is its OpenAPI `operationId`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -350,20 +350,20 @@ pub(crate) fn is_path(path: &str) -> bool {
 }
 
 /// Matches a route. Returns its operation and the path parameters in order.
-pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refusal> {
-    let asked: Vec<&str> = path.trim_matches('/').split('/').collect();
+pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), RestError> {
+    let request: Vec<&str> = path.trim_matches('/').split('/').collect();
     let parts = |pattern: &str| -> Option<Vec<String>> {
         let wanted: Vec<&str> = pattern.trim_matches('/').split('/').collect();
-        if wanted.len() != asked.len() {
+        if wanted.len() != request.len() {
             return None;
         }
         let mut named = Vec::new();
-        for (wanted, asked) in wanted.iter().zip(&asked) {
+        for (wanted, request) in wanted.iter().zip(&request) {
             match wanted.starts_with('{') {
                 // A path parameter cannot be empty.
-                true if asked.is_empty() => return None,
-                true => named.push(keld_http::unescaped(asked, false)),
-                false if wanted != asked => return None,
+                true if request.is_empty() => return None,
+                true => named.push(keld_http::unescaped(request, false)),
+                false if wanted != request => return None,
                 false => {}
             }
         }
@@ -378,8 +378,8 @@ pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refu
         is_known = true;
     }
     Err(match is_known {
-        true => Refusal::new(StatusCode::METHOD_NOT_ALLOWED, 405, "HTTP 405 Method Not Allowed"),
-        false => Refusal::new(
+        true => RestError::new(StatusCode::METHOD_NOT_ALLOWED, 405, "HTTP 405 Method Not Allowed"),
+        false => RestError::new(
             StatusCode::NOT_FOUND,
             404,
             format!("there is no {path}: /openapi.json tells what there is"),
@@ -396,7 +396,7 @@ pub(crate) fn openapi(version: &str) -> Value {
             let kind = if name == "partition" { "integer" } else { "string" };
             json!({ "name": name, "in": "path", "required": true, "schema": { "type": kind } })
         });
-        let query = asked::query_of(call).iter().chain(dry_run::query_parameter(call));
+        let query = request::query_of(call).iter().chain(dry_run::query_parameter(call));
         let parameters = parameters.chain(query.map(|(name, what)| {
             json!({ "name": name, "in": "query", "description": what, "schema": { "type": "string" } })
         }));
@@ -441,10 +441,10 @@ pub(crate) fn openapi(version: &str) -> Value {
 }
 
 /// Executes an operation.
-pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal> {
+pub(crate) async fn answer(call: Call, request: RestRequest) -> Result<Response, RestError> {
     let value = match call {
-        Call::Stream => return stream::answer(asked).await,
-        Call::Write => return v3::write(asked).await,
+        Call::Stream => return stream::answer(request).await,
+        Call::Write => return v3::write(request).await,
         Call::Brokers
         | Call::Topics
         | Call::Topic
@@ -453,7 +453,7 @@ pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal
         | Call::Offsets
         | Call::Records
         | Call::Produce
-        | Call::ProduceToPartition => v2::answer(call, &asked).await?,
+        | Call::ProduceToPartition => v2::answer(call, &request).await?,
         Call::NewConsumer
         | Call::EndConsumer
         | Call::Subscribe
@@ -466,8 +466,8 @@ pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal
         | Call::Assignment
         | Call::Seek
         | Call::SeekBeginning
-        | Call::SeekEnd => consumers::answer(call, &asked).await?,
-        Call::Acls | Call::CreateAcl | Call::DeleteAcls => rights::answer(call, &asked).await?,
+        | Call::SeekEnd => consumers::answer(call, &request).await?,
+        Call::Acls | Call::CreateAcl | Call::DeleteAcls => acls::answer(call, &request).await?,
         Call::TopicConfigs
         | Call::TopicConfig
         | Call::SetTopicConfig
@@ -482,11 +482,11 @@ pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal
         | Call::AllConfig
         | Call::SetAllConfig
         | Call::ResetAllConfig
-        | Call::AlterAllConfigs => configs::answer(call, &asked).await?,
-        _ => v3::answer(call, &asked).await?,
+        | Call::AlterAllConfigs => configs::answer(call, &request).await?,
+        _ => v3::answer(call, &request).await?,
     };
     let status = match (call, &value) {
-        (Call::CreateTopic, _) if !asked.validate_only => StatusCode::CREATED,
+        (Call::CreateTopic, _) if !request.validate_only => StatusCode::CREATED,
         (Call::CreateAcl, _) => return Ok(StatusCode::CREATED.into_response()),
         (_, Value::Null) => return Ok(StatusCode::NO_CONTENT.into_response()),
         _ => StatusCode::OK,

@@ -8,7 +8,7 @@ use keld_security::sasl::scram::ScramHash;
 use serde_json::{Map, Value, json};
 
 use crate::calls::quoted;
-use crate::trouble::Trouble;
+use crate::http_error::HttpError;
 
 /// SCRAM iteration count for new passwords.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("more than none");
@@ -18,7 +18,7 @@ const KINDS: [&[&str]; 4] = [&["user"], &["client-id"], &["user", "client-id"], 
 
 /// An operation on users or quotas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum UserOperation {
     Users,
     Quotas,
     SetPassword,
@@ -26,7 +26,7 @@ pub(crate) enum Asked {
     SetQuota,
 }
 
-impl Asked {
+impl UserOperation {
     pub(crate) fn find(at: &str, is_change: bool) -> Option<Self> {
         Some(match (at, is_change) {
             ("users", false) => Self::Users,
@@ -39,9 +39,10 @@ impl Asked {
     }
 
     /// The equivalent shell command.
-    pub(crate) fn command(self, given: &Map<String, Value>, bootstrap: &str) -> String {
+    pub(crate) fn command(self, params: &Map<String, Value>, bootstrap: &str) -> String {
         let script = format!("keld kafka-configs --bootstrap-server {}", quoted(bootstrap));
-        let name = |name: &str| quoted(given.get(name).and_then(Value::as_str).unwrap_or_default());
+        let name =
+            |name: &str| quoted(params.get(name).and_then(Value::as_str).unwrap_or_default());
         match self {
             Self::Users => format!("{script} --describe --entity-type users"),
             Self::Quotas => {
@@ -57,13 +58,13 @@ impl Asked {
             ),
             Self::SetQuota => {
                 let entity = |(kind, member): (&str, &str)| {
-                    let is_given = given.get(member).is_some_and(|value| !value.is_null());
+                    let is_given = params.get(member).is_some_and(|value| !value.is_null());
                     is_given
                         .then(|| format!(" --entity-type {kind} --entity-name {}", name(member)))
                 };
                 let entities = [("users", "user"), ("clients", "client_id"), ("ips", "ip")];
                 let entities: String = entities.into_iter().filter_map(entity).collect();
-                let change = match given.get("value").filter(|value| !value.is_null()) {
+                let change = match params.get("value").filter(|value| !value.is_null()) {
                     Some(value) => format!("--add-config {}={value}", name("name")),
                     None => format!("--delete-config {}", name("name")),
                 };
@@ -75,11 +76,12 @@ impl Asked {
     pub(crate) async fn answer(
         self,
         admin: &Admin,
-        given: &Map<String, Value>,
-    ) -> Result<Value, Trouble> {
+        params: &Map<String, Value>,
+    ) -> Result<Value, HttpError> {
         let text = |name: &str| {
-            let text = given.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
-            text.map(str::to_owned).ok_or_else(|| Trouble::misuse(format!("`{name}` is missing")))
+            let text = params.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+            text.map(str::to_owned)
+                .ok_or_else(|| HttpError::bad_request(format!("`{name}` is missing")))
         };
         match self {
             Self::Users => {
@@ -102,18 +104,18 @@ impl Asked {
                 let hashes = known.values().flatten().filter_map(|(id, _)| ScramHash::of_id(*id));
                 let changes: Vec<_> = hashes.map(ScramChange::Delete).collect();
                 if changes.is_empty() {
-                    return Err(Trouble::misuse(format!("{user} has no password")));
+                    return Err(HttpError::bad_request(format!("{user} has no password")));
                 }
                 admin.alter_scram_credentials(&user, &changes).await??;
                 Ok(json!({ "done": format!("{user} cannot log in by a password any more") }))
             }
             Self::SetQuota => {
-                let entity = entity(given)?;
-                let value = given.get("value").filter(|value| !value.is_null());
+                let entity = entity(params)?;
+                let value = params.get("value").filter(|value| !value.is_null());
                 let number = |value: &Value| {
                     let text =
                         value.as_str().map(str::to_owned).unwrap_or_else(|| value.to_string());
-                    text.parse().map_err(|_| Trouble::misuse("`value` is a number"))
+                    text.parse().map_err(|_| HttpError::bad_request("`value` is a number"))
                 };
                 let change = BTreeMap::from([(text("name")?, value.map(number).transpose()?)]);
                 admin.alter_client_quotas(&entity, &change).await??;
@@ -129,7 +131,7 @@ fn row(user: &str, passwords: &[(i8, i32)]) -> Value {
     json!({ "user": user, "mechanisms": mechanisms })
 }
 
-async fn quotas(admin: &Admin) -> Result<Value, Trouble> {
+async fn quotas(admin: &Admin) -> Result<Value, HttpError> {
     let mut rows = Vec::new();
     for kinds in KINDS {
         let wanted: Vec<_> = kinds.iter().map(|kind| (*kind, QuotaMatch::Any)).collect();
@@ -152,15 +154,15 @@ async fn quotas(admin: &Admin) -> Result<Value, Trouble> {
 }
 
 /// The quota entity that the parameters name. `*` is the default entity.
-fn entity(given: &Map<String, Value>) -> Result<QuotaEntity, Trouble> {
+fn entity(params: &Map<String, Value>) -> Result<QuotaEntity, HttpError> {
     let kinds = [("user", "user"), ("client-id", "client_id"), ("ip", "ip")];
     let named = kinds.into_iter().filter_map(|(kind, member)| {
-        let name = given.get(member)?.as_str().filter(|name| !name.is_empty())?;
+        let name = params.get(member)?.as_str().filter(|name| !name.is_empty())?;
         Some((kind.to_owned(), (name != "*").then(|| name.to_owned())))
     });
     let entity: QuotaEntity = named.collect();
     if entity.is_empty() {
-        return Err(Trouble::misuse("say whom it is for: `user`, `client_id` or `ip`"));
+        return Err(HttpError::bad_request("say whom it is for: `user`, `client_id` or `ip`"));
     }
     Ok(entity)
 }

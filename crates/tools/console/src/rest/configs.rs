@@ -4,11 +4,11 @@ use axum::http::StatusCode;
 use keld_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType};
 use serde_json::{Value, json};
 
-use super::v3::{list, object, place};
-use super::{Asked, Call, Refusal};
+use super::v3::{cluster_url, list, object};
+use super::{Call, RestError, RestRequest};
 
 /// The resource whose configs a request addresses.
-struct Whose<'a> {
+struct ConfigTarget<'a> {
     resource: ConfigResource,
     kind: &'static str,
     own: String,
@@ -19,9 +19,9 @@ struct Whose<'a> {
     option: &'a str,
 }
 
-impl<'a> Whose<'a> {
-    fn of(call: Call, asked: &'a Asked) -> Result<Self, Refusal> {
-        let at = place(asked)?;
+impl<'a> ConfigTarget<'a> {
+    fn of(call: Call, request: &'a RestRequest) -> Result<Self, RestError> {
+        let at = cluster_url(request)?;
         let is_default = |source| source == 5;
         Ok(match call {
             Call::TopicConfigs
@@ -29,14 +29,14 @@ impl<'a> Whose<'a> {
             | Call::SetTopicConfig
             | Call::ResetTopicConfig
             | Call::AlterTopicConfigs => {
-                let name = asked.topic(1)?;
+                let name = request.topic(1)?;
                 Self {
                     resource: ConfigResource::new(ConfigResourceType::Topic, name.as_str()),
                     kind: "KafkaTopicConfig",
                     own: format!("{at}/topics/{name}/configs"),
                     member: ("topic_name", json!(name.as_str())),
                     is_default: |source| source != 1,
-                    option: asked.part(2),
+                    option: request.part(2),
                 }
             }
             Call::AllConfigs
@@ -49,26 +49,26 @@ impl<'a> Whose<'a> {
                 own: format!("{at}/broker-configs"),
                 member: ("config_type", json!("BROKER")),
                 is_default,
-                option: asked.part(1),
+                option: request.part(1),
             },
             _ => {
-                let broker = asked.part(1);
-                let missing = |_| Refusal::missing(404, "there is no such broker");
+                let broker = request.part(1);
+                let missing = |_| RestError::missing(404, "there is no such broker");
                 Self {
                     resource: ConfigResource::new(ConfigResourceType::Broker, broker),
                     kind: "KafkaBrokerConfig",
                     own: format!("{at}/brokers/{broker}/configs"),
                     member: ("broker_id", json!(broker.parse::<i32>().map_err(missing)?)),
                     is_default,
-                    option: asked.part(2),
+                    option: request.part(2),
                 }
             }
         })
     }
 
-    fn row(&self, entry: &ConfigEntry, asked: &Asked) -> Value {
+    fn row(&self, entry: &ConfigEntry, request: &RestRequest) -> Value {
         let mut fields = json!({
-            "cluster_id": asked.cluster, "name": entry.name, "value": entry.value,
+            "cluster_id": request.cluster, "name": entry.name, "value": entry.value,
             "is_default": (self.is_default)(entry.source), "is_read_only": entry.is_read_only,
             "is_sensitive": entry.is_sensitive,
         });
@@ -78,18 +78,18 @@ impl<'a> Whose<'a> {
 }
 
 /// The requested changes, or `None` for a read.
-fn wanted(
+fn requested_changes(
     call: Call,
-    asked: &Asked,
+    request: &RestRequest,
     option: &str,
-) -> Result<Option<Vec<(String, ConfigOperation)>>, Refusal> {
+) -> Result<Option<Vec<(String, ConfigOperation)>>, RestError> {
     let one = |operation| Ok(Some(vec![(option.to_owned(), operation)]));
     match call {
         Call::SetTopicConfig | Call::SetBrokerConfig | Call::SetAllConfig => {
-            one(ConfigOperation::Set(match &asked.json()?["value"] {
+            one(ConfigOperation::Set(match &request.json()?["value"] {
                 Value::String(text) => text.clone(),
                 Value::Null => {
-                    return Err(Refusal::new(StatusCode::BAD_REQUEST, 400, "`value` is missing"));
+                    return Err(RestError::new(StatusCode::BAD_REQUEST, 400, "`value` is missing"));
                 }
                 other => other.to_string(),
             }))
@@ -98,37 +98,37 @@ fn wanted(
             one(ConfigOperation::Delete)
         }
         Call::AlterTopicConfigs | Call::AlterBrokerConfigs | Call::AlterAllConfigs => {
-            changes(&asked.json()?["data"]).map(Some)
+            changes(&request.json()?["data"]).map(Some)
         }
         _ => Ok(None),
     }
 }
 
-pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
-    let (whose, admin) = (Whose::of(call, asked)?, asked.admin());
-    if let Some(changes) = wanted(call, asked, whose.option)? {
-        let changes = [(whose.resource, changes)].into();
-        let altered = admin.alter_configs(&changes, asked.validate_only).await?;
+pub(super) async fn answer(call: Call, request: &RestRequest) -> Result<Value, RestError> {
+    let (target, admin) = (ConfigTarget::of(call, request)?, request.admin());
+    if let Some(changes) = requested_changes(call, request, target.option)? {
+        let changes = [(target.resource, changes)].into();
+        let altered = admin.alter_configs(&changes, request.validate_only).await?;
         altered.into_values().try_for_each(|result| result)?;
         return Ok(Value::Null);
     }
-    let described = admin.describe_configs(std::slice::from_ref(&whose.resource), false, false);
+    let described = admin.describe_configs(std::slice::from_ref(&target.resource), false, false);
     let mut entries = Vec::new();
     for found in described.await?.into_values() {
         entries.extend(found?);
     }
-    let row = |entry: &ConfigEntry| whose.row(entry, asked);
+    let row = |entry: &ConfigEntry| target.row(entry, request);
     if matches!(call, Call::TopicConfigs | Call::BrokerConfigs | Call::AllConfigs) {
-        let kind = format!("{}List", whose.kind);
-        return Ok(list(&kind, &whose.own, entries.iter().map(row).collect()));
+        let kind = format!("{}List", target.kind);
+        return Ok(list(&kind, &target.own, entries.iter().map(row).collect()));
     }
-    let found = entries.iter().find(|entry| entry.name == whose.option);
-    found.map(row).ok_or_else(|| Refusal::missing(404, "there is no such setting"))
+    let found = entries.iter().find(|entry| entry.name == target.option);
+    found.map(row).ok_or_else(|| RestError::missing(404, "there is no such setting"))
 }
 
 /// Parses the `data` of an `:alter` request. An entry without a value resets the config.
-fn changes(data: &Value) -> Result<Vec<(String, ConfigOperation)>, Refusal> {
-    let wrong = |what: &str| Refusal::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
+fn changes(data: &Value) -> Result<Vec<(String, ConfigOperation)>, RestError> {
+    let wrong = |what: &str| RestError::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
     let change = |one: &Value| {
         let name = one["name"].as_str().ok_or_else(|| wrong("each change has a `name`"))?;
         let operation = match (one["operation"].as_str(), &one["value"]) {

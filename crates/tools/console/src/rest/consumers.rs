@@ -11,19 +11,19 @@ use keld_env::Monotonic;
 use keld_types::{GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::{Value, json};
-use tokio::sync::Mutex as Turn;
+use tokio::sync::Mutex as AsyncMutex;
 
-use super::asked::Format;
-use super::v2::{BYTES, WAIT_MS, patience, shown};
-use super::{Asked, Call, Refusal};
+use super::request::Format;
+use super::v2::{BYTES, WAIT_MS, poll_limits, shown};
+use super::{Call, RestError, RestRequest};
 
-const AWAY_MAX: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Maximum number of consumer instances on a node.
 const CONSUMERS_MAX: usize = 1_000;
 
 /// How long a consumer may take to leave its group.
-const END: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum length of a topic pattern. Parsing takes up to a few thousand bytes of memory per input
 /// byte.
@@ -64,68 +64,69 @@ struct Instance {
 type Key = (Option<String>, String, String);
 
 #[derive(Clone, Debug)]
-struct Held {
-    instance: Arc<Turn<Instance>>,
+struct InstanceEntry {
+    instance: Arc<AsyncMutex<Instance>>,
     seen: Monotonic,
 }
 
 /// The consumer instances on this node.
 #[derive(Debug, Default)]
-pub(crate) struct Consumers(Mutex<BTreeMap<Key, Held>>);
+pub(crate) struct Consumers(Mutex<BTreeMap<Key, InstanceEntry>>);
 
 impl Consumers {
-    fn held(&self) -> MutexGuard<'_, BTreeMap<Key, Held>> {
+    fn held(&self) -> MutexGuard<'_, BTreeMap<Key, InstanceEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Drops expired instances. Their groups rebalance without them.
     fn sweep(&self, now: Monotonic) {
-        let gone: Vec<Held> = {
+        let gone: Vec<InstanceEntry> = {
             let mut held = self.held();
-            let is_gone = |held: &Held| now.saturating_sub(held.seen) >= AWAY_MAX;
+            let is_gone = |held: &InstanceEntry| now.saturating_sub(held.seen) >= IDLE_TIMEOUT;
             held.extract_if(.., |_, held| is_gone(held)).map(|(_, held)| held).collect()
         };
         drop(gone);
     }
 
-    fn find(&self, key: &Key, now: Monotonic) -> Result<Arc<Turn<Instance>>, Refusal> {
+    fn find(&self, key: &Key, now: Monotonic) -> Result<Arc<AsyncMutex<Instance>>, RestError> {
         let mut held = self.held();
         let found = held.get_mut(key);
-        let found = found.ok_or_else(|| Refusal::missing(40403, "Consumer instance not found."))?;
+        let found =
+            found.ok_or_else(|| RestError::missing(40403, "Consumer instance not found."))?;
         found.seen = now;
         Ok(Arc::clone(&found.instance))
     }
 }
 
-pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
-    let now = asked.client.env().clock.monotonic();
-    asked.consumers.sweep(now);
+pub(super) async fn answer(call: Call, request: &RestRequest) -> Result<Value, RestError> {
+    let now = request.client.env().clock.monotonic();
+    request.consumers.sweep(now);
     if call == Call::NewConsumer {
-        return begin(asked, now);
+        return begin(request, now);
     }
-    let key = (asked.user.clone(), asked.part(0).to_owned(), asked.part(1).to_owned());
+    let key = (request.user.clone(), request.part(0).to_owned(), request.part(1).to_owned());
     if call == Call::EndConsumer {
-        let held = asked.consumers.held().remove(&key);
-        let held = held.ok_or_else(|| Refusal::missing(40403, "Consumer instance not found."))?;
+        let held = request.consumers.held().remove(&key);
+        let held = held.ok_or_else(|| RestError::missing(40403, "Consumer instance not found."))?;
         // If a request is still using the instance, it is dropped when that request ends.
         if let Some(instance) = Arc::into_inner(held.instance) {
-            instance.into_inner().consumer.close(END).await?;
+            instance.into_inner().consumer.close(CLOSE_TIMEOUT).await?;
         }
         return Ok(Value::Null);
     }
-    let instance = asked.consumers.find(&key, now)?;
+    let instance = request.consumers.find(&key, now)?;
     let mut instance = instance.lock().await;
-    instance.answer(call, asked).await
+    instance.answer(call, request).await
 }
 
-fn begin(asked: &Asked, now: Monotonic) -> Result<Value, Refusal> {
-    let (group, body) = (asked.part(0), asked.json()?);
+fn begin(request: &RestRequest, now: Monotonic) -> Result<Value, RestError> {
+    let (group, body) = (request.part(0), request.json()?);
     let text = |name: &str| match &body[name] {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),
         other => Some(other.to_string()),
     };
-    let wrong = |what: &str| Refusal::unprocessable(42204, what.to_owned());
+    let wrong = |what: &str| RestError::unprocessable(42204, what.to_owned());
     let format = text("format");
     let format = Format::of_consumer(format.as_deref()).ok_or_else(|| {
         let format = format.unwrap_or_default();
@@ -152,24 +153,25 @@ fn begin(asked: &Asked, now: Monotonic) -> Result<Value, Refusal> {
     };
     let name = match text("name").or_else(|| text("id")) {
         Some(name) if !name.is_empty() => name,
-        _ => format!("rest-{}", asked.client.env().random.uuid()),
+        _ => format!("rest-{}", request.client.env().random.uuid()),
     };
-    let key = (asked.user.clone(), group.to_owned(), name.clone());
-    let mut held = asked.consumers.held();
+    let key = (request.user.clone(), group.to_owned(), name.clone());
+    let mut held = request.consumers.held();
     if held.contains_key(&key) {
         let message =
             "Consumer with specified consumer ID already exists in the specified consumer group.";
-        return Err(Refusal::new(StatusCode::CONFLICT, 40902, message));
+        return Err(RestError::new(StatusCode::CONFLICT, 40902, message));
     }
     if held.len() >= CONSUMERS_MAX {
         let message = format!("{CONSUMERS_MAX} consumers are here already: end some");
-        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, 50301, message));
+        return Err(RestError::new(StatusCode::SERVICE_UNAVAILABLE, 50301, message));
     }
-    let consumer = Consumer::new(&asked.client, config)?;
+    let consumer = Consumer::new(&request.client, config)?;
     let instance = Instance { consumer, format, topics: Vec::new(), left: Default::default() };
-    held.insert(key, Held { instance: Arc::new(Turn::new(instance)), seen: now });
+    held.insert(key, InstanceEntry { instance: Arc::new(AsyncMutex::new(instance)), seen: now });
     drop(held);
-    let base = format!("{}/consumers/{}/instances/{}", asked.base, escaped(group), escaped(&name));
+    let base =
+        format!("{}/consumers/{}/instances/{}", request.base, escaped(group), escaped(&name));
     Ok(json!({ "instance_id": name, "base_uri": base }))
 }
 
@@ -185,8 +187,8 @@ fn escaped(name: &str) -> String {
 }
 
 /// Parses a list of partitions. Each is returned with its JSON entry.
-fn named(list: &Value) -> Result<Vec<(TopicPartition, &Value)>, Refusal> {
-    let wrong = || Refusal::unprocessable(422, "each has a `topic` and a `partition`");
+fn named(list: &Value) -> Result<Vec<(TopicPartition, &Value)>, RestError> {
+    let wrong = || RestError::unprocessable(422, "each has a `topic` and a `partition`");
     let name = |one| {
         let topic: &Value = one;
         let index = topic["partition"].as_i64().and_then(|index| i32::try_from(index).ok());
@@ -203,8 +205,8 @@ fn rows(partitions: &[TopicPartition]) -> Value {
 }
 
 impl Instance {
-    async fn answer(&mut self, call: Call, asked: &Asked) -> Result<Value, Refusal> {
-        let body = asked.json()?;
+    async fn answer(&mut self, call: Call, request: &RestRequest) -> Result<Value, RestError> {
+        let body = request.json()?;
         match call {
             Call::Subscribe => self.subscribe(&body)?,
             Call::Subscription => return Ok(json!({ "topics": self.topics })),
@@ -212,7 +214,7 @@ impl Instance {
                 self.topics.clear();
                 self.consumer.subscribe(Vec::<TopicName>::new())?;
             }
-            Call::Consume => return self.records(asked).await,
+            Call::Consume => return self.records(request).await,
             Call::Commit if body["offsets"].is_array() => {
                 // The request gives the last processed offset; Kafka commits the next one.
                 let offsets = named(&body["offsets"])?.into_iter().map(|(partition, one)| {
@@ -262,8 +264,8 @@ impl Instance {
         Ok(Value::Null)
     }
 
-    fn subscribe(&mut self, body: &Value) -> Result<(), Refusal> {
-        let wrong = |what: &str| Refusal::unprocessable(422, what.to_owned());
+    fn subscribe(&mut self, body: &Value) -> Result<(), RestError> {
+        let wrong = |what: &str| RestError::unprocessable(422, what.to_owned());
         if let Some(pattern) = body["topic_pattern"].as_str() {
             let pattern = compiled(pattern).map_err(|reason| wrong(&reason))?;
             self.consumer
@@ -279,12 +281,12 @@ impl Instance {
         Ok(())
     }
 
-    async fn records(&mut self, asked: &Asked) -> Result<Value, Refusal> {
-        if asked.accept.contains("vnd.kafka") && Format::of(&asked.accept)? != self.format {
+    async fn records(&mut self, request: &RestRequest) -> Result<Value, RestError> {
+        if request.accept.contains("vnd.kafka") && Format::of(&request.accept)? != self.format {
             let message = "The requested embedded data format does not match the deserializer for this consumer instance";
-            return Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, 40601, message));
+            return Err(RestError::new(StatusCode::NOT_ACCEPTABLE, 40601, message));
         }
-        let (wait, bytes_max) = patience(asked, (WAIT_MS, BYTES))?;
+        let (wait, bytes_max) = poll_limits(request, (WAIT_MS, BYTES))?;
         if self.left.is_empty() {
             self.left.extend(self.consumer.poll(wait).await?);
         }
@@ -294,7 +296,7 @@ impl Instance {
             if bytes > bytes_max && !rows.is_empty() {
                 break;
             }
-            match shown(record, self.format, &asked.schemas).await {
+            match shown(record, self.format, &request.schemas).await {
                 Ok(row) => rows.push(row),
                 // Return the earlier records first. The next poll reports the error.
                 Err(_) if !rows.is_empty() => break,

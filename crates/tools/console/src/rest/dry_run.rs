@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, is_dry_run_flag};
 use serde_json::Value;
 
-use super::{Call, Refusal};
+use super::{Call, RestError};
 
 /// Routes whose Kafka request has a `validate_only` field.
 const SUPPORTED: [Call; 10] = [
@@ -31,12 +31,12 @@ pub(crate) fn is_validate_only(
     method: &str,
     query: &str,
     body: &[u8],
-) -> Result<bool, Refusal> {
+) -> Result<bool, RestError> {
     // Polling is the only GET that changes state: it advances the consumer and may commit offsets.
     if method == "GET" && call != Call::Consume {
         return Ok(false);
     }
-    let invalid = |message: String| Refusal::new(StatusCode::BAD_REQUEST, 400, message);
+    let invalid = |message: String| RestError::new(StatusCode::BAD_REQUEST, 400, message);
     let is_requested = is_dry_run(query, body).map_err(invalid)?;
     if !SUPPORTED.contains(&call) {
         return if is_requested { Err(invalid(DRY_RUN_UNSUPPORTED.to_owned())) } else { Ok(false) };

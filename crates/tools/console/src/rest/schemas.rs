@@ -12,9 +12,9 @@ use keld_client::{Client, SchemaFault, Schemas};
 use keld_schemas::json::Json;
 use keld_schemas::{Format, Schema, message_indexes};
 use serde_json::{Value, json};
-use tokio::sync::Mutex as Turn;
+use tokio::sync::Mutex as AsyncMutex;
 
-use super::Refusal;
+use super::RestError;
 
 /// Maximum number of cached sessions, and of cached registrations per session.
 const USERS_MAX: usize = 100;
@@ -22,19 +22,19 @@ const TEXTS_MAX: usize = 1_000;
 
 /// Schema caches by session. Each has its own client, so a new password gets new connections.
 #[derive(Debug, Default)]
-pub(crate) struct Catalogues(Mutex<BTreeMap<String, Arc<Catalogue>>>);
+pub(crate) struct SchemaCaches(Mutex<BTreeMap<String, Arc<SchemaCache>>>);
 
 /// One user's access to the schema registry, with a cache.
-pub(crate) struct Catalogue {
+pub(crate) struct SchemaCache {
     client: Client,
     open: OpenRegistry,
-    known: Turn<Schemas>,
+    known: AsyncMutex<Schemas>,
     registry: OnceLock<Arc<dyn SchemaRegistry>>,
     /// Schema ids by subject and schema text.
     registered: Mutex<BTreeMap<(String, String), i64>>,
 }
 
-impl fmt::Debug for Catalogue {
+impl fmt::Debug for SchemaCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Catalogue").finish_non_exhaustive()
     }
@@ -44,17 +44,17 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Catalogues {
-    pub(crate) fn of(&self, login: &str, client: &Client, open: OpenRegistry) -> Arc<Catalogue> {
+impl SchemaCaches {
+    pub(crate) fn of(&self, login: &str, client: &Client, open: OpenRegistry) -> Arc<SchemaCache> {
         let mut all = locked(&self.0);
         if all.len() >= USERS_MAX && !all.contains_key(login) {
             all.clear();
         }
         let begin = || {
-            Arc::new(Catalogue {
+            Arc::new(SchemaCache {
                 client: client.clone(),
                 open,
-                known: Turn::new(Schemas::new(client)),
+                known: AsyncMutex::new(Schemas::new(client)),
                 registry: OnceLock::new(),
                 registered: Mutex::default(),
             })
@@ -65,7 +65,7 @@ impl Catalogues {
 
 /// How a request identifies a schema. If all fields are `None`, the latest version is used.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Meant<'a> {
+pub(super) struct SchemaSelector<'a> {
     pub(super) id: Option<i64>,
     pub(super) text: Option<&'a str>,
     pub(super) version: Option<i64>,
@@ -87,14 +87,14 @@ pub(super) fn name_of(format: Format) -> &'static str {
     }
 }
 
-fn refused(fault: SchemaFault) -> Refusal {
+fn refused(fault: SchemaFault) -> RestError {
     match fault {
         SchemaFault::Client(error) => error.into(),
-        SchemaFault::Value(reason) => Refusal::unprocessable(42205, reason),
+        SchemaFault::Value(reason) => RestError::unprocessable(42205, reason),
     }
 }
 
-impl Catalogue {
+impl SchemaCache {
     fn registry(&self) -> &Arc<dyn SchemaRegistry> {
         self.registry.get_or_init(|| (self.open)(self.client.env(), self.client.clone()))
     }
@@ -104,30 +104,30 @@ impl Catalogue {
         &self,
         subject: &str,
         format: Format,
-        meant: Meant<'_>,
-    ) -> Result<Writer, Refusal> {
-        let id = match meant {
-            Meant { id: Some(id), .. } => id,
-            Meant { text: Some(text), .. } => self.register(subject, format, text).await?,
-            Meant { version: Some(version), .. } => {
+        selector: SchemaSelector<'_>,
+    ) -> Result<Writer, RestError> {
+        let id = match selector {
+            SchemaSelector { id: Some(id), .. } => id,
+            SchemaSelector { text: Some(text), .. } => self.register(subject, format, text).await?,
+            SchemaSelector { version: Some(version), .. } => {
                 let path = ["subjects", subject, "versions", &version.to_string()];
                 self.ask("GET", &path, Value::Null).await?
             }
-            Meant { .. } => {
+            SchemaSelector { .. } => {
                 let latest = self.known.lock().await.latest(subject).await.map_err(refused)?;
                 let missing = || format!("{subject} has no schema: send one, or its id");
-                latest.ok_or_else(|| Refusal::unprocessable(42205, missing()))?
+                latest.ok_or_else(|| RestError::unprocessable(42205, missing()))?
             }
         };
         let schema = self.known.lock().await.schema(id).await.map_err(refused)?;
         if schema.format() != format {
             let reason = format!("schema {id} is {}, and not {format}", schema.format());
-            return Err(Refusal::unprocessable(42205, reason));
+            return Err(RestError::unprocessable(42205, reason));
         }
         Ok(Writer { id, schema })
     }
 
-    async fn register(&self, subject: &str, format: Format, text: &str) -> Result<i64, Refusal> {
+    async fn register(&self, subject: &str, format: Format, text: &str) -> Result<i64, RestError> {
         let key = (subject.to_owned(), text.to_owned());
         if let Some(id) = locked(&self.registered).get(&key) {
             return Ok(*id);
@@ -143,20 +143,25 @@ impl Catalogue {
     }
 
     /// Calls the registry and returns the `id` of its response.
-    async fn ask(&self, method: &'static str, path: &[&str], body: Value) -> Result<i64, Refusal> {
+    async fn ask(
+        &self,
+        method: &'static str,
+        path: &[&str],
+        body: Value,
+    ) -> Result<i64, RestError> {
         let path = path.iter().map(|part| (*part).to_owned()).collect();
         let call = RegistryCall { method, path, query: Vec::new(), body };
         let answer = self.registry().call(call).await.map_err(|refusal| match refusal.code {
-            409 => Refusal::new(StatusCode::CONFLICT, 409, refusal.message),
-            _ => Refusal::unprocessable(42205, refusal.message),
+            409 => RestError::new(StatusCode::CONFLICT, 409, refusal.message),
+            _ => RestError::unprocessable(42205, refusal.message),
         })?;
-        answer["id"].as_i64().ok_or_else(|| Refusal::unprocessable(42205, "the schema has no id"))
+        answer["id"].as_i64().ok_or_else(|| RestError::unprocessable(42205, "the schema has no id"))
     }
 
     /// Deserialises a key or value to JSON, using the schema id in its header.
-    pub(super) async fn read(&self, data: &[u8]) -> Result<Value, Refusal> {
+    pub(super) async fn read(&self, data: &[u8]) -> Result<Value, RestError> {
         let nameless = || {
-            Refusal::unprocessable(
+            RestError::unprocessable(
                 42203,
                 "a key or value names no schema: ask for application/vnd.kafka.binary.v2+json",
             )
@@ -164,7 +169,7 @@ impl Catalogue {
         let id = Schemas::id_of(data).ok_or_else(nameless)?;
         let payload = data.get(5..).unwrap_or_default();
         let schema = self.known.lock().await.schema(id.into()).await.map_err(refused)?;
-        let wrong = |error| Refusal::unprocessable(42203, format!("schema {id}: {error}"));
+        let wrong = |error| RestError::unprocessable(42203, format!("schema {id}: {error}"));
         let text = match &*schema {
             Schema::Avro(schema) => schema.read_named(payload).map_err(wrong)?.to_text(),
             Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
@@ -180,10 +185,10 @@ impl Catalogue {
 impl Writer {
     /// Serialises a value in the registry's wire format: magic byte, schema id, payload. Null stays
     /// null.
-    pub(super) fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
+    pub(super) fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, RestError> {
         let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
         let wrong = |reason: String| {
-            Refusal::unprocessable(
+            RestError::unprocessable(
                 42203,
                 format!("{value} is not as schema {} has it: {reason}", self.id),
             )

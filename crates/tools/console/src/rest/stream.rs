@@ -18,39 +18,39 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::v2::described;
-use super::{Asked, Refusal};
+use super::{RestError, RestRequest};
 
 /// Events buffered for a slow client. Consumption pauses while the buffer is full.
-const WAITING_MAX: usize = 64;
+const BUFFERED_EVENTS_MAX: usize = 64;
 
 /// Keep-alive interval. Proxies close connections that look idle.
-const SILENCE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The next offset of each partition.
-type Stands = BTreeMap<i32, i64>;
+type Positions = BTreeMap<i32, i64>;
 
-pub(super) async fn answer(asked: Asked) -> Result<Response, Refusal> {
-    let topic = described(&asked.admin(), &asked.topic(0)?).await?;
+pub(super) async fn answer(request: RestRequest) -> Result<Response, RestError> {
+    let topic = described(&request.admin(), &request.topic(0)?).await?;
     let indexes = topic.partitions.iter().map(|partition| partition.index);
     let partitions: Vec<TopicPartition> =
         indexes.map(|index| TopicPartition::new(topic.name.clone(), index)).collect();
-    let after = asked.last_event.as_deref().filter(|id| !id.is_empty());
-    let mut stands = after.map(read).transpose()?.unwrap_or_default();
-    let from = asked.query.iter().find(|(name, _)| name == "from").map(|(_, from)| &**from);
+    let after = request.last_event.as_deref().filter(|id| !id.is_empty());
+    let mut positions = after.map(read).transpose()?.unwrap_or_default();
+    let from = request.query.iter().find(|(name, _)| name == "from").map(|(_, from)| &**from);
     let spec = match from {
         Some("earliest" | "beginning") => OffsetSpec::Earliest,
         None | Some("latest" | "end") => OffsetSpec::Latest,
         Some(other) => {
             let message = format!("`from` is earliest or latest, and not {other}");
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, 400, message));
+            return Err(RestError::new(StatusCode::BAD_REQUEST, 400, message));
         }
     };
     let config =
         ConsumerConfig { auto_commit: false, create_topics: false, ..ConsumerConfig::default() };
-    let mut consumer = Consumer::new(&asked.client, config)?;
+    let mut consumer = Consumer::new(&request.client, config)?;
     consumer.assign(partitions.iter().cloned())?;
     for partition in &partitions {
-        match stands.get(&partition.partition.get()) {
+        match positions.get(&partition.partition.get()) {
             Some(offset) => consumer.seek(partition, Offset::new(*offset))?,
             None => consumer.seek_to(partition, spec)?,
         }
@@ -59,17 +59,17 @@ pub(super) async fn answer(asked: Asked) -> Result<Response, Refusal> {
         // Resolve the positions now, so that records produced while the response is in flight are
         // included.
         let position = consumer.position(partition).await?;
-        stands.insert(partition.partition.get(), position.get());
+        positions.insert(partition.partition.get(), position.get());
     }
-    let (events, mut received) = mpsc::channel::<Bytes>(WAITING_MAX);
+    let (events, mut received) = mpsc::channel::<Bytes>(BUFFERED_EVENTS_MAX);
     let task = async move {
         let gone = events.clone();
         tokio::select! {
-            () = follow(&mut consumer, stands, &events) => {}
+            () = follow(&mut consumer, positions, &events) => {}
             () = gone.closed() => {}
         }
     };
-    asked.client.env().spawn.spawn("stream of records", Box::pin(task));
+    request.client.env().spawn.spawn("stream of records", Box::pin(task));
     let body = stream::poll_fn(move |context| received.poll_recv(context));
     let headers = [
         (header::CONTENT_TYPE.as_str(), "text/event-stream"),
@@ -79,47 +79,48 @@ pub(super) async fn answer(asked: Asked) -> Result<Response, Refusal> {
     Ok((headers, Body::from_stream(body.map(Ok::<_, Infallible>))).into_response())
 }
 
-async fn follow(consumer: &mut Consumer, mut stands: Stands, events: &mpsc::Sender<Bytes>) {
+async fn follow(consumer: &mut Consumer, mut positions: Positions, events: &mpsc::Sender<Bytes>) {
     // Gives a client that has not received a record yet an id to resume from.
-    let begin = format!("id: {}\nevent: begin\ndata: {{}}\n\n", written(&stands));
-    let mut is_read = events.send(begin.into()).await.is_ok();
-    while is_read {
-        match consumer.poll(SILENCE).await {
+    let begin = format!("id: {}\nevent: begin\ndata: {{}}\n\n", written(&positions));
+    let mut is_connected = events.send(begin.into()).await.is_ok();
+    while is_connected {
+        match consumer.poll(KEEP_ALIVE_INTERVAL).await {
             Ok(records) if records.is_empty() => {
-                is_read = events.send(":\n\n".into()).await.is_ok()
+                is_connected = events.send(":\n\n".into()).await.is_ok()
             }
             Ok(records) => {
                 for record in records {
                     let next = record.offset.next().get();
-                    stands.insert(record.partition.partition.get(), next);
-                    let event = format!("id: {}\ndata: {}\n\n", written(&stands), shown(&record));
-                    is_read = is_read && events.send(event.into()).await.is_ok();
+                    positions.insert(record.partition.partition.get(), next);
+                    let event =
+                        format!("id: {}\ndata: {}\n\n", written(&positions), shown(&record));
+                    is_connected = is_connected && events.send(event.into()).await.is_ok();
                 }
             }
             Err(error) => {
-                let told = json!({ "message": error.to_string() });
+                let body = json!({ "message": error.to_string() });
                 // End the stream. The client reconnects with the last id.
-                events.send(format!("event: error\ndata: {told}\n\n").into()).await.ok();
+                events.send(format!("event: error\ndata: {body}\n\n").into()).await.ok();
                 return;
             }
         }
     }
 }
 
-fn written(stands: &Stands) -> String {
-    let stands = stands.iter().map(|(partition, offset)| format!("{partition}:{offset}"));
-    stands.collect::<Vec<_>>().join(",")
+fn written(positions: &Positions) -> String {
+    let positions = positions.iter().map(|(partition, offset)| format!("{partition}:{offset}"));
+    positions.collect::<Vec<_>>().join(",")
 }
 
-fn read(text: &str) -> Result<Stands, Refusal> {
-    let stand = |part: &str| {
+fn read(text: &str) -> Result<Positions, RestError> {
+    let position = |part: &str| {
         let (partition, offset) = part.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse::<i64>().ok().filter(|offset| *offset >= 0)?))
     };
-    let stands: Option<Stands> = text.split(',').map(stand).collect();
-    stands.ok_or_else(|| {
+    let positions: Option<Positions> = text.split(',').map(position).collect();
+    positions.ok_or_else(|| {
         let message = format!("{text} is no id of an event from here");
-        Refusal::new(StatusCode::BAD_REQUEST, 400, message)
+        RestError::new(StatusCode::BAD_REQUEST, 400, message)
     })
 }
 

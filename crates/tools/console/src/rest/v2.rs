@@ -11,9 +11,9 @@ use keld_client::{
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::{Map, Value, json};
 
-use super::asked::Format;
-use super::schemas::{Catalogue, Meant, Writer};
-use super::{Asked, Call, Refusal};
+use super::request::Format;
+use super::schemas::{SchemaCache, SchemaSelector, Writer};
+use super::{Call, RestError, RestRequest};
 
 /// Default and maximum time to wait for records.
 pub(super) const WAIT_MS: i64 = 1_000;
@@ -24,10 +24,10 @@ pub(super) const BYTES: i64 = 1 << 20;
 const BYTES_MAX: i64 = 64 << 20;
 
 /// Timeout for closing an idle producer.
-const END: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
-    let admin = asked.admin();
+pub(super) async fn answer(call: Call, request: &RestRequest) -> Result<Value, RestError> {
+    let admin = request.admin();
     match call {
         Call::Brokers => {
             let cluster = admin.describe_cluster(false).await?;
@@ -39,7 +39,7 @@ pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> 
             Ok(topics.iter().map(|topic| json!(topic.name.as_str())).collect())
         }
         Call::Topic => {
-            let topic = described(&admin, &asked.topic(0)?).await?;
+            let topic = described(&admin, &request.topic(0)?).await?;
             let resource = ConfigResource::new(ConfigResourceType::Topic, topic.name.as_str());
             let configs = admin.describe_configs(&[resource], false, false).await?;
             let configs = configs.into_values().flatten().flatten();
@@ -48,29 +48,29 @@ pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> 
             let partitions = partitions(&topic);
             Ok(json!({ "name": topic.name.as_str(), "configs": configs, "partitions": partitions }))
         }
-        Call::Partitions => Ok(partitions(&described(&admin, &asked.topic(0)?).await?)),
+        Call::Partitions => Ok(partitions(&described(&admin, &request.topic(0)?).await?)),
         Call::Partition => {
-            let name = asked.partition(0)?;
+            let name = request.partition(0)?;
             let all = partitions(&described(&admin, &name.topic).await?);
             let index = json!(name.partition.get());
             let found = all.as_array().into_iter().flatten().find(|it| it["partition"] == index);
-            found.cloned().ok_or_else(|| Refusal::missing(40402, "Partition not found."))
+            found.cloned().ok_or_else(|| RestError::missing(40402, "Partition not found."))
         }
         Call::Offsets => {
-            let (first, end) = bounds(&admin, &asked.partition(0)?).await?;
+            let (first, end) = bounds(&admin, &request.partition(0)?).await?;
             Ok(json!({ "beginning_offset": first, "end_offset": end }))
         }
-        Call::Records => records(asked).await,
-        _ => produce(asked, call == Call::ProduceToPartition).await,
+        Call::Records => records(request).await,
+        _ => produce(request, call == Call::ProduceToPartition).await,
     }
 }
 
 pub(super) async fn described(
     admin: &Admin,
     topic: &TopicName,
-) -> Result<TopicDescription, Refusal> {
+) -> Result<TopicDescription, RestError> {
     let found = admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic);
-    Ok(found.ok_or_else(|| Refusal::missing(40401, "Topic not found."))??)
+    Ok(found.ok_or_else(|| RestError::missing(40401, "Topic not found."))??)
 }
 
 fn partitions(topic: &TopicDescription) -> Value {
@@ -93,13 +93,13 @@ fn partitions(topic: &TopicDescription) -> Value {
 pub(super) async fn bounds(
     admin: &Admin,
     partition: &TopicPartition,
-) -> Result<(i64, i64), Refusal> {
+) -> Result<(i64, i64), RestError> {
     let mut both = [0, 0];
     for (offset, spec) in both.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
         let wanted = BTreeMap::from([(partition.clone(), spec)]);
         let listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
         let found = listed.into_values().next();
-        let found = found.ok_or_else(|| Refusal::missing(40402, "Partition not found."))?;
+        let found = found.ok_or_else(|| RestError::missing(40402, "Partition not found."))?;
         *offset = found?.offset.get();
     }
     let [first, end] = both;
@@ -107,12 +107,12 @@ pub(super) async fn bounds(
 }
 
 /// Reads the `timeout` and `max_bytes` parameters, within their limits.
-pub(super) fn patience(
-    asked: &Asked,
+pub(super) fn poll_limits(
+    request: &RestRequest,
     (wait_ms, bytes): (i64, i64),
-) -> Result<(Duration, usize), Refusal> {
-    let wait_ms = asked.number("timeout")?.unwrap_or(wait_ms).clamp(0, WAIT_MS_MAX);
-    let bytes = asked.number("max_bytes")?.unwrap_or(bytes).clamp(1, BYTES_MAX);
+) -> Result<(Duration, usize), RestError> {
+    let wait_ms = request.number("timeout")?.unwrap_or(wait_ms).clamp(0, WAIT_MS_MAX);
+    let bytes = request.number("max_bytes")?.unwrap_or(bytes).clamp(1, BYTES_MAX);
     let wait = Duration::from_millis(u64::try_from(wait_ms).unwrap_or_default());
     Ok((wait, usize::try_from(bytes).unwrap_or(usize::MAX)))
 }
@@ -120,8 +120,8 @@ pub(super) fn patience(
 pub(super) async fn shown(
     record: &ConsumerRecord,
     format: Format,
-    schemas: &Catalogue,
-) -> Result<Value, Refusal> {
+    schemas: &SchemaCache,
+) -> Result<Value, RestError> {
     Ok(json!({
         "topic": record.partition.topic.as_str(),
         "key": format.write_key(record.key.as_ref(), schemas).await?,
@@ -132,14 +132,14 @@ pub(super) async fn shown(
 }
 
 /// Fetches from one partition, for clients that track their own offset.
-async fn records(asked: &Asked) -> Result<Value, Refusal> {
-    let (partition, format) = (asked.partition(0)?, Format::of(&asked.accept)?);
-    let (wait, bytes_max) = patience(asked, (WAIT_MS, BYTES))?;
-    let (first, end) = bounds(&asked.admin(), &partition).await?;
-    let from = asked.number("offset")?.unwrap_or(first);
+async fn records(request: &RestRequest) -> Result<Value, RestError> {
+    let (partition, format) = (request.partition(0)?, Format::of(&request.accept)?);
+    let (wait, bytes_max) = poll_limits(request, (WAIT_MS, BYTES))?;
+    let (first, end) = bounds(&request.admin(), &partition).await?;
+    let from = request.number("offset")?.unwrap_or(first);
     if !(first..=end).contains(&from) {
         let message = format!("there are the offsets {first} to {end}, and no {from}");
-        return Err(Refusal::missing(40402, message));
+        return Err(RestError::missing(40402, message));
     }
     let config = ConsumerConfig {
         auto_commit: false,
@@ -147,7 +147,7 @@ async fn records(asked: &Asked) -> Result<Value, Refusal> {
         partition_fetch_bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
         ..ConsumerConfig::default()
     };
-    let mut consumer = Consumer::new(&asked.client, config)?;
+    let mut consumer = Consumer::new(&request.client, config)?;
     consumer.assign([partition.clone()])?;
     consumer.seek(&partition, Offset::new(from))?;
     let (mut rows, mut bytes) = (Vec::new(), 0);
@@ -156,7 +156,7 @@ async fn records(asked: &Asked) -> Result<Value, Refusal> {
         if bytes > bytes_max && !rows.is_empty() {
             break;
         }
-        rows.push(shown(&record, format, &asked.schemas).await?);
+        rows.push(shown(&record, format, &request.schemas).await?);
     }
     Ok(rows.into())
 }
@@ -170,32 +170,32 @@ enum Data {
 impl Data {
     /// Uses the request's key or value schema if the format has schemas.
     async fn of(
-        asked: &Asked,
+        request: &RestRequest,
         format: Format,
         part: &str,
         (topic, body): (&TopicName, &Value),
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, RestError> {
         let Format::Schema(kind) = format else { return Ok(Self::Plain(format)) };
-        let meant = Meant {
+        let selector = SchemaSelector {
             id: body[format!("{part}_schema_id")].as_i64(),
             text: body[format!("{part}_schema")].as_str(),
             version: None,
         };
-        if meant.id.is_none() && meant.text.is_none() {
+        if selector.id.is_none() && selector.text.is_none() {
             let mut records = body["records"].as_array().into_iter().flatten();
             if records.any(|record| !record[part].is_null()) {
                 let code = if part == "key" { 42201 } else { 42202 };
                 let message =
                     format!("Request includes {part}s but does not include {part} schema");
-                return Err(Refusal::unprocessable(code, message));
+                return Err(RestError::unprocessable(code, message));
             }
             return Ok(Self::Plain(Format::Json));
         }
         let subject = format!("{topic}-{part}");
-        Ok(Self::By(asked.schemas.writer(&subject, kind, meant).await?))
+        Ok(Self::By(request.schemas.writer(&subject, kind, selector).await?))
     }
 
-    fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
+    fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, RestError> {
         match self {
             Self::Plain(format) => format.read(value),
             Self::By(writer) => writer.write(value),
@@ -211,26 +211,26 @@ impl Data {
 }
 
 /// Produces records and returns an offset or an error for each.
-async fn produce(asked: &Asked, is_to_partition: bool) -> Result<Value, Refusal> {
-    let format = Format::of(&asked.content_type)?;
-    let (topic, body) = (asked.topic(0)?, asked.json()?);
+async fn produce(request: &RestRequest, is_to_partition: bool) -> Result<Value, RestError> {
+    let format = Format::of(&request.content_type)?;
+    let (topic, body) = (request.topic(0)?, request.json()?);
     let fixed = match is_to_partition {
-        true => Some(asked.partition(0)?.partition),
+        true => Some(request.partition(0)?.partition),
         false => None,
     };
     let Some(records) = body["records"].as_array() else {
-        return Err(Refusal::unprocessable(422, "`records` is a list of records"));
+        return Err(RestError::unprocessable(422, "`records` is a list of records"));
     };
     // Fail if the topic does not exist: producing never creates one.
-    described(&asked.admin(), &topic).await?;
-    let keys = Data::of(asked, format, "key", (&topic, &body)).await?;
-    let values = Data::of(asked, format, "value", (&topic, &body)).await?;
+    described(&request.admin(), &topic).await?;
+    let keys = Data::of(request, format, "key", (&topic, &body)).await?;
+    let values = Data::of(request, format, "value", (&topic, &body)).await?;
     let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
-    let producer = Producer::new(&asked.client, config)?;
+    let producer = Producer::new(&request.client, config)?;
     let mut deliveries = Vec::with_capacity(records.len());
     for record in records {
         let own = record["partition"].as_i64().map(i32::try_from).transpose();
-        let own = own.map_err(|_| Refusal::missing(40402, "Partition not found."))?;
+        let own = own.map_err(|_| RestError::missing(40402, "Partition not found."))?;
         let record = ProducerRecord {
             partition: fixed.or(own.map(PartitionIndex::new)),
             key: keys.write(record.get("key"))?,
@@ -260,7 +260,7 @@ async fn produce(asked: &Asked, is_to_partition: bool) -> Result<Value, Refusal>
             }
         });
     }
-    producer.close(END).await?;
+    producer.close(CLOSE_TIMEOUT).await?;
     Ok(json!({
         "offsets": offsets, "key_schema_id": keys.schema_id(), "value_schema_id": values.schema_id(),
     }))

@@ -15,11 +15,11 @@ use keld_security::base64;
 use keld_types::{GroupId, IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use super::schemas::{Meant, name_of};
+use super::schemas::{SchemaSelector, name_of};
 use super::v2::described;
-use super::{Asked, Call, Refusal};
+use super::{Call, RestError, RestRequest};
 
-const END: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Wraps `fields` in the v3 envelope with `kind` and `metadata`.
 pub(super) fn object(kind: &str, own: &str, fields: Value) -> Value {
@@ -35,55 +35,55 @@ pub(super) fn list(kind: &str, own: &str, data: Vec<Value>) -> Value {
 }
 
 /// The cluster's URL. Fails with 404 if the request names another cluster.
-pub(super) fn place(asked: &Asked) -> Result<String, Refusal> {
-    if asked.part(0) != asked.cluster {
-        return Err(Refusal::missing(404, format!("this is the cluster {}", asked.cluster)));
+pub(super) fn cluster_url(request: &RestRequest) -> Result<String, RestError> {
+    if request.part(0) != request.cluster {
+        return Err(RestError::missing(404, format!("this is the cluster {}", request.cluster)));
     }
-    Ok(format!("{}/v3/clusters/{}", asked.base, asked.cluster))
+    Ok(format!("{}/v3/clusters/{}", request.base, request.cluster))
 }
 
-pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
-    let admin = asked.admin();
+pub(super) async fn answer(call: Call, request: &RestRequest) -> Result<Value, RestError> {
+    let admin = request.admin();
     if call == Call::Clusters {
-        let own = format!("{}/v3/clusters", asked.base);
-        let at = format!("{own}/{}", asked.cluster);
-        return Ok(list("KafkaClusterList", &own, vec![cluster(&admin, asked, &at).await?]));
+        let own = format!("{}/v3/clusters", request.base);
+        let at = format!("{own}/{}", request.cluster);
+        return Ok(list("KafkaClusterList", &own, vec![cluster(&admin, request, &at).await?]));
     }
-    let at = place(asked)?;
+    let at = cluster_url(request)?;
     match call {
-        Call::Cluster => cluster(&admin, asked, &at).await,
+        Call::Cluster => cluster(&admin, request, &at).await,
         Call::ClusterBrokers | Call::ClusterBroker => {
             let brokers = admin.describe_cluster(false).await?.brokers;
             let data = brokers.iter().map(|found| {
                 let own = format!("{at}/brokers/{}", found.broker_id);
                 object("KafkaBroker", &own, json!({
-                    "cluster_id": asked.cluster, "broker_id": found.broker_id, "host": &*found.host,
+                    "cluster_id": request.cluster, "broker_id": found.broker_id, "host": &*found.host,
                     "port": found.port, "rack": found.rack.as_deref(),
                 }))
             });
             if call == Call::ClusterBroker {
                 let mut data = data;
                 let found = data
-                    .find(|found| json!(asked.part(1).parse::<i32>().ok()) == found["broker_id"]);
-                return found.ok_or_else(|| Refusal::missing(404, "there is no such broker"));
+                    .find(|found| json!(request.part(1).parse::<i32>().ok()) == found["broker_id"]);
+                return found.ok_or_else(|| RestError::missing(404, "there is no such broker"));
             }
             Ok(list("KafkaBrokerList", &format!("{at}/brokers"), data.collect()))
         }
         Call::Groups | Call::Group | Call::Members | Call::Lags | Call::LagSummary => {
-            of_groups(call, asked, &admin, &at).await
+            of_groups(call, request, &admin, &at).await
         }
-        _ => of_topics(call, asked, &admin, &at).await,
+        _ => of_topics(call, request, &admin, &at).await,
     }
 }
 
-async fn cluster(admin: &Admin, asked: &Asked, at: &str) -> Result<Value, Refusal> {
+async fn cluster(admin: &Admin, request: &RestRequest, at: &str) -> Result<Value, RestError> {
     let found = admin.describe_cluster(false).await?;
     let related = |name: &str| json!({ "related": format!("{at}/{name}") });
     Ok(object(
         "KafkaCluster",
         at,
         json!({
-            "cluster_id": asked.cluster,
+            "cluster_id": request.cluster,
             "controller": related(&format!("brokers/{}", found.controller_id)),
             "brokers": related("brokers"),
             "topics": related("topics"),
@@ -92,14 +92,14 @@ async fn cluster(admin: &Admin, asked: &Asked, at: &str) -> Result<Value, Refusa
     ))
 }
 
-fn topic(found: &TopicDescription, asked: &Asked, at: &str) -> Value {
+fn topic(found: &TopicDescription, request: &RestRequest, at: &str) -> Value {
     let own = format!("{at}/topics/{}", found.name);
     let replicas = found.partitions.iter().map(|partition| partition.replicas.len()).max();
     object(
         "KafkaTopic",
         &own,
         json!({
-            "cluster_id": asked.cluster,
+            "cluster_id": request.cluster,
             "topic_name": found.name.as_str(),
             "is_internal": found.is_internal,
             "replication_factor": replicas.unwrap_or_default(),
@@ -110,7 +110,12 @@ fn topic(found: &TopicDescription, asked: &Asked, at: &str) -> Value {
     )
 }
 
-async fn of_topics(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result<Value, Refusal> {
+async fn of_topics(
+    call: Call,
+    request: &RestRequest,
+    admin: &Admin,
+    at: &str,
+) -> Result<Value, RestError> {
     match call {
         Call::ClusterTopics => {
             let listed = admin.list_topics(true).await?;
@@ -119,19 +124,19 @@ async fn of_topics(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
                     "KafkaTopic",
                     &format!("{at}/topics/{}", found.name),
                     json!({
-                        "cluster_id": asked.cluster, "topic_name": found.name.as_str(),
+                        "cluster_id": request.cluster, "topic_name": found.name.as_str(),
                         "is_internal": found.is_internal, "partitions_count": found.partitions,
                     }),
                 )
             });
             return Ok(list("KafkaTopicList", &format!("{at}/topics"), topics.collect()));
         }
-        Call::CreateTopic => return create(asked, admin, at).await,
+        Call::CreateTopic => return create(request, admin, at).await,
         _ => {}
     }
-    let name = asked.topic(1)?;
+    let name = request.topic(1)?;
     match call {
-        Call::ClusterTopic => Ok(topic(&described(admin, &name).await?, asked, at)),
+        Call::ClusterTopic => Ok(topic(&described(admin, &name).await?, request, at)),
         Call::DeleteTopic => {
             let deleted = admin.delete_topics(std::slice::from_ref(&name)).await?;
             deleted.into_values().try_for_each(|result| result)?;
@@ -146,7 +151,7 @@ async fn of_topics(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
                     "KafkaPartition",
                     &format!("{own}/{index}"),
                     json!({
-                        "cluster_id": asked.cluster, "topic_name": name.as_str(), "partition_id": index,
+                        "cluster_id": request.cluster, "topic_name": name.as_str(), "partition_id": index,
                         "leader": partition.leader.map(|id| json!({ "related": format!("{at}/brokers/{id}") })),
                         "replicas": partition.replicas.iter().map(|id| id.get()).collect::<Vec<_>>(),
                         "isr": partition.isr.iter().map(|id| id.get()).collect::<Vec<_>>(),
@@ -160,16 +165,16 @@ async fn of_topics(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
                     found.partitions.iter().map(row).collect(),
                 ));
             }
-            let wanted = asked.partition(1)?.partition;
+            let wanted = request.partition(1)?.partition;
             let found = found.partitions.iter().find(|partition| partition.index == wanted);
-            found.map(row).ok_or_else(|| Refusal::missing(40402, "Partition not found."))
+            found.map(row).ok_or_else(|| RestError::missing(40402, "Partition not found."))
         }
     }
 }
 
-async fn create(asked: &Asked, admin: &Admin, at: &str) -> Result<Value, Refusal> {
-    let body = asked.json()?;
-    let wrong = |what: &str| Refusal::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
+async fn create(request: &RestRequest, admin: &Admin, at: &str) -> Result<Value, RestError> {
+    let body = request.json()?;
+    let wrong = |what: &str| RestError::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
     let name = body["topic_name"].as_str().and_then(|name| name.parse::<TopicName>().ok());
     let name = name.ok_or_else(|| wrong("`topic_name` is no name of a topic"))?;
     let number = |field: &str| match &body[field] {
@@ -188,18 +193,18 @@ async fn create(asked: &Asked, admin: &Admin, at: &str) -> Result<Value, Refusal
         let name = one["name"].as_str().ok_or_else(|| wrong("each setting has a `name`"))?;
         topic_to_be.configs.insert(name.to_owned(), value);
     }
-    for created in admin.create_topics(&[topic_to_be], asked.validate_only).await?.into_values() {
+    for created in admin.create_topics(&[topic_to_be], request.validate_only).await?.into_values() {
         let created = created?;
-        if asked.validate_only {
+        if request.validate_only {
             let fields = json!({
-                "cluster_id": asked.cluster, "topic_name": name.as_str(), "is_internal": false,
+                "cluster_id": request.cluster, "topic_name": name.as_str(), "is_internal": false,
                 "replication_factor": created.replication_factor,
                 "partitions_count": created.partitions,
             });
             return Ok(object("KafkaTopic", &format!("{at}/topics/{name}"), fields));
         }
     }
-    Ok(topic(&described(admin, &name).await?, asked, at))
+    Ok(topic(&described(admin, &name).await?, request, at))
 }
 
 /// A group's position in one partition.
@@ -215,7 +220,7 @@ async fn lags(
     admin: &Admin,
     group: &GroupId,
     found: &GroupDescription,
-) -> Result<Vec<Lag>, Refusal> {
+) -> Result<Vec<Lag>, RestError> {
     let committed = admin.list_group_offsets(group, None).await?;
     let wanted =
         committed.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
@@ -229,7 +234,12 @@ async fn lags(
     Ok(committed.into_iter().filter_map(lag).collect())
 }
 
-async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result<Value, Refusal> {
+async fn of_groups(
+    call: Call,
+    request: &RestRequest,
+    admin: &Admin,
+    at: &str,
+) -> Result<Value, RestError> {
     let own = |group: &str| format!("{at}/consumer-groups/{group}");
     if call == Call::Groups {
         let groups = admin.list_groups(&[], &[]).await?;
@@ -238,7 +248,7 @@ async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
                 "KafkaConsumerGroup",
                 &own(group.group.as_str()),
                 json!({
-                    "cluster_id": asked.cluster, "consumer_group_id": group.group.as_str(),
+                    "cluster_id": request.cluster, "consumer_group_id": group.group.as_str(),
                     "state": group.state.to_uppercase(), "type": group.group_type,
                 }),
             )
@@ -246,16 +256,16 @@ async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
         let groups = groups.iter().map(row).collect();
         return Ok(list("KafkaConsumerGroupList", &format!("{at}/consumer-groups"), groups));
     }
-    let group = GroupId::new(asked.part(1));
+    let group = GroupId::new(request.part(1));
     let own = own(group.as_str());
     let found = admin.describe_groups(std::slice::from_ref(&group)).await?.remove(&group);
-    let found = found.ok_or_else(|| Refusal::missing(40405, "Consumer group not found."))??;
+    let found = found.ok_or_else(|| RestError::missing(40405, "Consumer group not found."))??;
     if call == Call::Group {
         return Ok(object(
             "KafkaConsumerGroup",
             &own,
             json!({
-                "cluster_id": asked.cluster, "consumer_group_id": group.as_str(),
+                "cluster_id": request.cluster, "consumer_group_id": group.as_str(),
                 "state": found.state.to_uppercase(), "partition_assignor": found.protocol,
                 "is_simple": found.protocol_type.is_empty(),
                 "coordinator": { "related": format!("{at}/brokers/{}", found.coordinator) },
@@ -268,7 +278,7 @@ async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
                 "KafkaConsumer",
                 &format!("{own}/consumers/{}", member.member_id),
                 json!({
-                    "cluster_id": asked.cluster, "consumer_group_id": group.as_str(),
+                    "cluster_id": request.cluster, "consumer_group_id": group.as_str(),
                     "consumer_id": member.member_id, "client_id": member.client_id,
                     "instance_id": member.instance_id,
                 }),
@@ -285,7 +295,7 @@ async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
             "KafkaConsumerGroupLagSummary",
             &format!("{own}/lag-summary"),
             json!({
-                "cluster_id": asked.cluster, "consumer_group_id": group.as_str(),
+                "cluster_id": request.cluster, "consumer_group_id": group.as_str(),
                 "max_lag": most.map_or(0, behind),
                 "max_lag_topic_name": most.map(|lag| lag.partition.topic.as_str()),
                 "max_lag_partition_id": most.map(|lag| lag.partition.partition.get()),
@@ -299,7 +309,7 @@ async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
             "KafkaConsumerLag",
             &format!("{own}/lags/{topic}/partitions/{partition}"),
             json!({
-                "cluster_id": asked.cluster, "consumer_group_id": group.as_str(),
+                "cluster_id": request.cluster, "consumer_group_id": group.as_str(),
                 "topic_name": topic.as_str(), "partition_id": partition.get(),
                 "current_offset": lag.current, "log_end_offset": lag.end, "lag": behind(lag),
                 "consumer_id": lag.reader.as_ref().map(|(member, _)| member),
@@ -313,17 +323,17 @@ async fn of_groups(call: Call, asked: &Asked, admin: &Admin, at: &str) -> Result
 /// Serialises a key or value given as `{"type": "JSON", "data": …}`, and describes it for the
 /// response.
 async fn data(
-    asked: &Asked,
+    request: &RestRequest,
     (topic, part): (&TopicName, &str),
     given: &Value,
-) -> Result<(Option<Bytes>, Value), Refusal> {
+) -> Result<(Option<Bytes>, Value), RestError> {
     if given.is_null() {
         return Ok((None, Value::Null));
     }
-    let wrong = |what: String| Refusal::new(StatusCode::BAD_REQUEST, 400, what);
+    let wrong = |what: String| RestError::new(StatusCode::BAD_REQUEST, 400, what);
     let (id, version) = (given["schema_id"].as_i64(), given["schema_version"].as_i64());
-    let meant = Meant { id, text: given["schema"].as_str(), version };
-    let has_schema = id.or(version).is_some() || meant.text.is_some();
+    let selector = SchemaSelector { id, text: given["schema"].as_str(), version };
+    let has_schema = id.or(version).is_some() || selector.text.is_some();
     let usual = if has_schema { "AVRO" } else { "JSON" };
     let (kind, data) = (given["type"].as_str().unwrap_or(usual), &given["data"]);
     let format = [Format::Avro, Format::Json, Format::Protobuf].into_iter();
@@ -333,14 +343,14 @@ async fn data(
         }
         let subject = given["subject"].as_str().map(str::to_owned);
         let subject = subject.unwrap_or_else(|| format!("{topic}-{part}"));
-        let writer = asked.schemas.writer(&subject, format, meant).await?;
+        let writer = request.schemas.writer(&subject, format, selector).await?;
         let bytes = writer.write(Some(data))?;
         let size = bytes.as_ref().map_or(0, Bytes::len);
-        let told = json!({
+        let summary = json!({
             "type": kind, "subject": subject, "schema_id": writer.id, "schema_version": version,
             "size": size,
         });
-        return Ok((bytes, told));
+        return Ok((bytes, summary));
     }
     let bytes = match (kind, data) {
         (_, Value::Null) => return Ok((None, json!({ "type": kind, "size": 0 }))),
@@ -356,20 +366,20 @@ async fn data(
             )));
         }
     };
-    let told = json!({ "type": kind, "size": bytes.len() });
-    Ok((Some(bytes), told))
+    let summary = json!({ "type": kind, "size": bytes.len() });
+    Ok((Some(bytes), summary))
 }
 
 async fn record(
-    asked: &Asked,
+    request: &RestRequest,
     topic: &TopicName,
     given: &Value,
-) -> Result<(ProducerRecord, Value, Value), Refusal> {
-    let wrong = |what: &str| Refusal::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
-    let (key, key_told) = data(asked, (topic, "key"), &given["key"]).await?;
-    let (value, value_told) = data(asked, (topic, "value"), &given["value"]).await?;
+) -> Result<(ProducerRecord, Value, Value), RestError> {
+    let wrong = |what: &str| RestError::new(StatusCode::BAD_REQUEST, 400, what.to_owned());
+    let (key, key_summary) = data(request, (topic, "key"), &given["key"]).await?;
+    let (value, value_summary) = data(request, (topic, "value"), &given["value"]).await?;
     let partition = given["partition_id"].as_i64().map(i32::try_from).transpose();
-    let partition = partition.map_err(|_| Refusal::missing(40402, "Partition not found."))?;
+    let partition = partition.map_err(|_| RestError::missing(40402, "Partition not found."))?;
     let mut headers = Vec::new();
     for header in given["headers"].as_array().into_iter().flatten() {
         let name = header["name"].as_str().ok_or_else(|| wrong("each header has a `name`"))?;
@@ -388,25 +398,25 @@ async fn record(
         headers,
         ..ProducerRecord::new(topic.clone(), "")
     };
-    Ok((record, key_told, value_told))
+    Ok((record, key_summary, value_summary))
 }
 
 /// Produces a sequence of concatenated JSON objects, and responds with one object for each.
-pub(super) async fn write(asked: Asked) -> Result<Response, Refusal> {
-    if asked.part(0) != asked.cluster {
-        return Err(Refusal::missing(404, format!("this is the cluster {}", asked.cluster)));
+pub(super) async fn write(request: RestRequest) -> Result<Response, RestError> {
+    if request.part(0) != request.cluster {
+        return Err(RestError::missing(404, format!("this is the cluster {}", request.cluster)));
     }
-    let topic = described(&asked.admin(), &asked.topic(1)?).await?.name;
+    let topic = described(&request.admin(), &request.topic(1)?).await?.name;
     let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
-    let producer = Producer::new(&asked.client, config)?;
+    let producer = Producer::new(&request.client, config)?;
     let mut sent = Vec::new();
-    for given in serde_json::Deserializer::from_slice(&asked.body).into_iter::<Value>() {
+    for given in serde_json::Deserializer::from_slice(&request.body).into_iter::<Value>() {
         let given = given.map_err(|error| {
-            Refusal::new(StatusCode::BAD_REQUEST, 400, format!("a record is no JSON: {error}"))
+            RestError::new(StatusCode::BAD_REQUEST, 400, format!("a record is no JSON: {error}"))
         });
         let is_last = given.is_err();
         let read = match given {
-            Ok(given) => record(&asked, &topic, &given).await,
+            Ok(given) => record(&request, &topic, &given).await,
             Err(refusal) => Err(refusal),
         };
         sent.push(match read {
@@ -421,27 +431,27 @@ pub(super) async fn write(asked: Asked) -> Result<Response, Refusal> {
     for one in sent {
         let written = match one {
             Ok((Ok(delivery), key, value)) => {
-                delivery.await.map(|at| (at, key, value)).map_err(Refusal::from)
+                delivery.await.map(|at| (at, key, value)).map_err(RestError::from)
             }
             Ok((Err(error), ..)) => Err(error.into()),
             Err(refusal) => Err(refusal),
         };
         answers.push(written.map(|(at, key, value)| {
             json!({
-                "error_code": 200, "cluster_id": asked.cluster, "topic_name": topic.as_str(),
+                "error_code": 200, "cluster_id": request.cluster, "topic_name": topic.as_str(),
                 "partition_id": at.partition.partition.get(), "offset": at.offset.get(),
                 "timestamp": at.timestamp, "key": key, "value": value,
             })
         }));
     }
-    producer.close(END).await?;
+    producer.close(CLOSE_TIMEOUT).await?;
     // The error of a single record becomes the HTTP status.
     if let [Err(refusal)] = &answers[..] {
         return Err(refusal.clone());
     }
     let lines = answers.into_iter().map(|answer| {
-        let told = answer.unwrap_or_else(|refusal| refusal.json());
-        format!("{told}\n")
+        let summary = answer.unwrap_or_else(|refusal| refusal.json());
+        format!("{summary}\n")
     });
     Ok(([(header::CONTENT_TYPE, "application/json")], lines.collect::<String>()).into_response())
 }

@@ -6,11 +6,11 @@ use keld_security::acl::{
 };
 use serde_json::{Value, json};
 
-use super::v3::{list, object, place};
-use super::{Asked, Call, Refusal};
+use super::v3::{cluster_url, list, object};
+use super::{Call, RestError, RestRequest};
 
-fn wrong(message: impl Into<String>) -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, 400, message)
+fn wrong(message: impl Into<String>) -> RestError {
+    RestError::new(StatusCode::BAD_REQUEST, 400, message)
 }
 
 /// Parses an enum value. Returns `None` if it is absent or `ANY`.
@@ -18,43 +18,43 @@ fn word<T: Copy + std::fmt::Display>(
     name: &str,
     text: Option<&str>,
     words: &[T],
-) -> Result<Option<T>, Refusal> {
+) -> Result<Option<T>, RestError> {
     let Some(text) = text.filter(|text| *text != "ANY") else { return Ok(None) };
     let found = words.iter().find(|word| word.to_string().eq_ignore_ascii_case(text));
     let known = || words.iter().map(T::to_string).collect::<Vec<_>>().join(", ");
     found.copied().map(Some).ok_or_else(|| wrong(format!("`{name}` is one of {}", known())))
 }
 
-pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> {
-    let at = place(asked)?;
-    let (admin, own) = (asked.admin(), format!("{at}/acls"));
+pub(super) async fn answer(call: Call, request: &RestRequest) -> Result<Value, RestError> {
+    let at = cluster_url(request)?;
+    let (admin, own) = (request.admin(), format!("{at}/acls"));
     if call == Call::CreateAcl {
-        for created in admin.create_acls(&[acl(&asked.json()?)?]).await? {
+        for created in admin.create_acls(&[acl(&request.json()?)?]).await? {
             created?;
         }
         return Ok(Value::Null);
     }
-    let pattern = match asked.text("pattern_type") {
+    let pattern = match request.text("pattern_type") {
         None | Some("ANY") => PatternFilter::Any,
         Some("MATCH") => PatternFilter::Match,
         text => word("pattern_type", text, PatternType::WORDS)?
             .map_or(PatternFilter::Any, PatternFilter::Is),
     };
     let filter = AclFilter {
-        resource_type: word("resource_type", asked.text("resource_type"), ResourceType::WORDS)?,
+        resource_type: word("resource_type", request.text("resource_type"), ResourceType::WORDS)?,
         pattern,
-        name: asked.text("resource_name").map(str::to_owned),
-        principal: asked.text("principal").map(str::to_owned),
-        host: asked.text("host").map(str::to_owned),
-        operation: word("operation", asked.text("operation"), AclOperation::WORDS)?,
-        permission: word("permission", asked.text("permission"), Permission::WORDS)?,
+        name: request.text("resource_name").map(str::to_owned),
+        principal: request.text("principal").map(str::to_owned),
+        host: request.text("host").map(str::to_owned),
+        operation: word("operation", request.text("operation"), AclOperation::WORDS)?,
+        permission: word("permission", request.text("permission"), Permission::WORDS)?,
     };
     let row = |acl: &Acl| {
         object(
             "KafkaAcl",
             &own,
             json!({
-                "cluster_id": asked.cluster, "resource_type": acl.resource_type.to_string(),
+                "cluster_id": request.cluster, "resource_type": acl.resource_type.to_string(),
                 "resource_name": acl.name, "pattern_type": acl.pattern.to_string(),
                 "principal": acl.principal, "host": acl.host,
                 "operation": acl.operation.to_string(), "permission": acl.permission.to_string(),
@@ -75,7 +75,7 @@ pub(super) async fn answer(call: Call, asked: &Asked) -> Result<Value, Refusal> 
     Ok(json!({ "data": deleted }))
 }
 
-fn acl(body: &Value) -> Result<Acl, Refusal> {
+fn acl(body: &Value) -> Result<Acl, RestError> {
     let text = |name: &str| body[name].as_str().filter(|text| !text.is_empty());
     let missing = |name: &str| wrong(format!("`{name}` is missing"));
     let resource_type = word("resource_type", text("resource_type"), ResourceType::WORDS)?;

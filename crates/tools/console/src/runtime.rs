@@ -7,11 +7,11 @@ use keld_env::Env;
 use keld_env::os::OsRuntime;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::door::Door;
-use crate::jobs::Jobs;
-use crate::people::{People, Person, secret};
-use crate::rest::{Catalogues, Consumers};
-use crate::trouble::Trouble;
+use crate::broker_access::BrokerAccess;
+use crate::http_error::HttpError;
+use crate::rebalance::Rebalances;
+use crate::rest::{Consumers, SchemaCaches};
+use crate::sessions::{Session, Sessions, secret};
 
 const BLOCKING_THREADS_MAX: usize = 2;
 
@@ -23,41 +23,41 @@ const TAILS_MAX: usize = 100;
 
 /// Created at the first request.
 #[derive(Debug)]
-pub(crate) struct Works {
+pub(crate) struct ConsoleRuntime {
     pub(crate) env: Env,
     /// The session of all requests if the listener has no authentication.
-    pub(crate) nobody: Option<Person>,
-    pub(crate) people: People,
+    pub(crate) anonymous: Option<Session>,
+    pub(crate) sessions: Sessions,
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) tails: Arc<Semaphore>,
-    pub(crate) jobs: Jobs,
+    pub(crate) rebalances: Rebalances,
     /// Consumer instances of the REST proxy.
     pub(crate) consumers: Arc<Consumers>,
     /// Schema caches of the REST proxy.
-    pub(crate) schemas: Catalogues,
+    pub(crate) schemas: SchemaCaches,
     /// Dropping it stops the threads.
     _runtime: OsRuntime,
 }
 
-impl Works {
-    pub(crate) fn start(door: &Door) -> Result<Self, String> {
+impl ConsoleRuntime {
+    pub(crate) fn start(broker_access: &BrokerAccess) -> Result<Self, String> {
         let runtime = OsRuntime::start(1, BLOCKING_THREADS_MAX)
             .map_err(|error| format!("cannot start a thread: {error}"))?;
         let env = runtime.env();
-        let nobody = if door.has_login() {
+        let anonymous = if broker_access.has_login() {
             None
         } else {
-            Some(Person { user: None, env: door.open(&env)?, token: secret()? })
+            Some(Session { user: None, env: broker_access.open(&env)?, token: secret()? })
         };
         Ok(Self {
             env,
-            nobody,
-            people: People::default(),
+            anonymous,
+            sessions: Sessions::default(),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             tails: Arc::new(Semaphore::new(TAILS_MAX)),
-            jobs: Jobs::default(),
+            rebalances: Rebalances::default(),
             consumers: Arc::default(),
-            schemas: Catalogues::default(),
+            schemas: SchemaCaches::default(),
             _runtime: runtime,
         })
     }
@@ -66,7 +66,7 @@ impl Works {
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, HttpError> {
         let (mut done, answer) = oneshot::channel();
         let task = async move {
             let value = tokio::select! {
@@ -81,7 +81,7 @@ impl Works {
         self.env.spawn.spawn_on(0, "console", Box::pin(task));
         answer.await.map_err(|_| {
             let error = "this request ended a task of the console: the node's log says how";
-            Trouble::new(StatusCode::INTERNAL_SERVER_ERROR, error)
+            HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, error)
         })
     }
 }

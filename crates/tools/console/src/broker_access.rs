@@ -25,44 +25,45 @@ use keld_transport::tls::Refused;
 use keld_types::Principal;
 
 /// Password mechanisms and their login modules, strongest first.
-const BY_PASSWORD: [(&str, &str); 3] = [
+const PASSWORD_MECHANISMS: [(&str, &str); 3] = [
     ("SCRAM-SHA-512", "scram.ScramLoginModule"),
     ("SCRAM-SHA-256", "scram.ScramLoginModule"),
     ("PLAIN", "plain.PlainLoginModule"),
 ];
 
 /// Bootstrap addresses that commands use without `-b`.
-const USUAL: [&str; 2] = ["localhost:9092", "127.0.0.1:9092"];
+const DEFAULT_BOOTSTRAP: [&str; 2] = ["localhost:9092", "127.0.0.1:9092"];
 
 /// The selected listener and the settings to connect to it.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub(crate) struct BrokerAccess {
     /// The address at which this process reaches the listener.
     pub(crate) address: Address,
     /// The advertised address, unless it is the default of commands.
-    pub(crate) told: Option<String>,
+    pub(crate) advertised: Option<String>,
     protocol: SecurityProtocol,
     ssl: SslOptions,
-    /// The entries of [`BY_PASSWORD`] that the listener enables.
+    /// The entries of [`PASSWORD_MECHANISMS`] that the listener enables.
     mechanisms: Vec<(&'static str, &'static str)>,
 }
 
-impl Door {
+impl BrokerAccess {
     /// Selects a listener, or explains why none is suitable. `bound` has each listener's address.
     pub(crate) fn find(
         config: &NodeConfig,
         bound: &[(String, SocketAddr)],
     ) -> Result<Self, String> {
-        let mut doors: Vec<(bool, bool, &Listener)> = config
+        let mut candidates: Vec<(bool, bool, &Listener)> = config
             .broker_listeners()
             .filter(|listener| is_usable(config, listener))
             .map(|listener| {
-                let is_inner = listener.name == config.inter_broker_listener_name;
-                (!listener.protocol.has_login(), is_inner, listener)
+                let is_inter_broker = listener.name == config.inter_broker_listener_name;
+                (!listener.protocol.has_login(), is_inter_broker, listener)
             })
             .collect();
-        doors.sort_by_key(|(is_open, is_inner, _)| (*is_open, *is_inner));
-        let usable = doors.first().filter(|(is_open, ..)| !is_open || allows_anonymous(config));
+        candidates.sort_by_key(|(is_open, is_inter_broker, _)| (*is_open, *is_inter_broker));
+        let usable =
+            candidates.first().filter(|(is_open, ..)| !is_open || allows_anonymous(config));
         let Some((is_open, _, listener)) = usable.copied() else {
             return Err(
                 "the console and the REST proxy are disabled: this node authenticates its \
@@ -71,8 +72,8 @@ impl Door {
                     .to_owned(),
             );
         };
-        let is_reached = config.http.listeners.iter().any(|http| !http.at.is_local());
-        if is_open && listener.is_local() && is_reached {
+        let is_http_remote = config.http.listeners.iter().any(|http| !http.at.is_local());
+        if is_open && listener.is_local() && is_http_remote {
             return Err(format!(
                 "keld.http.listeners is reached from other machines, and {listener}, which knows \
                  nobody, is for this one only: give a listener SASL with SCRAM-SHA-512 \
@@ -84,18 +85,19 @@ impl Door {
         let host =
             if at.ip().is_unspecified() { "localhost".to_owned() } else { at.ip().to_string() };
         let address = Address { host, port: at.port() };
-        let told = config.advertised_listeners.iter().find(|told| told.name == listener.name);
-        let told = told.map_or_else(
+        let advertised =
+            config.advertised_listeners.iter().find(|advertised| advertised.name == listener.name);
+        let advertised = advertised.map_or_else(
             || address.to_string(),
-            |told| {
-                let host = told.host.clone().unwrap_or_else(|| address.host.clone());
-                let port = if told.port == 0 { address.port } else { told.port };
+            |advertised| {
+                let host = advertised.host.clone().unwrap_or_else(|| address.host.clone());
+                let port = if advertised.port == 0 { address.port } else { advertised.port };
                 HostPort { host, port }.to_string()
             },
         );
         Ok(Self {
             address,
-            told: (!USUAL.contains(&&*told)).then_some(told),
+            advertised: (!DEFAULT_BOOTSTRAP.contains(&&*advertised)).then_some(advertised),
             protocol: listener.protocol,
             ssl: ssl(config, listener),
             mechanisms: mechanisms(config, listener),
@@ -162,7 +164,7 @@ fn mechanisms(config: &NodeConfig, listener: &Listener) -> Vec<(&'static str, &'
     let own = config.protection.listeners.get(&listener.name);
     let Some(sasl) = own.and_then(|own| own.sasl.as_ref()) else { return Vec::new() };
     let has = |(name, _): &(&str, &str)| sasl.mechanisms.iter().any(|own| own == name);
-    BY_PASSWORD.into_iter().filter(has).collect()
+    PASSWORD_MECHANISMS.into_iter().filter(has).collect()
 }
 
 fn client_auth(config: &NodeConfig, listener: &Listener) -> ClientAuth {
@@ -245,7 +247,8 @@ mod tests {
             (listener.name.as_str().to_owned(), address)
         };
         let bound: Vec<_> = config.listeners.iter().map(at).collect();
-        Door::find(&config, &bound).map(|door| (door.address.port, door.has_login()))
+        BrokerAccess::find(&config, &bound)
+            .map(|broker_access| (broker_access.address.port, broker_access.has_login()))
     }
 
     #[test]

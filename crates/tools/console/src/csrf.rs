@@ -9,13 +9,13 @@ use std::net::IpAddr;
 use axum::http::{HeaderMap, header};
 
 /// The header that carries the CSRF token.
-pub(crate) const TOKEN: &str = "x-keld-token";
+pub(crate) const TOKEN_HEADER: &str = "x-keld-token";
 
 /// Host names accepted in the `Host` header, beside IP addresses and `localhost`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names(pub(crate) Vec<String>);
+pub(crate) struct AllowedHosts(pub(crate) Vec<String>);
 
-impl Names {
+impl AllowedHosts {
     fn contains(&self, name: &str) -> bool {
         let is_own = |own: &String| own.eq_ignore_ascii_case(name);
         let name = name.trim_end_matches('.');
@@ -40,11 +40,15 @@ fn host(address: &str) -> &str {
 }
 
 /// Returns the reason to reject the request, or `None` if its host and origin are acceptable.
-pub(crate) fn refusal(headers: &HeaderMap, names: &Names, has_login: bool) -> Option<String> {
-    let asked = text(headers, header::HOST).map(host).unwrap_or_default();
-    if !has_login && !names.contains(asked) {
+pub(crate) fn refusal(
+    headers: &HeaderMap,
+    names: &AllowedHosts,
+    has_login: bool,
+) -> Option<String> {
+    let requested_host = text(headers, header::HOST).map(host).unwrap_or_default();
+    if !has_login && !names.contains(requested_host) {
         return Some(format!(
-            "this console is not known as {asked}: add that name to keld.console.hosts, or use an address"
+            "this console is not known as {requested_host}: add that name to keld.console.hosts, or use an address"
         ));
     }
     let is_foreign = match text(headers, "sec-fetch-site") {
@@ -52,7 +56,7 @@ pub(crate) fn refusal(headers: &HeaderMap, names: &Names, has_login: bool) -> Op
         // Browsers omit `Sec-Fetch-Site` for origins that are not secure.
         None => text(headers, header::ORIGIN).is_some_and(|origin| {
             let origin = host(origin);
-            !origin.eq_ignore_ascii_case(asked) && !names.0.iter().any(|own| own == origin)
+            !origin.eq_ignore_ascii_case(requested_host) && !names.0.iter().any(|own| own == origin)
         }),
     };
     is_foreign.then(|| "this comes from a page of another site".to_owned())
@@ -81,7 +85,7 @@ mod tests {
 
     #[test]
     fn other_sites_and_strange_names_are_refused() {
-        let names = Names(vec!["kafka.example".to_owned()]);
+        let names = AllowedHosts(vec!["kafka.example".to_owned()]);
         for (pairs, has_login, is_refused) in [
             (&[("host", "127.0.0.1:9464")][..], false, false),
             (&[("host", "[::1]:9464"), ("sec-fetch-site", "same-origin")], false, false),

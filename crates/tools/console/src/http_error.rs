@@ -7,19 +7,19 @@ use serde_json::{Value, json};
 
 /// An HTTP status with a message and an optional hint.
 #[derive(Clone, Debug)]
-pub(crate) struct Trouble {
+pub(crate) struct HttpError {
     pub(crate) status: StatusCode,
     pub(crate) error: String,
     pub(crate) hint: Option<String>,
 }
 
-impl Trouble {
+impl HttpError {
     pub(crate) fn new(status: StatusCode, error: impl Into<String>) -> Self {
         Self { status, error: error.into(), hint: None }
     }
 
     /// 400 Bad Request.
-    pub(crate) fn misuse(error: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(error: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, error)
     }
 
@@ -33,7 +33,7 @@ impl Trouble {
     }
 }
 
-impl From<Refused> for Trouble {
+impl From<Refused> for HttpError {
     fn from(Refused { message, hint, is_misuse }: Refused) -> Self {
         let status =
             if is_misuse { StatusCode::BAD_REQUEST } else { StatusCode::UNPROCESSABLE_ENTITY };
@@ -41,14 +41,14 @@ impl From<Refused> for Trouble {
     }
 }
 
-impl From<ClientError> for Trouble {
+impl From<ClientError> for HttpError {
     fn from(error: ClientError) -> Self {
         let hint = error.advice().map(str::to_owned);
         Self { status: StatusCode::UNPROCESSABLE_ENTITY, error: error.to_string(), hint }
     }
 }
 
-impl From<ApiError> for Trouble {
+impl From<ApiError> for HttpError {
     fn from(error: ApiError) -> Self {
         let hint = error.advice().map(str::to_owned);
         Self { status: StatusCode::UNPROCESSABLE_ENTITY, error: error.to_string(), hint }

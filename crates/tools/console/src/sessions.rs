@@ -13,14 +13,14 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 /// A session expires after being unused for this long.
-const AWAY_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// Beyond this many sessions, the least recently used one is evicted.
-const PEOPLE_MAX: usize = 1_000;
+const SESSIONS_MAX: usize = 1_000;
 
 /// An authenticated or anonymous user.
 #[derive(Clone, Debug)]
-pub(crate) struct Person {
+pub(crate) struct Session {
     /// `None` for the anonymous user.
     pub(crate) user: Option<String>,
     /// Opens broker connections as this user.
@@ -35,7 +35,7 @@ type Digest = Vec<u8>;
 
 /// Active sessions and their last use, by cookie or `Authorization` header.
 #[derive(Debug, Default)]
-pub(crate) struct People(Mutex<BTreeMap<Digest, (Person, Monotonic)>>);
+pub(crate) struct Sessions(Mutex<BTreeMap<Digest, (Session, Monotonic)>>);
 
 /// Generates 256 random bits, in hexadecimal.
 pub(crate) fn secret() -> Result<String, String> {
@@ -58,46 +58,46 @@ pub(crate) fn is_same(one: &str, two: &str) -> bool {
     key(one) == key(two)
 }
 
-impl People {
-    fn held(&self) -> MutexGuard<'_, BTreeMap<Digest, (Person, Monotonic)>> {
+impl Sessions {
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<Digest, (Session, Monotonic)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a session and returns its cookie value.
-    pub(crate) fn enter(&self, person: Person, now: Monotonic) -> Result<String, String> {
+    pub(crate) fn create(&self, session: Session, now: Monotonic) -> Result<String, String> {
         let cookie = secret()?;
-        self.know(&cookie, person, now);
+        self.insert(&cookie, session, now);
         Ok(cookie)
     }
 
     /// Adds a session under the secret that the client sends with each request.
-    pub(crate) fn know(&self, secret: &str, person: Person, now: Monotonic) {
-        let mut held = self.held();
-        held.retain(|_, (_, seen)| now.saturating_sub(*seen) < AWAY_MAX);
-        if held.len() >= PEOPLE_MAX {
-            let longest = held.iter().min_by_key(|(_, (_, seen))| *seen);
+    pub(crate) fn insert(&self, secret: &str, session: Session, now: Monotonic) {
+        let mut entries = self.entries();
+        entries.retain(|_, (_, seen)| now.saturating_sub(*seen) < IDLE_TIMEOUT);
+        if entries.len() >= SESSIONS_MAX {
+            let longest = entries.iter().min_by_key(|(_, (_, seen))| *seen);
             if let Some(longest) = longest.map(|(key, _)| key.clone()) {
-                held.remove(&longest);
+                entries.remove(&longest);
             }
         }
-        held.insert(key(secret), (person, now));
+        entries.insert(key(secret), (session, now));
     }
 
     /// Looks up an unexpired session and marks it as used.
-    pub(crate) fn find(&self, cookie: &str, now: Monotonic) -> Option<Person> {
-        let mut held = self.held();
-        let (person, seen) = held.get_mut(&key(cookie))?;
-        if now.saturating_sub(*seen) >= AWAY_MAX {
-            held.remove(&key(cookie));
+    pub(crate) fn find(&self, cookie: &str, now: Monotonic) -> Option<Session> {
+        let mut entries = self.entries();
+        let (session, seen) = entries.get_mut(&key(cookie))?;
+        if now.saturating_sub(*seen) >= IDLE_TIMEOUT {
+            entries.remove(&key(cookie));
             return None;
         }
         *seen = now;
-        Some(person.clone())
+        Some(session.clone())
     }
 
     /// Removes a session.
-    pub(crate) fn leave(&self, cookie: &str) {
-        self.held().remove(&key(cookie));
+    pub(crate) fn remove(&self, cookie: &str) {
+        self.entries().remove(&key(cookie));
     }
 }
 
@@ -110,22 +110,22 @@ mod tests {
     #[test]
     fn people_are_known_until_they_leave_or_stay_away() {
         let env = Simulation::new(1).process("node").env().clone();
-        let people = People::default();
+        let sessions = Sessions::default();
         let start = Monotonic::default();
-        let person = |name: &str| Person {
+        let session = |name: &str| Session {
             user: Some(name.to_owned()),
             env: env.clone(),
             token: String::new(),
         };
-        let anna = people.enter(person("anna"), start).expect("a cookie");
-        let ben = people.enter(person("ben"), start).expect("a cookie");
-        let name = |cookie: &str, at| people.find(cookie, start + at)?.user;
+        let anna = sessions.create(session("anna"), start).expect("a cookie");
+        let ben = sessions.create(session("ben"), start).expect("a cookie");
+        let name = |cookie: &str, at| sessions.find(cookie, start + at)?.user;
         let hour = Duration::from_secs(3600);
         assert_eq!(name(&anna, hour).as_deref(), Some("anna"));
         assert_eq!(name("", hour), None);
         assert_eq!(name(&anna, 12 * hour).as_deref(), Some("anna"), "seen an hour after the start");
         assert_eq!(name(&ben, 12 * hour), None);
-        people.leave(&anna);
+        sessions.remove(&anna);
         assert_eq!(name(&anna, 12 * hour), None);
     }
 }

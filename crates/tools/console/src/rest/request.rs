@@ -10,12 +10,12 @@ use keld_security::base64;
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use super::schemas::Catalogue;
+use super::schemas::SchemaCache;
 use super::{Call, Consumers};
 
 /// An authenticated request, with a Kafka client that connects as its user.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct RestRequest {
     pub(crate) client: Client,
     /// The authenticated user. Consumer instances belong to the user who created them.
     pub(crate) user: Option<String>,
@@ -32,7 +32,7 @@ pub(crate) struct Asked {
     pub(crate) accept: String,
     pub(crate) last_event: Option<String>,
     pub(crate) consumers: Arc<Consumers>,
-    pub(crate) schemas: Arc<Catalogue>,
+    pub(crate) schemas: Arc<SchemaCache>,
 }
 
 /// How keys and values are embedded in JSON.
@@ -49,7 +49,7 @@ pub(crate) enum Format {
 
 /// An error response in the format of Confluent's REST proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct RestError {
     pub(crate) status: StatusCode,
     code: u32,
     message: String,
@@ -83,7 +83,7 @@ pub(super) fn query_of(call: Call) -> &'static [(&'static str, &'static str)] {
 
 impl Format {
     /// Parses a media type such as `application/vnd.kafka.json.v2+json`.
-    pub(crate) fn of(media_type: &str) -> Result<Self, Refusal> {
+    pub(crate) fn of(media_type: &str) -> Result<Self, RestError> {
         let kind = media_type.split(';').next().unwrap_or_default().trim();
         match kind {
             "application/vnd.kafka.json.v2+json" | "application/json" => Ok(Self::Json),
@@ -99,7 +99,7 @@ impl Format {
             | "application/vnd.kafka.binary.v2+json"
             | "application/vnd.kafka.v2+json"
             | "application/vnd.kafka+json" => Ok(Self::Binary),
-            other => Err(Refusal::new(
+            other => Err(RestError::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 415,
                 format!(
@@ -122,16 +122,16 @@ impl Format {
     }
 
     /// Converts a key or value without a schema from the request to bytes.
-    pub(crate) fn read(self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
+    pub(crate) fn read(self, value: Option<&Value>) -> Result<Option<Bytes>, RestError> {
         match (self, value) {
             (_, None | Some(Value::Null)) => Ok(None),
             (Self::Json | Self::Schema(_), Some(value)) => Ok(Some(Bytes::from(value.to_string()))),
             (Self::Binary, Some(Value::String(text))) => {
                 let bytes = base64::decode(text);
-                let bytes = bytes.ok_or_else(|| Refusal::unprocessable(42208, "a key or value is no base64; JSON has the type application/vnd.kafka.json.v2+json"))?;
+                let bytes = bytes.ok_or_else(|| RestError::unprocessable(42208, "a key or value is no base64; JSON has the type application/vnd.kafka.json.v2+json"))?;
                 Ok(Some(bytes.into()))
             }
-            (Self::Binary, Some(_)) => Err(Refusal::unprocessable(
+            (Self::Binary, Some(_)) => Err(RestError::unprocessable(
                 42208,
                 "binary keys and values are texts in base64; JSON has the type application/vnd.kafka.json.v2+json",
             )),
@@ -143,8 +143,8 @@ impl Format {
     pub(crate) async fn write_key(
         self,
         data: Option<&Bytes>,
-        schemas: &Catalogue,
-    ) -> Result<Value, Refusal> {
+        schemas: &SchemaCache,
+    ) -> Result<Value, RestError> {
         let text = data.and_then(|data| std::str::from_utf8(data).ok());
         match (self, text) {
             (Self::Schema(_), Some(text))
@@ -160,13 +160,13 @@ impl Format {
     pub(crate) async fn write(
         self,
         data: Option<&Bytes>,
-        schemas: &Catalogue,
-    ) -> Result<Value, Refusal> {
+        schemas: &SchemaCache,
+    ) -> Result<Value, RestError> {
         let Some(data) = data else { return Ok(Value::Null) };
         match self {
             Self::Binary => Ok(json!(base64::encode(data))),
             Self::Json => serde_json::from_slice(data).map_err(|_| {
-                Refusal::unprocessable(
+                RestError::unprocessable(
                     42203,
                     "a key or value is no JSON: ask for application/vnd.kafka.binary.v2+json",
                 )
@@ -176,7 +176,7 @@ impl Format {
     }
 }
 
-impl Refusal {
+impl RestError {
     pub(crate) fn new(status: StatusCode, code: u32, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into() }
     }
@@ -203,7 +203,7 @@ impl Refusal {
     }
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for RestError {
     fn from(error: ApiError) -> Self {
         let message = error.to_string();
         match error.code {
@@ -229,7 +229,7 @@ impl From<ApiError> for Refusal {
     }
 }
 
-impl From<ClientError> for Refusal {
+impl From<ClientError> for RestError {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::Api { error, .. } => error.into(),
@@ -240,25 +240,25 @@ impl From<ClientError> for Refusal {
     }
 }
 
-impl Asked {
+impl RestRequest {
     pub(crate) fn admin(&self) -> Admin {
         Admin::new(self.client.clone())
     }
 
     /// The path parameter at `index`.
-    pub(crate) fn part(&self, place: usize) -> &str {
-        self.parts.get(place).map(String::as_str).unwrap_or_default()
+    pub(crate) fn part(&self, index: usize) -> &str {
+        self.parts.get(index).map(String::as_str).unwrap_or_default()
     }
 
-    pub(crate) fn topic(&self, place: usize) -> Result<TopicName, Refusal> {
-        let name = self.part(place).parse::<TopicName>();
-        name.map_err(|_| Refusal::missing(40401, "Topic not found."))
+    pub(crate) fn topic(&self, index: usize) -> Result<TopicName, RestError> {
+        let name = self.part(index).parse::<TopicName>();
+        name.map_err(|_| RestError::missing(40401, "Topic not found."))
     }
 
-    pub(crate) fn partition(&self, place: usize) -> Result<TopicPartition, Refusal> {
-        let index = self.part(place + 1).parse::<i32>().ok().filter(|index| *index >= 0);
-        let index = index.ok_or_else(|| Refusal::missing(40402, "Partition not found."))?;
-        Ok(TopicPartition::new(self.topic(place)?, PartitionIndex::new(index)))
+    pub(crate) fn partition(&self, topic_index: usize) -> Result<TopicPartition, RestError> {
+        let index = self.part(topic_index + 1).parse::<i32>().ok().filter(|index| *index >= 0);
+        let index = index.ok_or_else(|| RestError::missing(40402, "Partition not found."))?;
+        Ok(TopicPartition::new(self.topic(topic_index)?, PartitionIndex::new(index)))
     }
 
     /// A non-empty query parameter.
@@ -268,17 +268,17 @@ impl Asked {
     }
 
     /// A numeric query parameter.
-    pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Refusal> {
+    pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, RestError> {
         let given = self.query.iter().find(|(known, _)| known == name);
         let read = |(name, text): &(String, String)| {
             text.parse().map_err(|_| {
-                Refusal::new(StatusCode::BAD_REQUEST, 400, format!("`{name}` is a number"))
+                RestError::new(StatusCode::BAD_REQUEST, 400, format!("`{name}` is a number"))
             })
         };
         given.map(read).transpose()
     }
 
-    pub(crate) fn json(&self) -> Result<Value, Refusal> {
+    pub(crate) fn json(&self) -> Result<Value, RestError> {
         if self.body.is_empty() {
             return Ok(json!({}));
         }
@@ -288,6 +288,6 @@ impl Asked {
             Value::Object(_) => Ok(value),
             _ => Err("the body is a JSON object".to_owned()),
         });
-        object.map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, 400, reason))
+        object.map_err(|reason| RestError::new(StatusCode::BAD_REQUEST, 400, reason))
     }
 }

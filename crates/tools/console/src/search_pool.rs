@@ -8,13 +8,13 @@ use keld_env::os::{OsRuntime, run_when_idle};
 
 /// One worker thread and one blocking thread, stopped on drop.
 #[derive(Debug)]
-pub(crate) struct Aside {
+pub(crate) struct SearchPool {
     runtime: Option<OsRuntime>,
     /// The environment in which the threads are joined, which can be slow on a busy machine.
     home: Env,
 }
 
-impl Aside {
+impl SearchPool {
     /// Starts the threads and returns an environment that spawns onto them.
     pub(crate) fn start(home: &Env) -> std::io::Result<(Self, Env)> {
         let runtime = OsRuntime::start(1, 1)?;
@@ -23,13 +23,13 @@ impl Aside {
     }
 
     /// Lowers both threads to idle priority. Call it from a task on them, with their `env`.
-    pub(crate) async fn give_way(env: &Env) {
+    pub(crate) async fn lower_priority(env: &Env) {
         env.block("give way", run_when_idle).await;
         run_when_idle();
     }
 }
 
-impl Drop for Aside {
+impl Drop for SearchPool {
     fn drop(&mut self) {
         let runtime = self.runtime.take();
         drop(self.home.spawn.blocking("end a search", Box::new(move || drop(runtime))));
@@ -53,9 +53,9 @@ mod tests {
     #[test]
     fn the_threads_of_a_search_give_way_and_no_others() {
         let home = OsRuntime::start(1, 1).expect("threads");
-        let (aside, env) = Aside::start(&home.env()).expect("threads");
+        let (aside, env) = SearchPool::start(&home.env()).expect("threads");
         let policies = aside.runtime.as_ref().expect("it runs").block_on(async move {
-            Aside::give_way(&env).await;
+            SearchPool::lower_priority(&env).await;
             [Some(policy()), env.block("policy", policy).await]
         });
         assert_eq!(policies, Some([Some(IDLE); 2]));

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 const LIMIT: usize = 100;
 
 /// Default maximum length of a list nested in a response.
-const WITHIN_MAX: usize = 500;
+const NESTED_ITEMS_MAX: usize = 500;
 
 /// Truncates nested lists. `partitions_total` beside `partitions` gives the original length.
 fn shortened(value: Value, most: usize) -> Value {
@@ -33,7 +33,7 @@ fn shortened(value: Value, most: usize) -> Value {
 
 /// The `match`, `sort`, `skip` and `limit` parameters. No endpoint uses these names itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Part {
+pub(crate) struct Pagination {
     /// Each word must occur in some string of the row.
     matching: Option<String>,
     /// The column to sort by; descending with a leading `-`.
@@ -42,10 +42,10 @@ pub(crate) struct Part {
     limit: Option<usize>,
 }
 
-impl Part {
+impl Pagination {
     /// Removes the pagination parameters from `params` and parses them.
-    pub(crate) fn of(given: &mut Map<String, Value>) -> Result<Self, String> {
-        let mut text = |name: &str| match given.remove(name) {
+    pub(crate) fn of(params: &mut Map<String, Value>) -> Result<Self, String> {
+        let mut text = |name: &str| match params.remove(name) {
             None | Some(Value::Null) => None,
             Some(Value::String(text)) => Some(text).filter(|text| !text.is_empty()),
             Some(other) => Some(other.to_string()),
@@ -64,7 +64,7 @@ impl Part {
     /// truncated.
     pub(crate) fn take(&self, value: Value) -> (Value, Option<usize>) {
         let Value::Array(mut rows) = value else {
-            return (shortened(value, self.limit.unwrap_or(WITHIN_MAX)), None);
+            return (shortened(value, self.limit.unwrap_or(NESTED_ITEMS_MAX)), None);
         };
         if let Some(text) = &self.matching {
             let words: Vec<String> =
@@ -126,10 +126,10 @@ mod tests {
             { "topic": "payments", "bytes": 900 },
             { "topic": "orders.eu", "bytes": 70 },
         ]);
-        let names = |given: Value| {
-            let Value::Object(mut given) = given else { panic!("an object") };
-            let part = Part::of(&mut given).expect("valid");
-            assert!(given.is_empty(), "{given:?}");
+        let names = |params: Value| {
+            let Value::Object(mut params) = params else { panic!("an object") };
+            let part = Pagination::of(&mut params).expect("valid");
+            assert!(params.is_empty(), "{params:?}");
             let (rows, total) = part.take(rows.clone());
             let names = rows.as_array().expect("rows").iter().map(|row| row["topic"].to_string());
             (names.collect::<Vec<_>>().join(" ").replace('"', ""), total.expect("a list"))
@@ -146,12 +146,12 @@ mod tests {
             ("orders.eu payments".to_owned(), 4)
         );
         let found = json!({ "findings": [{ "partitions": [1, 2, 3] }], "day": [] });
-        let part = Part { limit: Some(2), ..Part::default() };
+        let part = Pagination { limit: Some(2), ..Pagination::default() };
         assert_eq!(
             part.take(found).0,
             json!({ "findings": [{ "partitions_total": 3, "partitions": [1, 2] }], "day": [] })
         );
         let Value::Object(mut bad) = json!({ "skip": "x" }) else { panic!("an object") };
-        assert_eq!(Part::of(&mut bad), Err("`skip` is a number".to_owned()));
+        assert_eq!(Pagination::of(&mut bad), Err("`skip` is a number".to_owned()));
     }
 }

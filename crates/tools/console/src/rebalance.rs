@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 /// The most recent rebalance.
 #[derive(Debug)]
-struct Run {
+struct Rebalance {
     since_ms: i64,
     /// The user who started it; `None` without authentication.
     by: Option<String>,
@@ -22,17 +22,17 @@ struct Run {
 
 /// Allows one rebalance at a time and keeps its result.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Jobs(Arc<Mutex<Option<Run>>>);
+pub(crate) struct Rebalances(Arc<Mutex<Option<Rebalance>>>);
 
 /// The handle with which the rebalance task reports its result.
 #[derive(Debug)]
-pub(crate) struct Begun {
-    jobs: Jobs,
+pub(crate) struct RebalanceHandle {
+    rebalances: Rebalances,
     ended: watch::Sender<bool>,
 }
 
-impl Jobs {
-    fn run(&self) -> MutexGuard<'_, Option<Run>> {
+impl Rebalances {
+    fn run(&self) -> MutexGuard<'_, Option<Rebalance>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -42,14 +42,14 @@ impl Jobs {
         since_ms: i64,
         by: Option<String>,
         stopper: Stopper,
-    ) -> Option<Begun> {
+    ) -> Option<RebalanceHandle> {
         let mut run = self.run();
         if run.as_ref().is_some_and(|run| run.outcome.is_none()) {
             return None;
         }
         let (sender, ended) = watch::channel(false);
-        *run = Some(Run { since_ms, by, stopper, is_stopped: false, outcome: None, ended });
-        Some(Begun { jobs: self.clone(), ended: sender })
+        *run = Some(Rebalance { since_ms, by, stopper, is_stopped: false, outcome: None, ended });
+        Some(RebalanceHandle { rebalances: self.clone(), ended: sender })
     }
 
     /// Stops the running rebalance and waits for it to finish.
@@ -66,21 +66,22 @@ impl Jobs {
     }
 
     /// The status of the most recent rebalance, or null if there was none.
-    pub(crate) fn told(&self) -> Value {
+    pub(crate) fn status(&self) -> Value {
         let run = self.run();
         let Some(run) = &*run else { return Value::Null };
-        let mut told = json!({
+        let mut status = json!({
             "running": run.outcome.is_none(), "since_ms": run.since_ms, "by": run.by,
             "stopped": run.is_stopped,
         });
-        if let (Some(told), Some(Value::Object(outcome))) = (told.as_object_mut(), &run.outcome) {
-            told.extend(outcome.clone());
+        if let (Some(status), Some(Value::Object(outcome))) = (status.as_object_mut(), &run.outcome)
+        {
+            status.extend(outcome.clone());
         }
-        told
+        status
     }
 }
 
-impl Begun {
+impl RebalanceHandle {
     pub(crate) fn end(self, answered: Answered) {
         let Answered { value, refused, .. } = answered;
         let refused = refused.map(|refused| refused.message);
@@ -88,7 +89,7 @@ impl Begun {
         let outcome = json!({
             "changed": number("changed"), "bytes": number("bytes"), "refused": refused,
         });
-        if let Some(run) = &mut *self.jobs.run() {
+        if let Some(run) = &mut *self.rebalances.run() {
             run.outcome = Some(outcome);
         }
         self.ended.send_replace(true);
