@@ -22,9 +22,9 @@ const TOPIC: &str = "_keld_audit";
 /// Replication factor of the topic, if there are enough brokers.
 const REPLICAS: usize = 3;
 /// Backoff after a failed write.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// How long shutdown waits for pending events to be written.
-const SETTLE_MAX: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks before the node starts that the audit file is writable.
 pub(crate) fn check(config: &NodeConfig) -> anyhow::Result<()> {
@@ -57,9 +57,9 @@ pub(crate) fn start(node: &Node, env: &Env) {
 }
 
 /// Waits, up to a timeout, until all events so far are written.
-pub(crate) async fn settle(node: &Node, env: &Env) {
+pub(crate) async fn flush(node: &Node, env: &Env) {
     let Some(log) = node.audit() else { return };
-    let deadline = env.clock.monotonic() + SETTLE_MAX;
+    let deadline = env.clock.monotonic() + FLUSH_TIMEOUT;
     tokio::select! {
         () = log.settled() => {}
         () = env.clock.sleep_until(deadline) => {
@@ -98,7 +98,7 @@ async fn write_file(env: Env, log: Arc<AuditLog>, file: PathBuf) {
         }
         is_broken = true;
         log.lose(AuditPlace::File, &batch, |_| true);
-        env.clock.sleep_until(env.clock.monotonic() + PAUSE).await;
+        env.clock.sleep_until(env.clock.monotonic() + RETRY_BACKOFF).await;
     }
 }
 
@@ -121,7 +121,7 @@ async fn write_topic(client: Client, log: Arc<AuditLog>) {
         }
         is_broken = true;
         log.lose(AuditPlace::Topic, &batch, |place| matches!(failures.get(place), Some(Some(_))));
-        env.clock.sleep_until(env.clock.monotonic() + PAUSE).await;
+        env.clock.sleep_until(env.clock.monotonic() + RETRY_BACKOFF).await;
     }
 }
 

@@ -28,6 +28,6 @@ pub(crate) fn run(words: &[String], mut whole: Command) -> anyhow::Result<ExitCo
     let arguments = Arguments::parse_from(words);
     let mut script = Vec::new();
     generate(arguments.shell, &mut whole, "keld", &mut script);
-    output::answer(String::from_utf8_lossy(&script))?;
+    output::print_result(String::from_utf8_lossy(&script))?;
     Ok(ExitCode::SUCCESS)
 }

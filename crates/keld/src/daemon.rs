@@ -15,33 +15,33 @@ use clap::{CommandFactory as _, Parser};
 use keld_config::NodeConfig;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::output::say;
+use crate::output::print_status;
 
 /// The nodes' output file, named as by Kafka's scripts.
 const OUTPUT: &str = "kafkaServer.out";
 
 /// The PID file. Each line has a process id and a node id.
-const NODES: &str = "kafkaServer.pid";
+const PID_FILE: &str = "kafkaServer.pid";
 
 /// `$LOG_DIR`, or `logs` in the working directory. Kafka's documentation runs the scripts from its
 /// home directory, which gives the same path.
-fn folder() -> PathBuf {
+fn log_directory() -> PathBuf {
     let named = env::var_os("LOG_DIR").filter(|name| !name.is_empty());
     named.map_or_else(|| PathBuf::from("logs"), PathBuf::from)
 }
 
 /// Opens a file in the log directory for appending.
 fn open(name: &str) -> anyhow::Result<File> {
-    let folder = folder();
-    let path = folder.join(name);
-    fs::create_dir_all(&folder)
+    let log_directory = log_directory();
+    let path = log_directory.join(name);
+    fs::create_dir_all(&log_directory)
         .and_then(|()| OpenOptions::new().create(true).append(true).open(&path))
         .with_context(|| format!("cannot write {}: set LOG_DIR to another folder", path.display()))
 }
 
 /// Starts the node in the background with the same arguments, and returns.
 pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<ExitCode> {
-    let (output, mut nodes) = (open(OUTPUT)?, open(NODES)?);
+    let (output, mut nodes) = (open(OUTPUT)?, open(PID_FILE)?);
     let others =
         words.iter().skip(1).filter(|word| !["-daemon", "--daemon"].contains(&word.as_str()));
     let child = Command::new(env::current_exe().context("where this program is")?)
@@ -55,11 +55,11 @@ pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<Exi
         .spawn()
         .context("cannot start the node")?;
     writeln!(nodes, "{} {}", child.id(), config.node_id)?;
-    say(format_args!(
+    print_status(format_args!(
         "node {} is process {}; what it prints is in {}",
         config.node_id,
         child.id(),
-        folder().join(OUTPUT).display()
+        log_directory().join(OUTPUT).display()
     ));
     Ok(ExitCode::SUCCESS)
 }
@@ -80,7 +80,7 @@ pub(crate) fn command() -> clap::Command {
 
 pub(crate) fn stop(words: &[String]) -> anyhow::Result<ExitCode> {
     let wanted = Stop::parse_from(words).node_id;
-    let path = folder().join(NODES);
+    let path = log_directory().join(PID_FILE);
     let text = fs::read_to_string(&path).unwrap_or_default();
     let mut left = String::new();
     let mut stopped = 0;
@@ -100,7 +100,7 @@ pub(crate) fn stop(words: &[String]) -> anyhow::Result<ExitCode> {
         }
     }
     if stopped == 0 {
-        say("No kafka server to stop");
+        print_status("No kafka server to stop");
         return Ok(ExitCode::FAILURE);
     }
     fs::write(&path, left).with_context(|| format!("cannot write {}", path.display()))?;

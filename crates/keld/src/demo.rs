@@ -32,22 +32,22 @@ use event::Criticality;
 use input::Source;
 use publish::{Line, Publisher};
 use read::{Group, reread};
-use report::{Report, Show};
+use report::{Report, Screen};
 use tally::Tally;
 
 use crate::local::LocalNode;
 use crate::logging::{self, Captured};
-use crate::output::say;
+use crate::output::print_status;
 use crate::start;
 
 /// Partitions per topic: enough for both consumers to get a part of each topic.
 const PARTITIONS: i32 = 4;
 
 /// The demo fails if a step makes no progress for this long.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// On a terminal, each half of the events is spread over this time so that progress is visible.
-const WATCHED: Duration = Duration::from_secs(4);
+const PACING: Duration = Duration::from_secs(4);
 
 /// Runs a self-contained demonstration on your machine's log files, or on FILE.
 #[derive(Debug, Parser)]
@@ -76,12 +76,12 @@ pub(crate) fn command() -> clap::Command {
 }
 
 /// The demo's data directory, named after the process id and removed on drop unless it is kept.
-struct Folder {
+struct DemoDirectory {
     path: PathBuf,
     is_kept: bool,
 }
 
-impl Drop for Folder {
+impl Drop for DemoDirectory {
     fn drop(&mut self) {
         if !self.is_kept {
             // It may not be there yet.
@@ -93,14 +93,14 @@ impl Drop for Folder {
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse_from(arguments);
     let path = std::env::temp_dir().join(format!("keld-demo-{}", std::process::id()));
-    let folder = Folder { path, is_kept: arguments.keep };
-    let show = Show::new();
+    let folder = DemoDirectory { path, is_kept: arguments.keep };
+    let screen = Screen::new();
     let input = match arguments.shop {
         true => {
             logging::start("error", false);
             Input::Shop(Duration::from_secs(arguments.seconds.into()))
         }
-        false => input(arguments.file.as_deref(), &show)?,
+        false => input(arguments.file.as_deref(), &screen)?,
     };
     let local = LocalNode {
         directory: folder.path.clone(),
@@ -118,25 +118,25 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let keep = arguments.keep;
     let story = async move {
         let mut stop = StopSignals::catch()?;
-        let told = match input {
-            Input::Shop(open) => shop::tell(&env, &local, open, &mut stop).await?,
+        let outcome = match input {
+            Input::Shop(open) => shop::run_demo(&env, &local, open, &mut stop).await?,
             input => tokio::select! {
-                told = tell(&env, &local, input, &show) => Some(told?),
+                outcome = run_demo(&env, &local, input, &screen) => Some(outcome?),
                 () = stop.received() => None,
             },
         };
-        let Some((node, is_whole)) = told else { return anyhow::Ok(None) };
+        let Some((node, is_whole)) = outcome else { return anyhow::Ok(None) };
         if keep {
             keep_running(&local, &mut stop).await;
         }
         node.stop().await;
         anyhow::Ok(Some(is_whole))
     };
-    let told = runtime.block_on(story).context("the demo's main task panicked");
+    let outcome = runtime.block_on(story).context("the demo's main task panicked");
     // Stop all remaining tasks before their directory is removed.
     drop(runtime);
     drop(folder);
-    match told?? {
+    match outcome?? {
         Some(true) => Ok(ExitCode::SUCCESS),
         Some(false) => Ok(ExitCode::FAILURE),
         None => anyhow::bail!("stopped before the end; nothing is left of it"),
@@ -153,13 +153,13 @@ enum Input {
     Shop(Duration),
 }
 
-fn input(file: Option<&Path>, show: &Show) -> anyhow::Result<Input> {
+fn input(file: Option<&Path>, screen: &Screen) -> anyhow::Result<Input> {
     let files = match file {
         Some(file) => input::named(file)?,
         None => input::system_logs(Path::new("/var/log")),
     };
     if files.is_empty() {
-        show.line("No readable log files below /var/log: using Keld's own log instead.");
+        screen.line("No readable log files below /var/log: using Keld's own log instead.");
         return Ok(Input::OwnLog(logging::capture()));
     }
     logging::start("error", false);
@@ -167,16 +167,16 @@ fn input(file: Option<&Path>, show: &Show) -> anyhow::Result<Input> {
 }
 
 /// Runs the log demo. Returns the node, and whether every event was read back.
-async fn tell(
+async fn run_demo(
     env: &Env,
     local: &LocalNode,
     input: Input,
-    show: &Show,
+    screen: &Screen,
 ) -> anyhow::Result<(Arc<Node>, bool)> {
     let began = env.clock.monotonic();
     let node = local.start(env).await?.node;
     let ready = env.clock.monotonic() - began;
-    show.line(&format!("A node is up on {} after {} ms", local.address(), ready.as_millis()));
+    screen.line(&format!("A node is up on {} after {} ms", local.address(), ready.as_millis()));
     let client = connect(env, local).await?;
     create_topics(&client, Criticality::ALL.map(Criticality::topic)).await?;
     let sources = match input {
@@ -184,7 +184,7 @@ async fn tell(
         Input::OwnLog(captured) => vec![input::own_log(&captured)],
         Input::Shop(_) => Vec::new(),
     };
-    show.sources(&sources);
+    screen.sources(&sources);
 
     let tally = Arc::new(Tally::default());
     let sources: Arc<[Source]> = sources.into();
@@ -193,52 +193,52 @@ async fn tell(
     let (first, second) = lines.split_at_checked(half).unwrap_or((&lines, &[]));
     let publisher = Publisher::new(&client, Arc::clone(&tally), env.clock.wall_ms())?;
     let mut group = Group::start(env, &client, &tally)?;
-    let over = if show.is_live() { WATCHED } else { Duration::ZERO };
-    let drawing = show.draw(&tally, env);
-    show.step("The first half is written; two consumers share the partitions");
+    let over = if screen.is_live() { PACING } else { Duration::ZERO };
+    let drawing = screen.draw(&tally, env);
+    screen.step("The first half is written; two consumers share the partitions");
     publisher.publish(env, &sources, first, over).await?;
-    group.caught_up(PATIENCE).await?;
+    group.caught_up(STALL_TIMEOUT).await?;
     let shares = group.shares();
-    show.line(&format!("Partitions of consumer A: {}, of consumer B: {}", shares.0, shares.1));
+    screen.line(&format!("Partitions of consumer A: {}, of consumer B: {}", shares.0, shares.1));
 
-    show.step("Consumer B is killed, without a goodbye; the group gives its part to A");
+    screen.step("Consumer B is killed, without a goodbye; the group gives its part to A");
     let killed = env.clock.monotonic();
     group.kill_b();
     let taken = async {
-        group.a_has_everything(PATIENCE).await?;
+        group.a_has_everything(STALL_TIMEOUT).await?;
         anyhow::Ok(env.clock.monotonic() - killed)
     };
     let ((), rebalanced) = tokio::try_join!(publisher.publish(env, &sources, second, over), taken)?;
     publisher.finish().await?;
-    group.caught_up(PATIENCE).await?;
+    group.caught_up(STALL_TIMEOUT).await?;
     let shares = group.shares();
-    show.line(&format!(
+    screen.line(&format!(
         "Consumer A has all {} partitions {:.1} s later and is at the end",
         shares.0,
         rebalanced.as_secs_f64()
     ));
     group.stop().await?;
 
-    show.step("The node is restarted on the same data");
+    screen.step("The node is restarted on the same data");
     let began_restart = env.clock.monotonic();
     node.stop().await;
     drop((node, client));
     let node = local.start(env).await?.node;
     let restarted = env.clock.monotonic() - began_restart;
-    show.line(&format!("Stopped and up again in {} ms", restarted.as_millis()));
+    screen.line(&format!("Stopped and up again in {} ms", restarted.as_millis()));
     let client = connect(env, local).await?;
-    show.step("Everything is read again from the start");
-    reread(&client, &tally, PATIENCE).await?;
+    screen.step("Everything is read again from the start");
+    reread(&client, &tally, STALL_TIMEOUT).await?;
     let took = env.clock.monotonic() - began;
     let report = Report { took, ready, rebalanced, restarted };
     drop(drawing);
-    let is_whole = show.table(&tally, &report);
+    let is_whole = screen.table(&tally, &report);
     Ok((node, is_whole))
 }
 
 async fn keep_running(local: &LocalNode, stop: &mut StopSignals) {
     let address = local.address();
-    say(format_args!(
+    print_status(format_args!(
         "\nThe node goes on, on {address}. Try:\n  keld topic list -b {address}\n\
          Ctrl-C stops it; the data stays in\n{}",
         local.directory.display()

@@ -11,7 +11,7 @@ use keld_env::os::free_port;
 
 use crate::local::{LocalNode, data_directory};
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
-use crate::output::say;
+use crate::output::print_status;
 use crate::roles::{self, Roles};
 use crate::{logging, start};
 
@@ -89,27 +89,27 @@ async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
     let Roles { node, health, registry, pipes } = local.start(&env).await?;
     let took = env.clock.monotonic() - began;
     let address = local.address();
-    say(format_args!(
+    print_status(format_args!(
         "Keld is ready on {address} after {} ms; data in {}",
         took.as_millis(),
         local.directory.display()
     ));
     if let Some(health) = health.first() {
-        say(format_args!(
+        print_status(format_args!(
             "Console on http://{health}/console/, metrics on http://{health}/metrics"
         ));
     }
     if let Some(registry) = registry.first() {
-        say(format_args!("Schema registry on http://{registry}"));
+        print_status(format_args!("Schema registry on http://{registry}"));
     }
-    say(format_args!("\nProduce:  echo hello | keld produce -b {address} greetings"));
-    say(format_args!("Consume:  keld consume -b {address} greetings -o beginning"));
-    say(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));
+    print_status(format_args!("\nProduce:  echo hello | keld produce -b {address} greetings"));
+    print_status(format_args!("Consume:  keld consume -b {address} greetings -o beginning"));
+    print_status(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));
     stop.received().await;
     tokio::select! {
         () = roles::stop(&node, &pipes, &env) => {}
         () = stop.insisted(&*env.clock) => anyhow::bail!("stopped without a clean shutdown"),
     }
-    say(format_args!("Stopped; the data stays in {}", local.directory.display()));
+    print_status(format_args!("Stopped; the data stays in {}", local.directory.display()));
     Ok(())
 }

@@ -46,14 +46,14 @@ impl LocalNode {
     }
 
     fn properties(&self) -> Properties {
-        let seat = Seat { id: 1, port: self.port, controller_port: self.controller_port };
-        properties(&seat, std::slice::from_ref(&seat), &self.directory, &self.options)
+        let node = NodePorts { id: 1, port: self.port, controller_port: self.controller_port };
+        properties(&node, std::slice::from_ref(&node), &self.directory, &self.options)
     }
 }
 
 /// A local node's id and ports.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub(crate) struct NodePorts {
     pub(crate) id: u16,
     pub(crate) port: u16,
     pub(crate) controller_port: u16,
@@ -61,21 +61,21 @@ pub(crate) struct Seat {
 
 /// The configuration of `node` in a cluster of `all`, each with both roles. `options` override it.
 pub(crate) fn properties(
-    seat: &Seat,
-    all: &[Seat],
+    node: &NodePorts,
+    all: &[NodePorts],
     data: &Path,
     options: &[(String, String)],
 ) -> Properties {
     let mut properties = Properties::default();
-    let (port, controller) = (seat.port, seat.controller_port);
-    let voter = |voter: &Seat| format!("{}@127.0.0.1:{}", voter.id, voter.controller_port);
+    let (port, controller) = (node.port, node.controller_port);
+    let voter = |voter: &NodePorts| format!("{}@127.0.0.1:{}", voter.id, voter.controller_port);
     let voters: Vec<String> = all.iter().map(voter).collect();
     let replicas = all.len().min(REPLICAS_MAX);
     // With three replicas, one may be down and `acks=all` still means two copies.
     let in_sync = if replicas < REPLICAS_MAX { 1 } else { replicas - 1 };
     let built_in = [
         ("process.roles", "broker,controller".to_owned()),
-        ("node.id", seat.id.to_string()),
+        ("node.id", node.id.to_string()),
         ("listeners", format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}")),
         ("advertised.listeners", format!("PLAINTEXT://127.0.0.1:{port}")),
         ("controller.listener.names", "CONTROLLER".to_owned()),

@@ -17,21 +17,21 @@ use keld_config::{NodeConfig, Properties};
 use keld_env::os::free_port;
 use keld_env::{Address, Env, Monotonic};
 
-use crate::local::{Seat, properties};
-use crate::output::say;
+use crate::local::{NodePorts, properties};
+use crate::output::print_status;
 use crate::storage::format_for;
 
 /// More nodes on one machine would not demonstrate anything new.
 pub(crate) const NODES_MAX: i64 = 9;
 
 /// How long the nodes may take to form a cluster.
-const START_PATIENCE: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long a node may take to stop. It exceeds a clean shutdown without a quorum.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval between checks of the processes or the cluster.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Number of log lines shown of a node that has exited.
 const LAST_LINES: usize = 5;
@@ -43,26 +43,26 @@ const OPTION_REGISTRY: &str = "keld.registry.listeners";
 #[derive(Debug)]
 pub(crate) struct LocalCluster {
     directory: PathBuf,
-    seats: Vec<Seat>,
+    all_ports: Vec<NodePorts>,
     options: Vec<(String, String)>,
 }
 
 /// A node's child process.
 #[derive(Debug)]
-struct Member {
-    seat: Seat,
+struct NodeProcess {
+    ports: NodePorts,
     http: String,
     registry: String,
-    home: Home,
+    home: NodeDirectory,
     child: Child,
     ended: Option<ExitStatus>,
 }
 
 /// A node's directory.
 #[derive(Debug)]
-struct Home(PathBuf);
+struct NodeDirectory(PathBuf);
 
-impl Home {
+impl NodeDirectory {
     fn properties(&self) -> PathBuf {
         self.0.join("server.properties")
     }
@@ -98,57 +98,57 @@ impl LocalCluster {
             "{} holds the data of a single node: name another folder with --data",
             directory.display()
         );
-        let beyond = Home(directory.join(format!("node-{}", nodes + 1)));
-        let last = Home(directory.join(format!("node-{nodes}")));
+        let beyond = NodeDirectory(directory.join(format!("node-{}", nodes + 1)));
+        let last = NodeDirectory(directory.join(format!("node-{nodes}")));
         let is_new = !holds_cluster(&directory);
         ensure!(
             is_new || last.data().exists() && !beyond.data().exists(),
             "{} holds the data of another number of nodes: ask for that number, or name another folder with --data",
             directory.display()
         );
-        let mut seats = Vec::new();
+        let mut all_ports = Vec::new();
         for id in 1..=nodes {
             let port = match port {
                 0 => free_port()?,
                 first => first.checked_add(id - 1).context("the ports end at 65535")?,
             };
-            seats.push(Seat { id, port, controller_port: free_port()? });
+            all_ports.push(NodePorts { id, port, controller_port: free_port()? });
         }
-        Ok(Self { directory, seats, options })
+        Ok(Self { directory, all_ports, options })
     }
 
     /// Runs the nodes until a stop signal arrives.
     pub(crate) async fn serve(self, env: &Env, mut stop: StopSignals) -> anyhow::Result<()> {
         let began = env.clock.monotonic();
-        let mut members = self.start(env)?;
+        let mut processes = self.start(env)?;
         let outcome = tokio::select! {
-            outcome = self.form(env, &mut members, began) => outcome,
+            outcome = self.await_cluster(env, &mut processes, began) => outcome,
             () = stop.received() => Ok(false),
         };
         match outcome {
             Ok(true) => {
-                self.print_ready(&members, env.clock.monotonic() - began);
+                self.print_ready(&processes, env.clock.monotonic() - began);
                 tokio::select! {
                     () = stop.received() => {}
-                    () = watch(env, &mut members) => {}
+                    () = watch(env, &mut processes) => {}
                 }
             }
             Ok(false) => {}
             Err(error) => {
-                stop_all(env, &mut members).await;
+                stop_all(env, &mut processes).await;
                 return Err(error);
             }
         }
-        let is_any_left = members.iter().any(|member| member.ended.is_none());
+        let is_any_left = processes.iter().any(|process| process.ended.is_none());
         tokio::select! {
-            () = stop_all(env, &mut members) => {}
+            () = stop_all(env, &mut processes) => {}
             () = stop.insisted(&*env.clock) => {
-                members.iter_mut().for_each(Member::kill);
+                processes.iter_mut().for_each(NodeProcess::kill);
                 bail!("stopped without a clean shutdown");
             }
         }
         ensure!(is_any_left, "every node has ended; their last words are in {}", self.output());
-        say(format_args!("Stopped; the data stays in {}", self.directory.display()));
+        print_status(format_args!("Stopped; the data stays in {}", self.directory.display()));
         Ok(())
     }
 
@@ -157,14 +157,14 @@ impl LocalCluster {
     }
 
     /// Formats new directories, writes each node's configuration, and starts the processes.
-    fn start(&self, env: &Env) -> anyhow::Result<Vec<Member>> {
+    fn start(&self, env: &Env) -> anyhow::Result<Vec<NodeProcess>> {
         let cluster_id = self.cluster_id()?.unwrap_or_else(|| env.random.uuid().to_string());
-        let mut members = Vec::new();
-        for seat in &self.seats {
-            let home = Home(self.directory.join(format!("node-{}", seat.id)));
+        let mut processes = Vec::new();
+        for ports in &self.all_ports {
+            let home = NodeDirectory(self.directory.join(format!("node-{}", ports.id)));
             fs::create_dir_all(home.data())
                 .with_context(|| format!("cannot create {}", home.data().display()))?;
-            let mut properties = properties(seat, &self.seats, &home.data(), &self.options);
+            let mut properties = properties(ports, &self.all_ports, &home.data(), &self.options);
             if !properties.contains(OPTION_HTTP) {
                 properties.set(OPTION_HTTP, format!("127.0.0.1:{}", free_port()?));
             }
@@ -179,15 +179,15 @@ impl LocalCluster {
             let http = properties.get(OPTION_HTTP).unwrap_or_default().to_owned();
             let registry = properties.get(OPTION_REGISTRY).unwrap_or_default().to_owned();
             let child = spawn(&home)?;
-            let seat = seat.clone();
-            members.push(Member { seat, http, registry, home, child, ended: None });
+            let ports = ports.clone();
+            processes.push(NodeProcess { ports, http, registry, home, child, ended: None });
         }
-        Ok(members)
+        Ok(processes)
     }
 
     /// The cluster id of existing data, if there is any.
     fn cluster_id(&self) -> anyhow::Result<Option<String>> {
-        let path = Home(self.directory.join("node-1")).data().join("meta.properties");
+        let path = NodeDirectory(self.directory.join("node-1")).data().join("meta.properties");
         if !path.exists() {
             return Ok(None);
         }
@@ -198,72 +198,76 @@ impl LocalCluster {
     }
 
     /// Waits until all brokers have joined the cluster.
-    async fn form(
+    async fn await_cluster(
         &self,
         env: &Env,
-        members: &mut [Member],
+        processes: &mut [NodeProcess],
         began: Monotonic,
     ) -> anyhow::Result<bool> {
-        let mut config = ClientConfig::new(self.seats.iter().map(address).collect());
+        let mut config = ClientConfig::new(self.all_ports.iter().map(address).collect());
         config.api_timeout = Duration::from_secs(2);
         config.request_timeout = Duration::from_secs(1);
         let admin = Admin::new(Client::lazy(env.clone(), config));
         loop {
             if let Ok(cluster) = admin.describe_cluster(false).await
-                && cluster.brokers.len() == self.seats.len()
+                && cluster.brokers.len() == self.all_ports.len()
             {
                 return Ok(true);
             }
-            for member in &mut *members {
-                if let Some(status) = member.look()? {
+            for process in &mut *processes {
+                if let Some(status) = process.poll_exit()? {
                     bail!(
                         "node {} ended ({status}) before the cluster was there:\n{}",
-                        member.seat.id,
-                        member.home.last_lines()
+                        process.ports.id,
+                        process.home.last_lines()
                     );
                 }
             }
             let waited = env.clock.monotonic() - began;
             ensure!(
-                waited < START_PATIENCE,
+                waited < START_TIMEOUT,
                 "the nodes form no cluster within {} s; their logs are {}",
-                START_PATIENCE.as_secs(),
+                START_TIMEOUT.as_secs(),
                 self.output()
             );
-            env.clock.sleep_until(env.clock.monotonic() + LOOK_INTERVAL).await;
+            env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
         }
     }
 
-    fn print_ready(&self, members: &[Member], took: Duration) {
-        say(format_args!(
+    fn print_ready(&self, processes: &[NodeProcess], took: Duration) {
+        print_status(format_args!(
             "Keld is ready: {} nodes after {} ms; data in {}",
-            members.len(),
+            processes.len(),
             took.as_millis(),
             self.directory.display()
         ));
-        for Member { seat, http, child, .. } in members {
-            say(format_args!(
+        for NodeProcess { ports, http, child, .. } in processes {
+            print_status(format_args!(
                 "  node {}  {}  process {}  http://{http}/console/",
-                seat.id,
-                address(seat),
+                ports.id,
+                address(ports),
                 child.id()
             ));
         }
-        let all: Vec<String> = self.seats.iter().map(|seat| address(seat).to_string()).collect();
+        let all: Vec<String> =
+            self.all_ports.iter().map(|ports| address(ports).to_string()).collect();
         let all = all.join(",");
-        if let Some(first) = members.first().filter(|member| !member.registry.is_empty()) {
-            say(format_args!("  schema registry of every node, as http://{}", first.registry));
+        if let Some(first) = processes.first().filter(|process| !process.registry.is_empty()) {
+            print_status(format_args!(
+                "  schema registry of every node, as http://{}",
+                first.registry
+            ));
         }
-        say(format_args!("\nProduce:  echo hello | keld produce -b {all} greetings"));
-        say(format_args!("Look:     keld cluster health -b {all}"));
-        say(format_args!("Break:    kill -9 the process of a node, and look again"));
-        say(format_args!("Or point any Kafka client at {all}. Ctrl-C stops."));
+        print_status(format_args!("\nProduce:  echo hello | keld produce -b {all} greetings"));
+        print_status(format_args!("Look:     keld cluster health -b {all}"));
+        print_status(format_args!("Break:    kill -9 the process of a node, and look again"));
+        print_status(format_args!("Or point any Kafka client at {all}. Ctrl-C stops."));
     }
 }
 
-impl Member {
+impl NodeProcess {
     /// Returns the exit status once, when the process is first seen to have exited.
-    fn look(&mut self) -> anyhow::Result<Option<ExitStatus>> {
+    fn poll_exit(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         if self.ended.is_some() {
             return Ok(None);
         }
@@ -279,43 +283,44 @@ impl Member {
 }
 
 /// Reports nodes that exit, and completes when all have.
-async fn watch(env: &Env, members: &mut [Member]) {
+async fn watch(env: &Env, processes: &mut [NodeProcess]) {
     loop {
-        for member in &mut *members {
-            if let Ok(Some(status)) = member.look() {
-                say(format_args!(
+        for process in &mut *processes {
+            if let Ok(Some(status)) = process.poll_exit() {
+                print_status(format_args!(
                     "Node {} ended ({status}); start it again by: keld start {}",
-                    member.seat.id,
-                    member.home.properties().display()
+                    process.ports.id,
+                    process.home.properties().display()
                 ));
             }
         }
-        if members.iter().all(|member| member.ended.is_some()) {
+        if processes.iter().all(|process| process.ended.is_some()) {
             return;
         }
-        env.clock.sleep_until(env.clock.monotonic() + LOOK_INTERVAL).await;
+        env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
     }
 }
 
 /// Closes every node's standard input and waits for the processes. Slow ones are killed.
-async fn stop_all(env: &Env, members: &mut [Member]) {
-    for member in &mut *members {
-        member.child.stdin = None;
+async fn stop_all(env: &Env, processes: &mut [NodeProcess]) {
+    for process in &mut *processes {
+        process.child.stdin = None;
     }
-    let deadline = env.clock.monotonic() + STOP_PATIENCE;
-    while members.iter_mut().any(|member| member.look().is_ok() && member.ended.is_none()) {
+    let deadline = env.clock.monotonic() + STOP_TIMEOUT;
+    while processes.iter_mut().any(|process| process.poll_exit().is_ok() && process.ended.is_none())
+    {
         if env.clock.monotonic() >= deadline {
-            for member in members.iter_mut().filter(|member| member.ended.is_none()) {
-                tracing::warn!("node {} does not stop and is killed", member.seat.id);
-                member.kill();
+            for process in processes.iter_mut().filter(|process| process.ended.is_none()) {
+                tracing::warn!("node {} does not stop and is killed", process.ports.id);
+                process.kill();
             }
             return;
         }
-        env.clock.sleep_until(env.clock.monotonic() + LOOK_INTERVAL).await;
+        env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
     }
 }
 
-fn spawn(home: &Home) -> anyhow::Result<Child> {
+fn spawn(home: &NodeDirectory) -> anyhow::Result<Child> {
     let output = File::create(home.output())
         .with_context(|| format!("cannot write {}", home.output().display()))?;
     Command::new(std::env::current_exe().context("where this program is")?)
@@ -330,8 +335,8 @@ fn spawn(home: &Home) -> anyhow::Result<Child> {
         .context("cannot start a node")
 }
 
-fn address(seat: &Seat) -> Address {
-    Address { host: "127.0.0.1".to_owned(), port: seat.port }
+fn address(ports: &NodePorts) -> Address {
+    Address { host: "127.0.0.1".to_owned(), port: ports.port }
 }
 
 /// Formats `properties` as a properties file.
@@ -380,7 +385,7 @@ mod tests {
     #[test]
     fn ports_follow_each_other() {
         let cluster = LocalCluster::new("/nowhere".into(), 9092, 3, Vec::new()).expect("valid");
-        let ports: Vec<u16> = cluster.seats.iter().map(|seat| seat.port).collect();
+        let ports: Vec<u16> = cluster.all_ports.iter().map(|ports| ports.port).collect();
         assert_eq!(ports, [9092, 9093, 9094]);
         assert!(LocalCluster::new("/nowhere".into(), 65534, 3, Vec::new()).is_err());
     }

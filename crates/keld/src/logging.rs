@@ -31,14 +31,14 @@ pub(crate) fn start_for_commands() {
     let shown = Targets::new()
         .with_default(LevelFilter::WARN)
         .with_target("keld_client", LevelFilter::INFO);
-    let lines = fmt::layer().event_format(Notes).with_ansi(false).with_writer(std::io::stderr);
+    let lines = fmt::layer().event_format(CliFormat).with_ansi(false).with_writer(std::io::stderr);
     tracing_subscriber::registry().with(lines.with_filter(shown)).try_init().ok();
 }
 
 /// Formats events as `warning: text name=value`.
-struct Notes;
+struct CliFormat;
 
-impl<S, N> FormatEvent<S, N> for Notes
+impl<S, N> FormatEvent<S, N> for CliFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,

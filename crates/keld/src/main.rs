@@ -30,7 +30,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use keld_cli::Lent;
-use output::answer;
+use output::print_result;
 
 /// mimalloc keeps freed memory for the next request. Page faults on new memory cost more than
 /// anything the broker does with it.
@@ -125,15 +125,19 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let verb = arguments.first().map(Path::new).and_then(Path::file_stem);
     match verb.and_then(OsStr::to_str).unwrap_or_default() {
         "" => {
-            answer(HELP)?;
+            print_result(HELP)?;
             Ok(ExitCode::FAILURE)
         }
         "help" | "-h" | "--help" => {
-            answer(HELP)?;
+            print_result(HELP)?;
             Ok(ExitCode::SUCCESS)
         }
         "version" | "-V" | "--version" => {
-            answer(concat!("keld ", env!("CARGO_PKG_VERSION"), " (Apache Kafka 4.4 protocol)\n"))?;
+            print_result(concat!(
+                "keld ",
+                env!("CARGO_PKG_VERSION"),
+                " (Apache Kafka 4.4 protocol)\n"
+            ))?;
             Ok(ExitCode::SUCCESS)
         }
         "start" | "kafka-server-start" => start::run(&arguments),

@@ -36,7 +36,7 @@ pub(crate) fn run(words: &[String], whole: &clap::Command) -> anyhow::Result<Exi
         let path = folder.join(format!("{}.1", page.name));
         fs::write(&path, &page.text).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    output::answer(format_args!("wrote {} pages to {}\n", pages.len(), folder.display()))?;
+    output::print_result(format_args!("wrote {} pages to {}\n", pages.len(), folder.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -16,7 +16,7 @@ pub(crate) enum State {
 }
 
 /// Reports the state. Does nothing if `NOTIFY_SOCKET` is not set.
-pub(crate) fn tell(state: State) {
+pub(crate) fn report(state: State) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
         return;
     };

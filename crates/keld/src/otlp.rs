@@ -22,10 +22,10 @@ use settings::{Settings, Signal};
 
 /// Maximum spans per export request, and how long they are batched.
 const SPANS_MAX: usize = 512;
-const GATHERING: Duration = Duration::from_secs(5);
+const SPAN_BATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum number of response bytes to read.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// Export counters of one signal.
 #[derive(Debug, Default)]
@@ -51,12 +51,12 @@ struct Sender {
 }
 
 /// The outcome of an export request.
-enum Taken {
-    Yes,
+enum ExportOutcome {
+    Accepted,
     /// The collector rejected it permanently.
-    Never,
+    Rejected,
     /// It failed, or its outcome is unknown, and it can be retried.
-    NotNow,
+    Retriable,
 }
 
 /// Starts exporting if a collector is configured.
@@ -149,12 +149,12 @@ impl Sender {
     }
 
     /// Sends one request, and backs off if it fails.
-    async fn send(&mut self, body: &[u8], counts: &Counts) -> Taken {
+    async fn send(&mut self, body: &[u8], counts: &Counts) -> ExportOutcome {
         let request = Request {
             method: "POST",
             head: &self.head,
             body,
-            answer_bytes_max: ANSWER_BYTES_MAX,
+            answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: self.timeout,
         };
         let reason = match self.endpoint.ask(request).await {
@@ -163,7 +163,7 @@ impl Sender {
                     tracing::info!("the collector of OpenTelemetry takes {} again", self.what);
                 }
                 counts.sent.fetch_add(1, Ordering::Relaxed);
-                return Taken::Yes;
+                return ExportOutcome::Accepted;
             }
             Ok(answer) => {
                 let said =
@@ -183,7 +183,7 @@ impl Sender {
         }
         let pause = self.failures.get_or_insert_default().failed(Duration::ZERO);
         self.wait(pause).await;
-        if may_retry { Taken::NotNow } else { Taken::Never }
+        if may_retry { ExportOutcome::Retriable } else { ExportOutcome::Rejected }
     }
 
     /// Retries until the request is accepted or permanently rejected. Returns whether it was
@@ -191,9 +191,9 @@ impl Sender {
     async fn deliver(&mut self, body: &[u8], counts: &Counts) -> bool {
         loop {
             match self.send(body, counts).await {
-                Taken::Yes => return true,
-                Taken::Never => return false,
-                Taken::NotNow => {}
+                ExportOutcome::Accepted => return true,
+                ExportOutcome::Rejected => return false,
+                ExportOutcome::Retriable => {}
             }
         }
     }
@@ -216,7 +216,7 @@ impl Sender {
                 let span = (began_ns, now_ns(&self.env));
                 let write = move || otlp::metrics(&text(), &resource, span);
                 let Some(body) = self.env.block("metrics", write).await else { break };
-                if let Taken::Yes = self.send(&body, &counts.0).await {
+                if let ExportOutcome::Accepted = self.send(&body, &counts.0).await {
                     break;
                 }
                 // The metrics are cumulative, so the next export replaces this one.
@@ -235,7 +235,7 @@ impl Sender {
         loop {
             if !is_full {
                 tokio::select! {
-                    () = self.wait(GATHERING) => {}
+                    () = self.wait(SPAN_BATCH_INTERVAL) => {}
                     () = node.many_spans() => {}
                 }
             }

@@ -17,7 +17,7 @@ use keld_types::TopicName;
 use crate::own_client::own_client;
 
 /// How often to check whether the topic of pipe declarations exists.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The node's pipe runtime, if it has one.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodePipes {
     let wanted = async move {
         let topic = TopicName::new(TOPIC);
         while node.upgrade().is_some_and(|node| node.image().topic(&topic).is_none()) {
-            clock.sleep_until(clock.monotonic() + LOOK).await;
+            clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
         }
         if node.upgrade().is_none() {
             std::future::pending().await
@@ -86,15 +86,15 @@ impl NodePipes {
 
 /// Opens the pipes of the cluster that `client` connects to.
 pub(crate) fn open(env: &Env, client: Client) -> Arc<dyn Pipes> {
-    Arc::new(Known { env: env.clone(), client })
+    Arc::new(ClusterPipes { env: env.clone(), client })
 }
 
-struct Known {
+struct ClusterPipes {
     env: Env,
     client: Client,
 }
 
-impl Pipes for Known {
+impl Pipes for ClusterPipes {
     fn kinds(&self) -> Kinds {
         KINDS
     }

@@ -60,8 +60,8 @@ pub(crate) fn process_metrics() -> String {
         line.split_whitespace().next()?.parse().ok()
     };
     let files = fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
-    let figures = [
-        ("process_cpu_seconds_total", "", "counter", "Processor time", processor_seconds()),
+    let metrics = [
+        ("process_cpu_seconds_total", "", "counter", "Processor time", cpu_seconds()),
         ("process_open_fds", "", "gauge", "Open files and connections", files),
         (
             "jvm_memory_used_bytes",
@@ -89,7 +89,7 @@ pub(crate) fn process_metrics() -> String {
         ("jvm_gc_collection_seconds_count", "{gc=\"none\"}", "counter", "Always 0", Some(0.0)),
     ];
     let mut text = String::new();
-    for (name, labels, kind, help, value) in figures {
+    for (name, labels, kind, help, value) in metrics {
         let Some(value) = value else { continue };
         // Writing to a string does not fail.
         writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name}{labels} {value}").ok();
@@ -98,7 +98,7 @@ pub(crate) fn process_metrics() -> String {
 }
 
 /// User and system CPU time. The kernel counts it in hundredths of a second.
-fn processor_seconds() -> Option<f64> {
+fn cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let (_, fields) = stat.rsplit_once(')')?;
     let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<f64>);

@@ -25,14 +25,14 @@ pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {
 
 /// A registry that starts reading `_schemas` on first use.
 #[derive(Debug)]
-struct Lazy {
+struct LazyRegistry {
     env: Env,
     client: Client,
     about: About,
     started: OnceLock<Arc<Registry>>,
 }
 
-impl Lazy {
+impl LazyRegistry {
     /// `None` on a node without the broker role.
     fn of(node: &Node, env: &Env) -> Option<Self> {
         let client = own_client(node, env, "keld-registry")?;
@@ -49,7 +49,7 @@ impl Lazy {
     }
 }
 
-impl Schemas for Lazy {
+impl Schemas for LazyRegistry {
     fn judge<'a>(&'a self, expected: ExpectedSchema<'a>) -> Judge<'a> {
         let ExpectedSchema { topic, is_key, naming, is_decoded } = expected;
         let expected = Expected { topic, is_key, naming, is_decoded };
@@ -79,9 +79,9 @@ pub(crate) async fn serve(
     env: &Env,
     config: &HttpConfig,
 ) -> anyhow::Result<Vec<SocketAddr>> {
-    let lazy = Lazy::of(node, env).map(Arc::new);
+    let lazy = LazyRegistry::of(node, env).map(Arc::new);
     if let Some(lazy) = &lazy {
-        node.lend_schemas(Arc::<Lazy>::clone(lazy));
+        node.lend_schemas(Arc::<LazyRegistry>::clone(lazy));
     }
     if config.listeners.is_empty() {
         return Ok(Vec::new());

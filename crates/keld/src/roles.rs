@@ -44,6 +44,6 @@ pub(crate) async fn start(
 /// Stops the pipes, flushes the audit log, and then stops the node.
 pub(crate) async fn stop(node: &Arc<Node>, pipes: &NodePipes, env: &Env) {
     pipes.stop().await;
-    audit::settle(node, env).await;
+    audit::flush(node, env).await;
     node.stop().await;
 }

@@ -13,16 +13,16 @@ use serde_json::Value;
 
 /// Opens the schemas of the cluster that `client` connects to.
 pub(crate) fn open(env: &Env, client: Client) -> Arc<dyn SchemaRegistry> {
-    Arc::new(Own(Registry::start(env, client, About::default())))
+    Arc::new(InProcessRegistry(Registry::start(env, client, About::default())))
 }
 
-struct Own(Arc<Registry>);
+struct InProcessRegistry(Arc<Registry>);
 
 fn refused(refusal: Refusal) -> RegistryRefusal {
     RegistryRefusal { code: refusal.reason.code(), message: refusal.message }
 }
 
-impl SchemaRegistry for Own {
+impl SchemaRegistry for InProcessRegistry {
     fn call(&self, call: RegistryCall) -> BoxFuture<Result<Value, RegistryRefusal>> {
         let RegistryCall { method, path, query, body } = call;
         let query = query.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));

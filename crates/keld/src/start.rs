@@ -155,7 +155,7 @@ async fn serve(
         node = config.node_id.get(), listeners = %listeners.join(","), http = ?health,
         schemas = ?registry, "started"
     );
-    notify::tell(notify::State::Ready);
+    notify::report(notify::State::Ready);
     tokio::select! {
         () = signals.received() => {}
         () = parent.gone() => {}
@@ -165,7 +165,7 @@ async fn serve(
         }
     }
     tracing::info!("stopping");
-    notify::tell(notify::State::Stopping);
+    notify::report(notify::State::Stopping);
     tokio::select! {
         () = roles::stop(&node, &pipes, &env) => tracing::info!("stopped"),
         () = signals.insisted(&*clock) => {

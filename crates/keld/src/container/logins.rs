@@ -49,11 +49,11 @@ pub(super) fn apply(
     const OPTS: &str = "KAFKA_OPTS";
     let users = Users::read(variables)?;
     let options = variables.get(OPTS).unwrap_or_default();
-    let has_sasl = !with_logins(&settings.properties).is_empty();
+    let has_sasl = !sasl_listeners(&settings.properties).is_empty();
     let is_broker =
         settings.properties.get("process.roles").is_some_and(|it| it.contains("broker"));
     let jaas = of_file(options, &mut settings.properties, variables.read)?;
-    let overridden = users.admit(&mut settings.properties);
+    let overridden = users.configure_listeners(&mut settings.properties);
     let is_complete = has_all_logins(&settings.properties);
     let (reason, is_fatal) = match jaas {
         JaasFile::NotNamed | JaasFile::Applied => ("", false),
@@ -95,7 +95,7 @@ pub(super) fn apply(
 
 /// Whether every mechanism of every SASL listener has a JAAS login.
 fn has_all_logins(given: &Properties) -> bool {
-    with_logins(given).iter().all(|listener| {
+    sasl_listeners(given).iter().all(|listener| {
         let mechanisms = mechanisms(given, listener);
         !mechanisms.is_empty() && mechanisms.iter().all(|it| given.contains(&option(listener, it)))
     })
@@ -167,8 +167,8 @@ impl Users {
 
     /// Sets the JAAS login of each SASL listener and password mechanism. Returns the options that were
     /// already set, and are left unchanged.
-    fn admit(&self, given: &mut Properties) -> Vec<String> {
-        let listeners = with_logins(given);
+    fn configure_listeners(&self, given: &mut Properties) -> Vec<String> {
+        let listeners = sasl_listeners(given);
         if listeners.is_empty() || self.all().is_empty() {
             return Vec::new();
         }
@@ -223,7 +223,7 @@ fn option(listener: &str, mechanism: &str) -> String {
 }
 
 /// The names of the SASL listeners, in lower case.
-fn with_logins(given: &Properties) -> Vec<String> {
+fn sasl_listeners(given: &Properties) -> Vec<String> {
     let map = given.get("listener.security.protocol.map").unwrap_or_default();
     let protocol = |name: &str| {
         let entries = map.split(',').filter_map(|entry| entry.split_once(':'));
@@ -273,7 +273,7 @@ fn of_file(
     given: &mut Properties,
     read: fn(&Path) -> io::Result<Vec<u8>>,
 ) -> anyhow::Result<JaasFile> {
-    let (Some(path), listeners) = (file_of(options), with_logins(given)) else {
+    let (Some(path), listeners) = (file_of(options), sasl_listeners(given)) else {
         return Ok(JaasFile::NotNamed);
     };
     let shown = || format!("{path}, which KAFKA_OPTS names");
@@ -394,7 +394,7 @@ mod tests {
         assert_eq!(users.all().len(), 3);
         assert!(!format!("{users:?}").contains("a\\\"1"));
         let mut given = given("sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512\n");
-        users.admit(&mut given);
+        users.configure_listeners(&mut given);
         let plain = login(&given, "client.plain");
         assert_eq!(plain.password_of("anna"), Some("a\"1"));
         assert_eq!(plain.password_of("bob"), Some("b\\2"));

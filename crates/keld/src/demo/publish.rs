@@ -143,7 +143,7 @@ impl Publisher {
     /// Closes the producers.
     pub(crate) async fn finish(self) -> anyhow::Result<()> {
         for producer in self.producers {
-            producer.close(super::PATIENCE).await?;
+            producer.close(super::STALL_TIMEOUT).await?;
         }
         Ok(())
     }

@@ -90,29 +90,29 @@ impl Group {
 
     /// Waits until all acknowledged events are read and, while both consumers run, both have
     /// partitions.
-    pub(crate) async fn caught_up(&self, patience: Duration) -> anyhow::Result<()> {
+    pub(crate) async fn caught_up(&self, timeout: Duration) -> anyhow::Result<()> {
         let is_caught_up = || {
             let acknowledged = self.tally.acknowledged.load(Ordering::SeqCst);
             let (a, b) = self.shares();
             let is_shared = self.b.is_none() || (a > 0 && b > 0);
             is_shared && self.tally.read.load(Ordering::SeqCst) >= acknowledged
         };
-        self.until(patience, "the consumers to reach the end", is_caught_up).await
+        self.until(timeout, "the consumers to reach the end", is_caught_up).await
     }
 
     /// Waits until A owns every partition.
-    pub(crate) async fn a_has_everything(&self, patience: Duration) -> anyhow::Result<()> {
+    pub(crate) async fn a_has_everything(&self, timeout: Duration) -> anyhow::Result<()> {
         let all = partitions().len();
-        self.until(patience, "consumer A to take over", || self.shares().0 == all).await
+        self.until(timeout, "consumer A to take over", || self.shares().0 == all).await
     }
 
     async fn until(
         &self,
-        patience: Duration,
+        timeout: Duration,
         what: &str,
         is_so: impl Fn() -> bool,
     ) -> anyhow::Result<()> {
-        let after = || self.env.clock.sleep_until(self.env.clock.monotonic() + patience);
+        let after = || self.env.clock.sleep_until(self.env.clock.monotonic() + timeout);
         let (mut deadline, mut read) = (after(), 0);
         loop {
             let changed = self.changed.notified();
@@ -132,7 +132,7 @@ impl Group {
             }
             tokio::select! {
                 () = changed => {}
-                () = &mut deadline => bail!("no progress for {} s, waiting for {what}", patience.as_secs()),
+                () = &mut deadline => bail!("no progress for {} s, waiting for {what}", timeout.as_secs()),
             }
         }
     }
@@ -169,7 +169,7 @@ async fn consume(
         }
         changed.notify_waiters();
     }
-    if let Err(error) = consumer.close(super::PATIENCE).await {
+    if let Err(error) = consumer.close(super::STALL_TIMEOUT).await {
         tracing::warn!(%error, "a consumer could not leave its group");
     }
 }
@@ -178,7 +178,7 @@ async fn consume(
 pub(crate) async fn reread(
     client: &Client,
     tally: &Tally,
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<()> {
     let admin = keld_client::Admin::new(client.clone());
     let ends: BTreeMap<_, _> = partitions()
@@ -198,17 +198,17 @@ pub(crate) async fn reread(
     let mut consumer = Consumer::new(client, config)?;
     consumer.assign(partitions())?;
     let clock = &client.env().clock;
-    let mut deadline = clock.monotonic() + patience;
+    let mut deadline = clock.monotonic() + timeout;
     while tally.read_again_events() < total {
         let records = consumer.poll(POLL).await?;
         records.iter().for_each(|record| tally.read_again(record));
         if !records.is_empty() {
-            deadline = clock.monotonic() + patience;
+            deadline = clock.monotonic() + timeout;
         } else if clock.monotonic() > deadline {
             bail!(
                 "read {} of {total} events, and no more in {} s",
                 tally.read_again_events(),
-                patience.as_secs()
+                timeout.as_secs()
             );
         }
     }

@@ -12,8 +12,8 @@ use tokio::task::JoinHandle;
 use super::event::Criticality;
 use super::input::Source;
 use super::painter::{Painter, WIDTH, bar, column};
-use super::tally::{Counts, Seen, Tally};
-use crate::output::say;
+use super::tally::{Counts, RecentEvent, Tally};
+use crate::output::print_status;
 
 /// Interval between frames.
 const REFRESH: Duration = Duration::from_millis(100);
@@ -35,14 +35,14 @@ pub(crate) struct Report {
 
 /// Draws on the terminal, or writes lines where there is none.
 #[derive(Clone, Debug)]
-pub(crate) struct Show {
+pub(crate) struct Screen {
     painter: Arc<Mutex<Painter>>,
-    told: Arc<Mutex<Told>>,
+    view: Arc<Mutex<ViewText>>,
 }
 
 /// The text of the live view.
 #[derive(Clone, Debug, Default)]
-struct Told {
+struct ViewText {
     /// A description of the input.
     source: String,
     /// Number of steps started.
@@ -60,9 +60,9 @@ impl Drop for Drawing {
     }
 }
 
-impl Show {
+impl Screen {
     pub(crate) fn new() -> Self {
-        Self { painter: Arc::new(Mutex::new(Painter::new())), told: Arc::default() }
+        Self { painter: Arc::new(Mutex::new(Painter::new())), view: Arc::default() }
     }
 
     /// Whether the output is a live view on a terminal.
@@ -70,22 +70,22 @@ impl Show {
         self.painter.lock().unwrap_or_else(PoisonError::into_inner).is_live()
     }
 
-    fn tell(&self, change: impl FnOnce(&mut Told)) {
-        change(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner));
+    fn update(&self, change: impl FnOnce(&mut ViewText)) {
+        change(&mut self.view.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Shows a status message.
     pub(crate) fn line(&self, text: &str) {
         if self.is_live() {
-            text.clone_into(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner).latest);
+            text.clone_into(&mut self.view.lock().unwrap_or_else(PoisonError::into_inner).latest);
         } else {
-            say(text);
+            print_status(text);
         }
     }
 
     /// Announces the next step.
     pub(crate) fn step(&self, text: &str) {
-        self.tell(|told| told.step += 1);
+        self.update(|view| view.step += 1);
         let mark = if self.is_live() { "" } else { "\n== " };
         self.line(&format!("{mark}{text}"));
     }
@@ -96,13 +96,13 @@ impl Show {
             [one] => one.path.display().to_string(),
             several => format!("{} files below /var/log", several.len()),
         };
-        self.tell(|told| told.source = format!("{} lines of {from}", HumanCount(lines)));
+        self.update(|view| view.source = format!("{} lines of {from}", HumanCount(lines)));
         if self.is_live() {
             return;
         }
         for source in sources.iter().take(8) {
             let (lines, bytes) = (source.lines().count() as u64, source.text.len() as u64);
-            say(format_args!(
+            print_status(format_args!(
                 "  {} ({} lines, {})",
                 source.path.display(),
                 HumanCount(lines),
@@ -110,36 +110,38 @@ impl Show {
             ));
             if source.guessed > 0 {
                 let guessed = source.guessed;
-                say(format_args!("    {guessed} of them not in UTF-8, read as Windows-1252"));
+                print_status(format_args!(
+                    "    {guessed} of them not in UTF-8, read as Windows-1252"
+                ));
             }
             if source.cut {
-                say("    the rest of it is left out");
+                print_status("    the rest of it is left out");
             }
         }
         if sources.len() > 8 {
-            say(format_args!("  and {} more files", sources.len() - 8));
+            print_status(format_args!("  and {} more files", sources.len() - 8));
         }
-        say("Where a line goes is decided by a word in it:");
+        print_status("Where a line goes is decided by a word in it:");
         for level in Criticality::ALL {
-            say(format_args!("  {:<16} {}", level.topic(), level.words()));
+            print_status(format_args!("  {:<16} {}", level.topic(), level.words()));
         }
     }
 
     /// Redraws the counters until the returned handle is dropped.
     pub(crate) fn draw(&self, tally: &Arc<Tally>, env: &Env) -> Drawing {
-        let (show, tally, clock) = (self.clone(), Arc::clone(tally), Arc::clone(&env.clock));
+        let (screen, tally, clock) = (self.clone(), Arc::clone(tally), Arc::clone(&env.clock));
         Drawing(tokio::spawn(async move {
-            while show.is_live() {
-                show.draw_now(&tally);
+            while screen.is_live() {
+                screen.draw_now(&tally);
                 clock.sleep_until(clock.monotonic() + REFRESH).await;
             }
         }))
     }
 
     fn draw_now(&self, tally: &Tally) {
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let picture = picture(&told, tally);
-        self.painter.lock().unwrap_or_else(PoisonError::into_inner).draw(&picture);
+        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let frame = frame(&view, tally);
+        self.painter.lock().unwrap_or_else(PoisonError::into_inner).draw(&frame);
     }
 
     /// Prints the final table and returns whether input and output match in every row.
@@ -149,8 +151,8 @@ impl Show {
         }
         let rows = Criticality::ALL.map(|level| (level, tally.of(level)));
         let columns = terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| width.0);
-        say(format_args!("\n{}", table(&rows, columns)));
-        say(format_args!(
+        print_status(format_args!("\n{}", table(&rows, columns)));
+        print_status(format_args!(
             "Started in {} ms; the other consumer took over within {:.1} s (its session\n\
              may be silent for 1 s); restarted in {} ms; {} events came twice by the\n\
              take-over, none was lost. All of it took {:.1} s.",
@@ -162,21 +164,23 @@ impl Show {
         ));
         let is_whole = rows.iter().all(|(_, counts)| is_equal(counts));
         if !is_whole {
-            say("Something was lost or changed. This is a bug: please report it with this output.");
+            print_status(
+                "Something was lost or changed. This is a bug: please report it with this output.",
+            );
         }
         is_whole
     }
 }
 
 /// Renders one frame.
-fn picture(told: &Told, tally: &Tally) -> Vec<String> {
-    let mut lines = vec![format!("Keld demo: {} become events", told.source), String::new()];
-    let steps = STEPS.iter().enumerate().map(|(at, name)| match at + 1 == told.step {
+fn frame(view: &ViewText, tally: &Tally) -> Vec<String> {
+    let mut lines = vec![format!("Keld demo: {} become events", view.source), String::new()];
+    let steps = STEPS.iter().enumerate().map(|(at, name)| match at + 1 == view.step {
         true => format!("[{} {name}]", at + 1),
         false => format!(" {} {name} ", at + 1),
     });
     lines.push(steps.collect::<Vec<_>>().join(" "));
-    lines.push(format!("   {}", told.latest));
+    lines.push(format!("   {}", view.latest));
     lines.push(String::new());
     let heads = ["topic", "for lines with the word", "safe", "written", "read"];
     let [topic, words, safe, written, read] = heads;
@@ -207,7 +211,7 @@ fn picture(told: &Told, tally: &Tally) -> Vec<String> {
     }
     lines.push(String::new());
     lines.push("as they are read, with the word that decides".to_owned());
-    for Seen { level, member, because, text } in tally.latest() {
+    for RecentEvent { level, member, because, text } in tally.latest() {
         let name = if member == 0 { "A" } else { "B" };
         let because = if because.is_empty() { "-".to_owned() } else { because };
         lines.push(format!("{name} {:<9}{} {text}", level.name(), column(&because, 9)));
@@ -311,14 +315,14 @@ mod tests {
         for (member, partitions) in tally.members.iter().zip([7, 5]) {
             member.partitions.store(partitions, Ordering::SeqCst);
         }
-        let told = Told {
+        let view = ViewText {
             source: "1,204 lines of /var/log/syslog".to_owned(),
             step: 1,
             latest: "Two consumers share twelve partitions".to_owned(),
         };
-        let picture = picture(&told, &tally);
-        assert!(picture.len() < HEIGHT, "{}", picture.len());
-        assert!(picture.iter().all(|line| line.chars().count() <= WIDTH));
-        assert_eq!(format!("{}\n", picture.join("\n")), include_str!("screens/demo.txt"));
+        let frame = frame(&view, &tally);
+        assert!(frame.len() < HEIGHT, "{}", frame.len());
+        assert!(frame.iter().all(|line| line.chars().count() <= WIDTH));
+        assert_eq!(format!("{}\n", frame.join("\n")), include_str!("screens/demo.txt"));
     }
 }

@@ -3,9 +3,9 @@
 //! Orders are critical, searches normal and clicks debug; each has a topic with matching
 //! durability. A consumer computes statistics from them. One simulated minute takes a second.
 
-mod figures;
-mod picture;
+mod frame;
 mod site;
+mod statistics;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,14 +19,14 @@ use keld_client::{Client, Consumer, ConsumerConfig, OffsetReset, ProducerRecord}
 use keld_env::Env;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
-use self::figures::Figures;
-use self::picture::{Picture, Written};
+use self::frame::{Frame, TopicCounts};
 use self::site::{Event, Site};
+use self::statistics::Statistics;
 use super::painter::Painter;
 use super::publish::producers;
-use super::{PARTITIONS, PATIENCE, connect, create_topics};
+use super::{PARTITIONS, STALL_TIMEOUT, connect, create_topics};
 use crate::local::LocalNode;
-use crate::output::say;
+use crate::output::print_status;
 
 /// The topics, from most to least critical.
 pub(super) const TOPICS: [&str; 3] = ["shop.orders", "shop.searches", "shop.clicks"];
@@ -39,7 +39,7 @@ const TICK_OF_SHOP_MS: i64 = 6_000;
 
 /// Runs the shop for the duration `open`. Returns the node and whether every order was counted, or
 /// `None` if it was stopped during startup.
-pub(super) async fn tell(
+pub(super) async fn run_demo(
     env: &Env,
     local: &LocalNode,
     open: Duration,
@@ -55,7 +55,9 @@ pub(super) async fn tell(
     let mut painter = Painter::new();
     if !painter.is_live() {
         let seconds = open.as_secs();
-        say(format_args!("The shop is open for {seconds} s, and a minute of it takes one."));
+        print_status(format_args!(
+            "The shop is open for {seconds} s, and a minute of it takes one."
+        ));
     }
     let began = env.clock.monotonic();
     let mut due = began;
@@ -64,16 +66,16 @@ pub(super) async fn tell(
         shop.tick().await?;
         due += TICK;
         let seconds = (env.clock.monotonic() - began).as_secs_f64();
-        painter.draw(&shop.picture(&local.address().to_string(), seconds).lines());
+        painter.draw(&shop.frame(&local.address().to_string(), seconds).lines());
         is_asked = shop.read_until(env, due, stop).await?;
     }
     shop.read_rest(env).await?;
     let seconds = (env.clock.monotonic() - began).as_secs_f64();
-    let picture = shop.picture(&local.address().to_string(), seconds).lines();
+    let frame = shop.frame(&local.address().to_string(), seconds).lines();
     if painter.is_live() {
-        painter.draw(&picture);
+        painter.draw(&frame);
     } else {
-        say(picture.join("\n"));
+        print_status(frame.join("\n"));
     }
     let is_whole = shop.check();
     Ok(Some((node, is_whole)))
@@ -83,7 +85,7 @@ struct Shop {
     site: Site,
     producers: [keld_client::Producer; 3],
     consumer: Consumer,
-    figures: Figures,
+    statistics: Statistics,
     /// Acknowledged events per topic.
     written: Arc<[AtomicU64; 3]>,
     sent: [u64; 3],
@@ -108,7 +110,7 @@ impl Shop {
             site: Site::new(env.random.next_u64(), env.clock.wall_ms()),
             producers: producers(client)?,
             consumer,
-            figures: Figures::default(),
+            statistics: Statistics::default(),
             written: Arc::default(),
             sent: [0; 3],
             cents: 0,
@@ -155,7 +157,7 @@ impl Shop {
                 records = self.consumer.poll(left) => records?,
                 () = stop.received() => return Ok(true),
             };
-            records.iter().for_each(|record| self.figures.take(record));
+            records.iter().for_each(|record| self.statistics.take(record));
         }
     }
 
@@ -165,34 +167,34 @@ impl Shop {
             producer.flush().await;
         }
         let all: u64 = self.sent.iter().sum();
-        let mut deadline = env.clock.monotonic() + PATIENCE;
-        while self.figures.read().iter().sum::<u64>() < all {
+        let mut deadline = env.clock.monotonic() + STALL_TIMEOUT;
+        while self.statistics.read().iter().sum::<u64>() < all {
             let records = self.consumer.poll(TICK).await.context("the consumer failed")?;
             let now = env.clock.monotonic();
             if !records.is_empty() {
-                deadline = now + PATIENCE;
+                deadline = now + STALL_TIMEOUT;
             }
             ensure!(now < deadline, "no more events come, and {all} were sent");
-            records.iter().for_each(|record| self.figures.take(record));
+            records.iter().for_each(|record| self.statistics.take(record));
         }
         Ok(())
     }
 
-    fn picture<'a>(&'a self, address: &'a str, seconds: f64) -> Picture<'a> {
-        let written = [0, 1, 2].map(|at| Written {
+    fn frame<'a>(&'a self, address: &'a str, seconds: f64) -> Frame<'a> {
+        let written = [0, 1, 2].map(|at| TopicCounts {
             sent: self.written[at].load(Ordering::SeqCst),
-            read: self.figures.read()[at],
-            a_second: (self.sent[at] as f64 / seconds.max(0.1)) as u64,
+            read: self.statistics.read()[at],
+            per_second: (self.sent[at] as f64 / seconds.max(0.1)) as u64,
         });
-        Picture { address, now_ms: self.site.now_ms(), figures: &self.figures, written }
+        Frame { address, now_ms: self.site.now_ms(), statistics: &self.statistics, written }
     }
 
     /// Prints and returns whether the consumer's totals match the simulation's.
     fn check(&self) -> bool {
-        let (orders, cents) = self.figures.orders();
+        let (orders, cents) = self.statistics.orders();
         let is_whole = orders == self.sent[0] && cents == self.cents;
-        let books = picture::money(self.cents);
-        say(match is_whole {
+        let books = frame::money(self.cents);
+        print_status(match is_whole {
             true => format!(
                 "\nEvery order was counted: {orders} for {books}, as in the site's own books."
             ),
@@ -200,7 +202,7 @@ impl Shop {
                 "\n{} orders for {books} were taken, and {orders} for {} counted.\n\
                  This is a bug: please report it with this output.",
                 self.sent[0],
-                picture::money(cents)
+                frame::money(cents)
             ),
         });
         is_whole

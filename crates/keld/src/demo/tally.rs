@@ -14,7 +14,7 @@ use super::event::{Criticality, message};
 const LATEST_MAX: [usize; 3] = [2, 3, 1];
 
 /// Characters kept of each such event. This is more than fit in a line.
-const LETTERS_MAX: usize = 100;
+const CHARS_MAX: usize = 100;
 
 /// Totals of one class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -50,7 +50,7 @@ pub(crate) struct Member {
 
 /// A recently consumed event.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct RecentEvent {
     pub(crate) level: Criticality,
     /// The index of the consumer that read it.
     pub(crate) member: usize,
@@ -75,7 +75,7 @@ struct Inner {
     written: [Counts; 3],
     group: [Counts; 3],
     again: [Counts; 3],
-    latest: [VecDeque<Seen>; 3],
+    latest: [VecDeque<RecentEvent>; 3],
     /// Offsets below this were counted, by partition. Offsets arrive in order.
     next_offset: BTreeMap<TopicPartition, i64>,
 }
@@ -96,7 +96,8 @@ impl Tally {
             let of_level =
                 |record: &&ConsumerRecord| record.partition.topic.as_str() == level.topic();
             let newest = records.iter().rev().filter(of_level).take(most);
-            let mut newest: Vec<Seen> = newest.filter_map(|record| seen(member, record)).collect();
+            let mut newest: Vec<RecentEvent> =
+                newest.filter_map(|record| seen(member, record)).collect();
             newest.reverse();
             self.with(|inner| {
                 let latest = &mut inner.latest[level as usize];
@@ -142,7 +143,7 @@ impl Tally {
     }
 
     /// The most recently read events of each class, oldest first.
-    pub(crate) fn latest(&self) -> Vec<Seen> {
+    pub(crate) fn latest(&self) -> Vec<RecentEvent> {
         self.with(|inner| inner.latest.iter().flatten().cloned().collect())
     }
 
@@ -157,14 +158,14 @@ fn parts(record: &ConsumerRecord) -> Option<(Criticality, &[u8])> {
     Some((level, record.value.as_deref().unwrap_or_default()))
 }
 
-fn seen(member: usize, record: &ConsumerRecord) -> Option<Seen> {
+fn seen(member: usize, record: &ConsumerRecord) -> Option<RecentEvent> {
     let (level, text) = parts(record)?;
     let because = record.headers.iter().find(|header| header.key == "because");
     let because = because.and_then(|header| header.value.as_deref()).unwrap_or_default();
-    Some(Seen {
+    Some(RecentEvent {
         level,
         member,
         because: String::from_utf8_lossy(because).into_owned(),
-        text: message(&String::from_utf8_lossy(text)).chars().take(LETTERS_MAX).collect(),
+        text: message(&String::from_utf8_lossy(text)).chars().take(CHARS_MAX).collect(),
     })
 }

@@ -52,7 +52,7 @@ pub(super) struct FormatArguments {
 
 /// Flags as given on the command line.
 #[derive(Debug, Default)]
-struct Given {
+struct ParsedFlags {
     values: Vec<(&'static str, String)>,
     switches: Vec<&'static str>,
     help: bool,
@@ -115,7 +115,7 @@ pub(super) fn parse(arguments: &[String]) -> Result<Invocation, StorageError> {
     }
 }
 
-fn format_arguments(given: &Given) -> Result<FormatArguments, StorageError> {
+fn format_arguments(given: &ParsedFlags) -> Result<FormatArguments, StorageError> {
     let config = given.required(CONFIG)?.into();
     let cluster_id = given.required(CLUSTER_ID)?;
     let chosen: Vec<&str> = [STANDALONE, NO_CONTROLLERS, CONTROLLERS]
@@ -152,8 +152,8 @@ fn feature(text: &str) -> Result<(String, i16), StorageError> {
     Ok((name.trim().to_owned(), number))
 }
 
-fn read(arguments: &[String], flags: &[Flag]) -> Result<Given, StorageError> {
-    let mut given = Given::default();
+fn read(arguments: &[String], flags: &[Flag]) -> Result<ParsedFlags, StorageError> {
+    let mut given = ParsedFlags::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         if argument == "-h" || argument == "--help" {
@@ -182,7 +182,7 @@ fn read(arguments: &[String], flags: &[Flag]) -> Result<Given, StorageError> {
     Ok(given)
 }
 
-impl Given {
+impl ParsedFlags {
     fn all(&self, flag: Flag) -> Vec<String> {
         self.values.iter().filter(|(name, _)| *name == flag.0).map(|(_, v)| v.clone()).collect()
     }

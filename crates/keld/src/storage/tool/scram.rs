@@ -75,7 +75,7 @@ pub(super) fn credential(env: &Env, argument: &str) -> Result<VersionedRecord, S
     let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
     let (salted, salt) = match (password, salted, salt) {
         (Some(password), _, salt) => {
-            let salt = salt.unwrap_or_else(|| drawn(env));
+            let salt = salt.unwrap_or_else(|| random_salt(env));
             (hash.salted_password(password, &salt, iterations), salt)
         }
         (None, Some(text), Some(salt)) => match base64::decode(text) {
@@ -93,7 +93,7 @@ pub(super) fn credential(env: &Env, argument: &str) -> Result<VersionedRecord, S
     Ok(record(hash, name, &salted, salt, iterations))
 }
 
-fn drawn(env: &Env) -> Vec<u8> {
+fn random_salt(env: &Env) -> Vec<u8> {
     format!("{}", env.random.uuid()).into_bytes()
 }
 
@@ -105,7 +105,7 @@ pub(in crate::storage) fn user(
     password: &str,
 ) -> VersionedRecord {
     let iterations = NonZeroU32::new(ITERATIONS_MIN).unwrap_or(NonZeroU32::MIN);
-    let salt = drawn(env);
+    let salt = random_salt(env);
     let salted = hash.salted_password(password, &salt, iterations);
     record(hash, name, &salted, salt, iterations)
 }

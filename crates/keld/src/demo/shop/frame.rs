@@ -3,7 +3,7 @@
 use indicatif::HumanCount;
 
 use super::TOPICS;
-use super::figures::{Figures, MINUTE_MS};
+use super::statistics::{MINUTE_MS, Statistics};
 use crate::demo::event::Criticality;
 use crate::demo::painter::{WIDTH, bar, column};
 
@@ -18,20 +18,20 @@ const SEARCHES: usize = 5;
 
 /// A topic's event counts and rate.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Written {
+pub(super) struct TopicCounts {
     pub(super) sent: u64,
     pub(super) read: u64,
-    pub(super) a_second: u64,
+    pub(super) per_second: u64,
 }
 
 /// The data of one frame.
 #[derive(Debug)]
-pub(super) struct Picture<'a> {
+pub(super) struct Frame<'a> {
     pub(super) address: &'a str,
     /// The simulated time.
     pub(super) now_ms: i64,
-    pub(super) figures: &'a Figures,
-    pub(super) written: [Written; 3],
+    pub(super) statistics: &'a Statistics,
+    pub(super) written: [TopicCounts; 3],
 }
 
 /// Formats cents as euros with thousands separators.
@@ -44,7 +44,7 @@ fn clock(minute: i64) -> String {
     format!("{:02}:{:02}", minute / 60, minute % 60)
 }
 
-impl Picture<'_> {
+impl Frame<'_> {
     pub(super) fn lines(&self) -> Vec<String> {
         let now = clock(self.now_ms.div_euclid(MINUTE_MS));
         let mut lines = vec![
@@ -54,7 +54,7 @@ impl Picture<'_> {
             String::new(),
             "revenue a minute".to_owned(),
         ];
-        let minutes = self.figures.minutes(self.now_ms, MINUTES);
+        let minutes = self.statistics.minutes(self.now_ms, MINUTES);
         let most = minutes.iter().map(|(_, cents)| *cents).max().unwrap_or_default();
         for (minute, cents) in minutes {
             let bar = column(&bar(cents, most, BAR_WIDTH), BAR_WIDTH);
@@ -62,12 +62,12 @@ impl Picture<'_> {
         }
         lines.push(String::new());
         lines.push(format!("{:<38}carts left behind", "top searches"));
-        let (carts, worth) = self.figures.left_behind(self.now_ms);
+        let (carts, worth) = self.statistics.abandoned_carts(self.now_ms);
         let left = [
             format!("{} carts, worth {}", HumanCount(carts), money(worth)),
             "untouched for three minutes, not paid".to_owned(),
         ];
-        let searches = self.figures.top_searches(SEARCHES);
+        let searches = self.statistics.top_searches(SEARCHES);
         for at in 0..SEARCHES {
             let search = searches.get(at).map(|(query, count)| format!("{query:<20}{count:>8}"));
             let beside = left.get(at).map_or("", String::as_str);
@@ -77,7 +77,7 @@ impl Picture<'_> {
         let [topic, safe, sent, read, rate] = ["topic", "safe", "written", "read", "a second"];
         lines.push(format!("{topic:<24}{safe:<24}{sent:>10}{read:>10}{rate:>10}"));
         for ((name, level), written) in TOPICS.iter().zip(Criticality::ALL).zip(self.written) {
-            let Written { sent, read, a_second } = written;
+            let TopicCounts { sent, read, per_second } = written;
             let count = |number| HumanCount(number).to_string();
             lines.push(format!(
                 "{:<24}{:<24}{:>10}{:>10}{:>10}",
@@ -85,7 +85,7 @@ impl Picture<'_> {
                 level.durability(),
                 count(sent),
                 count(read),
-                count(a_second)
+                count(per_second)
             ));
         }
         lines.push(format!("on {}", self.address));
@@ -106,8 +106,8 @@ mod tests {
 
     #[test]
     fn a_day_of_the_shop_fits_a_terminal() {
-        let (mut site, mut figures, mut sent) =
-            (Site::new(2026, 43_200_000), Figures::default(), [0; 3]);
+        let (mut site, mut statistics, mut sent) =
+            (Site::new(2026, 43_200_000), Statistics::default(), [0; 3]);
         for event in (0..130).flat_map(|_| {
             site.tick(6_000).into_iter().map(|event| (event, site.now_ms())).collect::<Vec<_>>()
         }) {
@@ -115,7 +115,7 @@ mod tests {
             let at = event.topic();
             sent[at] += 1;
             let partition = TopicPartition::new(TopicName::new(TOPICS[at]), PartitionIndex::new(0));
-            figures.take(&ConsumerRecord {
+            statistics.take(&ConsumerRecord {
                 partition,
                 offset: Offset::new(0),
                 leader_epoch: LeaderEpoch::new(0),
@@ -126,9 +126,10 @@ mod tests {
                 headers: Vec::new(),
             });
         }
-        let written = sent.map(|sent| Written { sent, read: sent, a_second: sent / 13 });
+        let written = sent.map(|sent| TopicCounts { sent, read: sent, per_second: sent / 13 });
         let address = "127.0.0.1:9092";
-        let lines = Picture { address, now_ms: site.now_ms(), figures: &figures, written }.lines();
+        let lines =
+            Frame { address, now_ms: site.now_ms(), statistics: &statistics, written }.lines();
         assert!(lines.len() < HEIGHT, "{}", lines.len());
         assert_eq!(format!("{}\n", lines.join("\n")), include_str!("../screens/shop.txt"));
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::TOPICS;
 
 /// A cart is abandoned after this long without activity.
-const LEFT_AFTER_MS: i64 = 3 * MINUTE_MS;
+const ABANDONED_AFTER_MS: i64 = 3 * MINUTE_MS;
 
 /// Carts that have been idle for this long are dropped when there are too many.
 const FORGOTTEN_AFTER_MS: i64 = 60 * MINUTE_MS;
@@ -23,7 +23,7 @@ struct Cart {
 
 /// Running totals of orders, searches and carts.
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct Statistics {
     read: [u64; 3],
     orders: u64,
     cents: u64,
@@ -35,7 +35,7 @@ pub(super) struct Figures {
     paid: BTreeSet<u64>,
 }
 
-impl Figures {
+impl Statistics {
     /// Events consumed per topic.
     pub(super) fn read(&self) -> [u64; 3] {
         self.read
@@ -103,9 +103,10 @@ impl Figures {
     }
 
     /// The number of non-empty abandoned carts, and their total in cents.
-    pub(super) fn left_behind(&self, now_ms: i64) -> (u64, u64) {
+    pub(super) fn abandoned_carts(&self, now_ms: i64) -> (u64, u64) {
         let left = self.carts.values();
-        let left = left.filter(|cart| cart.cents > 0 && cart.touched_ms <= now_ms - LEFT_AFTER_MS);
+        let left =
+            left.filter(|cart| cart.cents > 0 && cart.touched_ms <= now_ms - ABANDONED_AFTER_MS);
         left.fold((0, 0), |(count, cents), cart| (count + 1, cents + cart.cents))
     }
 }
@@ -122,18 +123,18 @@ mod tests {
 
     #[test]
     fn carts_are_left_behind_unless_they_are_paid() {
-        let mut figures = Figures::default();
+        let mut statistics = Statistics::default();
         let add = |cart: u64| json!({ "cart": cart, "action": "add", "cents": 500 });
-        figures.count(2, &add(1), 0);
-        figures.count(2, &add(2), 0);
-        figures.count(2, &json!({ "cart": 3, "action": "look" }), 0);
-        figures.count(0, &json!({ "cart": 2, "order": 1, "cents": 500 }), MINUTE_MS);
+        statistics.count(2, &add(1), 0);
+        statistics.count(2, &add(2), 0);
+        statistics.count(2, &json!({ "cart": 3, "action": "look" }), 0);
+        statistics.count(0, &json!({ "cart": 2, "order": 1, "cents": 500 }), MINUTE_MS);
         // Clicks are in another topic, so one can arrive after its order.
-        figures.count(2, &add(2), 0);
-        assert_eq!(figures.left_behind(MINUTE_MS), (0, 0));
-        assert_eq!(figures.left_behind(LEFT_AFTER_MS), (1, 500));
-        assert_eq!(figures.minutes(2 * MINUTE_MS, 3), [(0, 0), (1, 500), (2, 0)]);
-        assert_eq!(figures.orders(), (1, 500));
+        statistics.count(2, &add(2), 0);
+        assert_eq!(statistics.abandoned_carts(MINUTE_MS), (0, 0));
+        assert_eq!(statistics.abandoned_carts(ABANDONED_AFTER_MS), (1, 500));
+        assert_eq!(statistics.minutes(2 * MINUTE_MS, 3), [(0, 0), (1, 500), (2, 0)]);
+        assert_eq!(statistics.orders(), (1, 500));
     }
 
     #[test]
@@ -145,9 +146,9 @@ mod tests {
         let events = day(7);
         assert_eq!(events, day(7));
         assert_ne!(events, day(9));
-        let mut figures = Figures::default();
+        let mut statistics = Statistics::default();
         for event in &events {
-            figures.count(event.topic(), &event.to_json(), 0);
+            statistics.count(event.topic(), &event.to_json(), 0);
         }
         let paid = events.iter().filter_map(|event| match event {
             Event::Order { cents, .. } => Some(*cents),
@@ -155,6 +156,6 @@ mod tests {
         });
         let paid: Vec<u64> = paid.collect();
         assert!(paid.len() > 20, "{}", paid.len());
-        assert_eq!(figures.orders(), (paid.len() as u64, paid.iter().sum()));
+        assert_eq!(statistics.orders(), (paid.len() as u64, paid.iter().sum()));
     }
 }
