@@ -1,7 +1,7 @@
-//! Nodes in the background: `kafka-server-start -daemon`, and `kafka-server-stop` for those.
+//! Background nodes: `kafka-server-start -daemon` and `kafka-server-stop`.
 //!
-//! Kafka's script for stopping signals every broker of the machine. This one knows the nodes that
-//! were started with `-daemon` and the same log folder, and leaves others alone.
+//! Kafka's stop script signals every broker on the machine. This one stops only the nodes that were
+//! started with `-daemon` and the same `LOG_DIR`.
 
 use std::env;
 use std::fs::{self, File, OpenOptions};
@@ -15,33 +15,33 @@ use clap::{CommandFactory as _, Parser};
 use keld_config::NodeConfig;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::output::say;
+use crate::output::print_status;
 
-/// What the nodes print, by the name that Kafka's scripts give it.
+/// The nodes' output file, named as by Kafka's scripts.
 const OUTPUT: &str = "kafkaServer.out";
 
-/// A line for each node: its process and its id.
-const NODES: &str = "kafkaServer.pid";
+/// The PID file. Each line has a process id and a node id.
+const PID_FILE: &str = "kafkaServer.pid";
 
-/// `$LOG_DIR` as Kafka's scripts know it, else `logs` in the current folder: below Kafka's home, from
-/// where its documents call the script.
-fn folder() -> PathBuf {
+/// `$LOG_DIR`, or `logs` in the working directory. Kafka's documentation runs the scripts from its
+/// home directory, which gives the same path.
+fn log_directory() -> PathBuf {
     let named = env::var_os("LOG_DIR").filter(|name| !name.is_empty());
     named.map_or_else(|| PathBuf::from("logs"), PathBuf::from)
 }
 
-/// Adds to a file of the folder.
+/// Opens a file in the log directory for appending.
 fn open(name: &str) -> anyhow::Result<File> {
-    let folder = folder();
-    let path = folder.join(name);
-    fs::create_dir_all(&folder)
+    let log_directory = log_directory();
+    let path = log_directory.join(name);
+    fs::create_dir_all(&log_directory)
         .and_then(|()| OpenOptions::new().create(true).append(true).open(&path))
         .with_context(|| format!("cannot write {}: set LOG_DIR to another folder", path.display()))
 }
 
-/// Starts the node of a command line with `-daemon` and returns.
+/// Starts the node in the background with the same arguments, and returns.
 pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<ExitCode> {
-    let (output, mut nodes) = (open(OUTPUT)?, open(NODES)?);
+    let (output, mut nodes) = (open(OUTPUT)?, open(PID_FILE)?);
     let others =
         words.iter().skip(1).filter(|word| !["-daemon", "--daemon"].contains(&word.as_str()));
     let child = Command::new(env::current_exe().context("where this program is")?)
@@ -50,16 +50,16 @@ pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<Exi
         .stdin(Stdio::null())
         .stdout(output.try_clone()?)
         .stderr(output)
-        // Neither Ctrl-C nor the end of the terminal is for it.
+        // A process group of its own detaches the node from Ctrl-C and terminal hangup.
         .process_group(0)
         .spawn()
         .context("cannot start the node")?;
     writeln!(nodes, "{} {}", child.id(), config.node_id)?;
-    say(format_args!(
+    print_status(format_args!(
         "node {} is process {}; what it prints is in {}",
         config.node_id,
         child.id(),
-        folder().join(OUTPUT).display()
+        log_directory().join(OUTPUT).display()
     ));
     Ok(ExitCode::SUCCESS)
 }
@@ -73,14 +73,14 @@ struct Stop {
     node_id: Option<i32>,
 }
 
-/// The options for stopping, for the manual.
+/// The definition of `kafka-server-stop`, for its man page.
 pub(crate) fn command() -> clap::Command {
     Stop::command()
 }
 
 pub(crate) fn stop(words: &[String]) -> anyhow::Result<ExitCode> {
     let wanted = Stop::parse_from(words).node_id;
-    let path = folder().join(NODES);
+    let path = log_directory().join(PID_FILE);
     let text = fs::read_to_string(&path).unwrap_or_default();
     let mut left = String::new();
     let mut stopped = 0;
@@ -100,14 +100,14 @@ pub(crate) fn stop(words: &[String]) -> anyhow::Result<ExitCode> {
         }
     }
     if stopped == 0 {
-        say("No kafka server to stop");
+        print_status("No kafka server to stop");
         return Ok(ExitCode::FAILURE);
     }
     fs::write(&path, left).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the process with this id still is a node: ids are given anew.
+/// Whether the process is still a node. Process ids are reused.
 fn is_node(process: &str) -> bool {
     let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
     line.split(|byte| *byte == 0).nth(1) == Some(b"start")

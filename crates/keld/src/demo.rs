@@ -1,10 +1,9 @@
-//! `keld demo [FILE]`: the whole of it on real input, in one process.
+//! `keld demo [FILE]`: an end-to-end demonstration on real input, in one process.
 //!
-//! A node is started; every line of the machine's own logs (or of a file) becomes an event, sent to
-//! a topic by how much it matters; a group of two consumers reads them; one is killed and the other
-//! takes over; the node is restarted, and everything is read again. The table at the end compares
-//! what went in with what came out, twice. With `--shop` the events are those of a shop, and become
-//! its figures.
+//! It starts a node and produces each line of the machine's logs (or of a file) to a topic chosen
+//! by severity. A group of two consumers reads them; one is killed and the other takes over. The
+//! node is then restarted and everything is read again. The final table compares the input with
+//! both reads. With `--shop`, simulated shop events are aggregated into live statistics instead.
 
 mod event;
 mod input;
@@ -33,24 +32,24 @@ use event::Criticality;
 use input::Source;
 use publish::{Line, Publisher};
 use read::{Group, reread};
-use report::{Report, Show};
+use report::{Report, Screen};
 use tally::Tally;
 
 use crate::local::LocalNode;
 use crate::logging::{self, Captured};
-use crate::output::say;
+use crate::output::print_status;
 use crate::start;
 
-/// Partitions of each topic: enough that two consumers share every one of them.
+/// Partitions per topic: enough for both consumers to get a part of each topic.
 const PARTITIONS: i32 = 4;
 
-/// How long any one step may make no progress before the demo says that it does not work.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The demo fails if a step makes no progress for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long each half of the events takes where somebody watches: long enough to see them come.
-const WATCHED: Duration = Duration::from_secs(4);
+/// On a terminal, each half of the events is spread over this time so that progress is visible.
+const PACING: Duration = Duration::from_secs(4);
 
-/// Shows Keld at work on your machine's own log files (or on FILE), self-contained.
+/// Runs a self-contained demonstration on your machine's log files, or on FILE.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld demo",
@@ -60,10 +59,10 @@ struct Arguments {
     /// A text file whose lines become events [default: the readable logs below /var/log].
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Events of a shop instead: revenue a minute, top searches, carts left behind.
+    /// Use simulated shop events instead: revenue per minute, top searches, abandoned carts.
     #[arg(long, conflicts_with = "file")]
     shop: bool,
-    /// How long the shop is open; a minute of its own takes a second.
+    /// How long the shop runs; one simulated minute takes a second.
     #[arg(long, value_name = "N", default_value_t = 20, requires = "shop", value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: u32,
     /// Leave the node running, and its data in place.
@@ -71,18 +70,18 @@ struct Arguments {
     keep: bool,
 }
 
-/// Its options, for completions.
+/// The command's definition, for completions and man pages.
 pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }
 
-/// The demo's own folder, named by this process's id: it goes however the demo ends.
-struct Folder {
+/// The demo's data directory, named after the process id and removed on drop unless it is kept.
+struct DemoDirectory {
     path: PathBuf,
     is_kept: bool,
 }
 
-impl Drop for Folder {
+impl Drop for DemoDirectory {
     fn drop(&mut self) {
         if !self.is_kept {
             // It may not be there yet.
@@ -94,20 +93,20 @@ impl Drop for Folder {
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse_from(arguments);
     let path = std::env::temp_dir().join(format!("keld-demo-{}", std::process::id()));
-    let folder = Folder { path, is_kept: arguments.keep };
-    let show = Show::new();
+    let folder = DemoDirectory { path, is_kept: arguments.keep };
+    let screen = Screen::new();
     let input = match arguments.shop {
         true => {
             logging::start("error", false);
             Input::Shop(Duration::from_secs(arguments.seconds.into()))
         }
-        false => input(arguments.file.as_deref(), &show)?,
+        false => input(arguments.file.as_deref(), &screen)?,
     };
     let local = LocalNode {
         directory: folder.path.clone(),
         port: free_port()?,
         controller_port: free_port()?,
-        // So that the group notices the killed consumer within the demo's patience.
+        // Lets the group detect the killed consumer quickly.
         options: vec![
             ("group.min.session.timeout.ms".to_owned(), "1000".to_owned()),
             ("keld.http.listeners".to_owned(), String::new()),
@@ -119,65 +118,65 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let keep = arguments.keep;
     let story = async move {
         let mut stop = StopSignals::catch()?;
-        let told = match input {
-            Input::Shop(open) => shop::tell(&env, &local, open, &mut stop).await?,
+        let outcome = match input {
+            Input::Shop(open) => shop::run_demo(&env, &local, open, &mut stop).await?,
             input => tokio::select! {
-                told = tell(&env, &local, input, &show) => Some(told?),
+                outcome = run_demo(&env, &local, input, &screen) => Some(outcome?),
                 () = stop.received() => None,
             },
         };
-        let Some((node, is_whole)) = told else { return anyhow::Ok(None) };
+        let Some((node, is_whole)) = outcome else { return anyhow::Ok(None) };
         if keep {
             keep_running(&local, &mut stop).await;
         }
         node.stop().await;
         anyhow::Ok(Some(is_whole))
     };
-    let told = runtime.block_on(story).context("the demo's main task panicked");
-    // What still runs of it ends with its threads, and only then its folder can go.
+    let outcome = runtime.block_on(story).context("the demo's main task panicked");
+    // Stop all remaining tasks before their directory is removed.
     drop(runtime);
     drop(folder);
-    match told?? {
+    match outcome?? {
         Some(true) => Ok(ExitCode::SUCCESS),
         Some(false) => Ok(ExitCode::FAILURE),
         None => anyhow::bail!("stopped before the end; nothing is left of it"),
     }
 }
 
-/// What becomes events.
+/// The source of the events.
 #[derive(Debug)]
 enum Input {
     Files(Vec<Source>),
-    /// No file can be read: what Keld itself has logged once the node is up.
+    /// Keld's own startup log, used if no log file is readable.
     OwnLog(Captured),
-    /// A shop that is open for so long.
+    /// A simulated shop that runs for this long.
     Shop(Duration),
 }
 
-fn input(file: Option<&Path>, show: &Show) -> anyhow::Result<Input> {
+fn input(file: Option<&Path>, screen: &Screen) -> anyhow::Result<Input> {
     let files = match file {
         Some(file) => input::named(file)?,
         None => input::system_logs(Path::new("/var/log")),
     };
     if files.is_empty() {
-        show.line("No readable log files below /var/log: using Keld's own log instead.");
+        screen.line("No readable log files below /var/log: using Keld's own log instead.");
         return Ok(Input::OwnLog(logging::capture()));
     }
     logging::start("error", false);
     Ok(Input::Files(files))
 }
 
-/// The demo, start to end: the node, and whether everything that went in came out.
-async fn tell(
+/// Runs the log demo. Returns the node, and whether every event was read back.
+async fn run_demo(
     env: &Env,
     local: &LocalNode,
     input: Input,
-    show: &Show,
+    screen: &Screen,
 ) -> anyhow::Result<(Arc<Node>, bool)> {
     let began = env.clock.monotonic();
     let node = local.start(env).await?.node;
     let ready = env.clock.monotonic() - began;
-    show.line(&format!("A node is up on {} after {} ms", local.address(), ready.as_millis()));
+    screen.line(&format!("A node is up on {} after {} ms", local.address(), ready.as_millis()));
     let client = connect(env, local).await?;
     create_topics(&client, Criticality::ALL.map(Criticality::topic)).await?;
     let sources = match input {
@@ -185,7 +184,7 @@ async fn tell(
         Input::OwnLog(captured) => vec![input::own_log(&captured)],
         Input::Shop(_) => Vec::new(),
     };
-    show.sources(&sources);
+    screen.sources(&sources);
 
     let tally = Arc::new(Tally::default());
     let sources: Arc<[Source]> = sources.into();
@@ -194,52 +193,52 @@ async fn tell(
     let (first, second) = lines.split_at_checked(half).unwrap_or((&lines, &[]));
     let publisher = Publisher::new(&client, Arc::clone(&tally), env.clock.wall_ms())?;
     let mut group = Group::start(env, &client, &tally)?;
-    let over = if show.is_live() { WATCHED } else { Duration::ZERO };
-    let drawing = show.draw(&tally, env);
-    show.step("The first half is written; two consumers share the partitions");
+    let over = if screen.is_live() { PACING } else { Duration::ZERO };
+    let drawing = screen.draw(&tally, env);
+    screen.step("The first half is written; two consumers share the partitions");
     publisher.publish(env, &sources, first, over).await?;
-    group.caught_up(PATIENCE).await?;
+    group.caught_up(STALL_TIMEOUT).await?;
     let shares = group.shares();
-    show.line(&format!("Partitions of consumer A: {}, of consumer B: {}", shares.0, shares.1));
+    screen.line(&format!("Partitions of consumer A: {}, of consumer B: {}", shares.0, shares.1));
 
-    show.step("Consumer B is killed, without a goodbye; the group gives its part to A");
+    screen.step("Consumer B is killed, without a goodbye; the group gives its part to A");
     let killed = env.clock.monotonic();
     group.kill_b();
     let taken = async {
-        group.a_has_everything(PATIENCE).await?;
+        group.a_has_everything(STALL_TIMEOUT).await?;
         anyhow::Ok(env.clock.monotonic() - killed)
     };
     let ((), rebalanced) = tokio::try_join!(publisher.publish(env, &sources, second, over), taken)?;
     publisher.finish().await?;
-    group.caught_up(PATIENCE).await?;
+    group.caught_up(STALL_TIMEOUT).await?;
     let shares = group.shares();
-    show.line(&format!(
+    screen.line(&format!(
         "Consumer A has all {} partitions {:.1} s later and is at the end",
         shares.0,
         rebalanced.as_secs_f64()
     ));
     group.stop().await?;
 
-    show.step("The node is restarted on the same data");
+    screen.step("The node is restarted on the same data");
     let began_restart = env.clock.monotonic();
     node.stop().await;
     drop((node, client));
     let node = local.start(env).await?.node;
     let restarted = env.clock.monotonic() - began_restart;
-    show.line(&format!("Stopped and up again in {} ms", restarted.as_millis()));
+    screen.line(&format!("Stopped and up again in {} ms", restarted.as_millis()));
     let client = connect(env, local).await?;
-    show.step("Everything is read again from the start");
-    reread(&client, &tally, PATIENCE).await?;
+    screen.step("Everything is read again from the start");
+    reread(&client, &tally, STALL_TIMEOUT).await?;
     let took = env.clock.monotonic() - began;
     let report = Report { took, ready, rebalanced, restarted };
     drop(drawing);
-    let is_whole = show.table(&tally, &report);
+    let is_whole = screen.table(&tally, &report);
     Ok((node, is_whole))
 }
 
 async fn keep_running(local: &LocalNode, stop: &mut StopSignals) {
     let address = local.address();
-    say(format_args!(
+    print_status(format_args!(
         "\nThe node goes on, on {address}. Try:\n  keld topic list -b {address}\n\
          Ctrl-C stops it; the data stays in\n{}",
         local.directory.display()
@@ -252,7 +251,7 @@ async fn connect(env: &Env, local: &LocalNode) -> anyhow::Result<Client> {
     Ok(Client::connect(env.clone(), config).await?)
 }
 
-/// Makes topics: critical, normal, debug.
+/// Creates the critical, normal and debug topics, in that order.
 async fn create_topics(client: &Client, names: [&'static str; 3]) -> anyhow::Result<()> {
     let topics = names.map(|name| {
         let mut topic = NewTopic::new(TopicName::new(name));

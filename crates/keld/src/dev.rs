@@ -11,21 +11,22 @@ use keld_env::os::free_port;
 
 use crate::local::{LocalNode, data_directory};
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
-use crate::output::say;
+use crate::output::print_status;
 use crate::roles::{self, Roles};
 use crate::{logging, start};
 
-/// Runs a broker, or a cluster, for development: no configuration, data kept in one folder.
+/// Runs a broker or a cluster for development, without configuration and with its data in one
+/// directory.
 #[derive(Debug, Parser)]
 #[command(
     name = "keld dev",
     after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, a process each"
 )]
 struct Arguments {
-    /// The port clients use, of the first node; 0 for any free ones.
+    /// The client port of the first node; 0 picks free ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
-    /// How many nodes, each a process with both roles; the next ports are theirs.
+    /// Number of nodes. Each is a process with both roles, on the next port.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX))]
     nodes: u16,
     /// Where the data is kept [default: keld/dev, or keld/dev-NODES, in your data directory].
@@ -39,7 +40,7 @@ struct Arguments {
     log_level: String,
 }
 
-/// Its options, for completions.
+/// The command's definition, for completions and man pages.
 pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }
@@ -88,27 +89,27 @@ async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
     let Roles { node, health, registry, pipes } = local.start(&env).await?;
     let took = env.clock.monotonic() - began;
     let address = local.address();
-    say(format_args!(
+    print_status(format_args!(
         "Keld is ready on {address} after {} ms; data in {}",
         took.as_millis(),
         local.directory.display()
     ));
     if let Some(health) = health.first() {
-        say(format_args!(
+        print_status(format_args!(
             "Console on http://{health}/console/, metrics on http://{health}/metrics"
         ));
     }
     if let Some(registry) = registry.first() {
-        say(format_args!("Schema registry on http://{registry}"));
+        print_status(format_args!("Schema registry on http://{registry}"));
     }
-    say(format_args!("\nProduce:  echo hello | keld produce -b {address} greetings"));
-    say(format_args!("Consume:  keld consume -b {address} greetings -o beginning"));
-    say(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));
+    print_status(format_args!("\nProduce:  echo hello | keld produce -b {address} greetings"));
+    print_status(format_args!("Consume:  keld consume -b {address} greetings -o beginning"));
+    print_status(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));
     stop.received().await;
     tokio::select! {
         () = roles::stop(&node, &pipes, &env) => {}
         () = stop.insisted(&*env.clock) => anyhow::bail!("stopped without a clean shutdown"),
     }
-    say(format_args!("Stopped; the data stays in {}", local.directory.display()));
+    print_status(format_args!("Stopped; the data stays in {}", local.directory.display()));
     Ok(())
 }

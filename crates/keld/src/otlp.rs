@@ -1,7 +1,7 @@
-//! Sends metrics and spans to an OpenTelemetry collector, by OTLP over HTTP.
+//! Exports metrics and spans to an OpenTelemetry collector with OTLP over HTTP.
 //!
-//! Nobody waits for the collector: where it is away, slow or refuses, it is asked again after ever longer
-//! pauses, metrics are those of that moment, and of the spans that come meanwhile the newest are left out and
+//! Requests never wait for the collector. Failed exports are retried with increasing backoff. A
+//! metrics retry sends current values. If spans accumulate meanwhile, the newest are dropped and
 //! counted.
 
 mod settings;
@@ -20,14 +20,14 @@ use keld_transport::https::{Endpoint, Request};
 use crate::pipes::NodePipes;
 use settings::{Settings, Signal};
 
-/// Spans of one request, and how long they are gathered.
+/// Maximum spans per export request, and how long they are batched.
 const SPANS_MAX: usize = 512;
-const GATHERING: Duration = Duration::from_secs(5);
+const SPAN_BATCH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// More of an answer is not read.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+/// Maximum number of response bytes to read.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// What became of a signal.
+/// Export counters of one signal.
 #[derive(Debug, Default)]
 struct Counts {
     sent: AtomicU64,
@@ -35,31 +35,31 @@ struct Counts {
     dropped: AtomicU64,
 }
 
-/// See the module; nothing where no collector is named.
+/// The counters for metrics and for traces. Empty if no collector is configured.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exporter(Option<Arc<(Counts, Counts)>>);
 
-/// A signal on its way.
+/// Exports one signal.
 struct Sender {
     env: Env,
     endpoint: Endpoint,
     head: String,
     timeout: Duration,
     what: &'static str,
-    /// Since the last request was not taken.
+    /// The backoff state, while exports are failing.
     failures: Option<Restarts>,
 }
 
-/// What an answer means.
-enum Taken {
-    Yes,
-    /// It never will be.
-    Never,
-    /// Nobody knows, or later.
-    NotNow,
+/// The outcome of an export request.
+enum ExportOutcome {
+    Accepted,
+    /// The collector rejected it permanently.
+    Rejected,
+    /// It failed, or its outcome is unknown, and it can be retried.
+    Retriable,
 }
 
-/// Begins to send, if somebody wants that.
+/// Starts exporting if a collector is configured.
 pub(crate) async fn start(
     node: &Arc<Node>,
     env: &Env,
@@ -103,7 +103,7 @@ pub(crate) async fn start(
 }
 
 impl Exporter {
-    /// What became of it, for Prometheus.
+    /// The export counters in Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
         let Some(counts) = &self.0 else { return String::new() };
         let signals = [("metrics", &counts.0), ("traces", &counts.1)];
@@ -148,13 +148,13 @@ impl Sender {
         self.env.clock.sleep_until(self.env.clock.monotonic() + time).await;
     }
 
-    /// Sends a body, and waits a while where it is not taken.
-    async fn send(&mut self, body: &[u8], counts: &Counts) -> Taken {
+    /// Sends one request, and backs off if it fails.
+    async fn send(&mut self, body: &[u8], counts: &Counts) -> ExportOutcome {
         let request = Request {
             method: "POST",
             head: &self.head,
             body,
-            answer_bytes_max: ANSWER_BYTES_MAX,
+            answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: self.timeout,
         };
         let reason = match self.endpoint.ask(request).await {
@@ -163,7 +163,7 @@ impl Sender {
                     tracing::info!("the collector of OpenTelemetry takes {} again", self.what);
                 }
                 counts.sent.fetch_add(1, Ordering::Relaxed);
-                return Taken::Yes;
+                return ExportOutcome::Accepted;
             }
             Ok(answer) => {
                 let said =
@@ -183,16 +183,17 @@ impl Sender {
         }
         let pause = self.failures.get_or_insert_default().failed(Duration::ZERO);
         self.wait(pause).await;
-        if may_retry { Taken::NotNow } else { Taken::Never }
+        if may_retry { ExportOutcome::Retriable } else { ExportOutcome::Rejected }
     }
 
-    /// Sends a body until it is taken, or refused for good; whether it was taken.
+    /// Retries until the request is accepted or permanently rejected. Returns whether it was
+    /// accepted.
     async fn deliver(&mut self, body: &[u8], counts: &Counts) -> bool {
         loop {
             match self.send(body, counts).await {
-                Taken::Yes => return true,
-                Taken::Never => return false,
-                Taken::NotNow => {}
+                ExportOutcome::Accepted => return true,
+                ExportOutcome::Rejected => return false,
+                ExportOutcome::Retriable => {}
             }
         }
     }
@@ -215,10 +216,10 @@ impl Sender {
                 let span = (began_ns, now_ns(&self.env));
                 let write = move || otlp::metrics(&text(), &resource, span);
                 let Some(body) = self.env.block("metrics", write).await else { break };
-                if let Taken::Yes = self.send(&body, &counts.0).await {
+                if let ExportOutcome::Accepted = self.send(&body, &counts.0).await {
                     break;
                 }
-                // The next ones count on from the same beginning, and are newer.
+                // The metrics are cumulative, so the next export replaces this one.
                 counts.0.dropped.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -234,7 +235,7 @@ impl Sender {
         loop {
             if !is_full {
                 tokio::select! {
-                    () = self.wait(GATHERING) => {}
+                    () = self.wait(SPAN_BATCH_INTERVAL) => {}
                     () = node.many_spans() => {}
                 }
             }

@@ -1,7 +1,7 @@
-//! The schema registry for commands: one of this process's own, for a moment.
+//! A short-lived, in-process schema registry for CLI commands.
 //!
-//! It reads `_schemas` from the brokers and writes there as they do, so it works whether anybody serves
-//! the registry over HTTP or not.
+//! It reads and writes `_schemas` as the brokers do, so it works without a registry served over
+//! HTTP.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use keld_env::{BoxFuture, Env};
 use keld_registry::{About, Answer, Call, Refusal, Registry};
 use serde_json::Value;
 
-/// Follows the schemas of the cluster that the client knows.
+/// Opens the schemas of the cluster that `client` connects to.
 pub(crate) fn open(env: &Env, client: Client) -> Arc<dyn SchemaRegistry> {
-    Arc::new(Own(Registry::start(env, client, About::default())))
+    Arc::new(InProcessRegistry(Registry::start(env, client, About::default())))
 }
 
-struct Own(Arc<Registry>);
+struct InProcessRegistry(Arc<Registry>);
 
 fn refused(refusal: Refusal) -> RegistryRefusal {
     RegistryRefusal { code: refusal.reason.code(), message: refusal.message }
 }
 
-impl SchemaRegistry for Own {
+impl SchemaRegistry for InProcessRegistry {
     fn call(&self, call: RegistryCall) -> BoxFuture<Result<Value, RegistryRefusal>> {
         let RegistryCall { method, path, query, body } = call;
         let query = query.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));

@@ -1,4 +1,4 @@
-//! The group of two consumers, and the reading-again after the restart.
+//! The demo's group of two consumers, and the second read after the restart.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,10 +17,10 @@ use super::event::Criticality;
 use super::partitions;
 use super::tally::Tally;
 
-/// How long a poll waits: how often a consumer looks up.
+/// The poll timeout, which is also how often a consumer checks for shutdown.
 const POLL: Duration = Duration::from_millis(100);
 
-/// What a consumer task tells.
+/// The error of a consumer task, if it has failed.
 #[derive(Debug, Default)]
 struct Status {
     failed: Mutex<Option<String>>,
@@ -72,13 +72,13 @@ impl Group {
         Ok(Self { env: env.clone(), tally: Arc::clone(tally), a, b, stop, changed })
     }
 
-    /// Partitions of A and of B.
+    /// The number of partitions assigned to A and to B.
     pub(crate) fn shares(&self) -> (usize, usize) {
         let [a, b] = &self.tally.members;
         (a.partitions.load(Ordering::SeqCst), b.partitions.load(Ordering::SeqCst))
     }
 
-    /// Ends B as a crash would: its task is gone, the group is not told.
+    /// Aborts B as a crash would, without leaving the group.
     pub(crate) fn kill_b(&mut self) {
         if let Some(b) = self.b.take() {
             b.task.abort();
@@ -88,34 +88,35 @@ impl Group {
         }
     }
 
-    /// Waits until all that was acknowledged has been read, and (while both live) both have a share.
-    pub(crate) async fn caught_up(&self, patience: Duration) -> anyhow::Result<()> {
+    /// Waits until all acknowledged events are read and, while both consumers run, both have
+    /// partitions.
+    pub(crate) async fn caught_up(&self, timeout: Duration) -> anyhow::Result<()> {
         let is_caught_up = || {
             let acknowledged = self.tally.acknowledged.load(Ordering::SeqCst);
             let (a, b) = self.shares();
             let is_shared = self.b.is_none() || (a > 0 && b > 0);
             is_shared && self.tally.read.load(Ordering::SeqCst) >= acknowledged
         };
-        self.until(patience, "the consumers to reach the end", is_caught_up).await
+        self.until(timeout, "the consumers to reach the end", is_caught_up).await
     }
 
     /// Waits until A owns every partition.
-    pub(crate) async fn a_has_everything(&self, patience: Duration) -> anyhow::Result<()> {
+    pub(crate) async fn a_has_everything(&self, timeout: Duration) -> anyhow::Result<()> {
         let all = partitions().len();
-        self.until(patience, "consumer A to take over", || self.shares().0 == all).await
+        self.until(timeout, "consumer A to take over", || self.shares().0 == all).await
     }
 
     async fn until(
         &self,
-        patience: Duration,
+        timeout: Duration,
         what: &str,
         is_so: impl Fn() -> bool,
     ) -> anyhow::Result<()> {
-        let after = || self.env.clock.sleep_until(self.env.clock.monotonic() + patience);
+        let after = || self.env.clock.sleep_until(self.env.clock.monotonic() + timeout);
         let (mut deadline, mut read) = (after(), 0);
         loop {
             let changed = self.changed.notified();
-            // A long input takes long: only without progress is there something wrong.
+            // A large input takes long, so only a lack of progress times out.
             let read_now = self.tally.read.load(Ordering::SeqCst);
             if read_now > read {
                 (deadline, read) = (after(), read_now);
@@ -131,7 +132,7 @@ impl Group {
             }
             tokio::select! {
                 () = changed => {}
-                () = &mut deadline => bail!("no progress for {} s, waiting for {what}", patience.as_secs()),
+                () = &mut deadline => bail!("no progress for {} s, waiting for {what}", timeout.as_secs()),
             }
         }
     }
@@ -168,7 +169,7 @@ async fn consume(
         }
         changed.notify_waiters();
     }
-    if let Err(error) = consumer.close(super::PATIENCE).await {
+    if let Err(error) = consumer.close(super::STALL_TIMEOUT).await {
         tracing::warn!(%error, "a consumer could not leave its group");
     }
 }
@@ -177,7 +178,7 @@ async fn consume(
 pub(crate) async fn reread(
     client: &Client,
     tally: &Tally,
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<()> {
     let admin = keld_client::Admin::new(client.clone());
     let ends: BTreeMap<_, _> = partitions()
@@ -197,17 +198,17 @@ pub(crate) async fn reread(
     let mut consumer = Consumer::new(client, config)?;
     consumer.assign(partitions())?;
     let clock = &client.env().clock;
-    let mut deadline = clock.monotonic() + patience;
+    let mut deadline = clock.monotonic() + timeout;
     while tally.read_again_events() < total {
         let records = consumer.poll(POLL).await?;
         records.iter().for_each(|record| tally.read_again(record));
         if !records.is_empty() {
-            deadline = clock.monotonic() + patience;
+            deadline = clock.monotonic() + timeout;
         } else if clock.monotonic() > deadline {
             bail!(
                 "read {} of {total} events, and no more in {} s",
                 tally.read_again_events(),
-                patience.as_secs()
+                timeout.as_secs()
             );
         }
     }

@@ -1,4 +1,4 @@
-//! What the demo shows: a picture that moves on a terminal, lines elsewhere, the table at the end.
+//! The demo's output: a live view on a terminal or plain lines elsewhere, and the final table.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,19 +12,19 @@ use tokio::task::JoinHandle;
 use super::event::Criticality;
 use super::input::Source;
 use super::painter::{Painter, WIDTH, bar, column};
-use super::tally::{Counts, Seen, Tally};
-use crate::output::say;
+use super::tally::{Counts, RecentEvent, Tally};
+use crate::output::print_status;
 
-/// How often the picture is drawn.
+/// Interval between frames.
 const REFRESH: Duration = Duration::from_millis(100);
 
-/// Columns of a consumer's bar.
+/// Width of a consumer's bar.
 const BAR_WIDTH: usize = 24;
 
-/// What happens, in the order in which it does.
+/// The demo's steps, in order.
 const STEPS: [&str; 4] = ["two consumers", "kill one", "restart the node", "read it all again"];
 
-/// Times worth telling.
+/// The durations shown in the summary.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Report {
     pub(crate) took: Duration,
@@ -35,22 +35,22 @@ pub(crate) struct Report {
 
 /// Draws on the terminal, or writes lines where there is none.
 #[derive(Clone, Debug)]
-pub(crate) struct Show {
+pub(crate) struct Screen {
     painter: Arc<Mutex<Painter>>,
-    told: Arc<Mutex<Told>>,
+    view: Arc<Mutex<ViewText>>,
 }
 
-/// What was said so far.
+/// The text of the live view.
 #[derive(Clone, Debug, Default)]
-struct Told {
-    /// Where the events are from.
+struct ViewText {
+    /// A description of the input.
     source: String,
-    /// How many steps were begun.
+    /// Number of steps started.
     step: usize,
     latest: String,
 }
 
-/// Draws until it is dropped.
+/// The task that redraws the view. Dropping this stops it.
 #[derive(Debug)]
 pub(crate) struct Drawing(JoinHandle<()>);
 
@@ -60,32 +60,32 @@ impl Drop for Drawing {
     }
 }
 
-impl Show {
+impl Screen {
     pub(crate) fn new() -> Self {
-        Self { painter: Arc::new(Mutex::new(Painter::new())), told: Arc::default() }
+        Self { painter: Arc::new(Mutex::new(Painter::new())), view: Arc::default() }
     }
 
-    /// Whether somebody watches, who wants to see things happen.
+    /// Whether the output is a live view on a terminal.
     pub(crate) fn is_live(&self) -> bool {
         self.painter.lock().unwrap_or_else(PoisonError::into_inner).is_live()
     }
 
-    fn tell(&self, change: impl FnOnce(&mut Told)) {
-        change(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner));
+    fn update(&self, change: impl FnOnce(&mut ViewText)) {
+        change(&mut self.view.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Something that was found out.
+    /// Shows a status message.
     pub(crate) fn line(&self, text: &str) {
         if self.is_live() {
-            text.clone_into(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner).latest);
+            text.clone_into(&mut self.view.lock().unwrap_or_else(PoisonError::into_inner).latest);
         } else {
-            say(text);
+            print_status(text);
         }
     }
 
-    /// What happens next.
+    /// Announces the next step.
     pub(crate) fn step(&self, text: &str) {
-        self.tell(|told| told.step += 1);
+        self.update(|view| view.step += 1);
         let mark = if self.is_live() { "" } else { "\n== " };
         self.line(&format!("{mark}{text}"));
     }
@@ -96,13 +96,13 @@ impl Show {
             [one] => one.path.display().to_string(),
             several => format!("{} files below /var/log", several.len()),
         };
-        self.tell(|told| told.source = format!("{} lines of {from}", HumanCount(lines)));
+        self.update(|view| view.source = format!("{} lines of {from}", HumanCount(lines)));
         if self.is_live() {
             return;
         }
         for source in sources.iter().take(8) {
             let (lines, bytes) = (source.lines().count() as u64, source.text.len() as u64);
-            say(format_args!(
+            print_status(format_args!(
                 "  {} ({} lines, {})",
                 source.path.display(),
                 HumanCount(lines),
@@ -110,47 +110,49 @@ impl Show {
             ));
             if source.guessed > 0 {
                 let guessed = source.guessed;
-                say(format_args!("    {guessed} of them not in UTF-8, read as Windows-1252"));
+                print_status(format_args!(
+                    "    {guessed} of them not in UTF-8, read as Windows-1252"
+                ));
             }
             if source.cut {
-                say("    the rest of it is left out");
+                print_status("    the rest of it is left out");
             }
         }
         if sources.len() > 8 {
-            say(format_args!("  and {} more files", sources.len() - 8));
+            print_status(format_args!("  and {} more files", sources.len() - 8));
         }
-        say("Where a line goes is decided by a word in it:");
+        print_status("Where a line goes is decided by a word in it:");
         for level in Criticality::ALL {
-            say(format_args!("  {:<16} {}", level.topic(), level.words()));
+            print_status(format_args!("  {:<16} {}", level.topic(), level.words()));
         }
     }
 
-    /// Draws what is counted until the drawing is dropped.
+    /// Redraws the counters until the returned handle is dropped.
     pub(crate) fn draw(&self, tally: &Arc<Tally>, env: &Env) -> Drawing {
-        let (show, tally, clock) = (self.clone(), Arc::clone(tally), Arc::clone(&env.clock));
+        let (screen, tally, clock) = (self.clone(), Arc::clone(tally), Arc::clone(&env.clock));
         Drawing(tokio::spawn(async move {
-            while show.is_live() {
-                show.draw_now(&tally);
+            while screen.is_live() {
+                screen.draw_now(&tally);
                 clock.sleep_until(clock.monotonic() + REFRESH).await;
             }
         }))
     }
 
     fn draw_now(&self, tally: &Tally) {
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let picture = picture(&told, tally);
-        self.painter.lock().unwrap_or_else(PoisonError::into_inner).draw(&picture);
+        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let frame = frame(&view, tally);
+        self.painter.lock().unwrap_or_else(PoisonError::into_inner).draw(&frame);
     }
 
-    /// Prints the table; whether in = out on every row.
+    /// Prints the final table and returns whether input and output match in every row.
     pub(crate) fn table(&self, tally: &Tally, report: &Report) -> bool {
         if self.is_live() {
             self.draw_now(tally);
         }
         let rows = Criticality::ALL.map(|level| (level, tally.of(level)));
         let columns = terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| width.0);
-        say(format_args!("\n{}", table(&rows, columns)));
-        say(format_args!(
+        print_status(format_args!("\n{}", table(&rows, columns)));
+        print_status(format_args!(
             "Started in {} ms; the other consumer took over within {:.1} s (its session\n\
              may be silent for 1 s); restarted in {} ms; {} events came twice by the\n\
              take-over, none was lost. All of it took {:.1} s.",
@@ -162,21 +164,23 @@ impl Show {
         ));
         let is_whole = rows.iter().all(|(_, counts)| is_equal(counts));
         if !is_whole {
-            say("Something was lost or changed. This is a bug: please report it with this output.");
+            print_status(
+                "Something was lost or changed. This is a bug: please report it with this output.",
+            );
         }
         is_whole
     }
 }
 
-/// The picture of one moment.
-fn picture(told: &Told, tally: &Tally) -> Vec<String> {
-    let mut lines = vec![format!("Keld demo: {} become events", told.source), String::new()];
-    let steps = STEPS.iter().enumerate().map(|(at, name)| match at + 1 == told.step {
+/// Renders one frame.
+fn frame(view: &ViewText, tally: &Tally) -> Vec<String> {
+    let mut lines = vec![format!("Keld demo: {} become events", view.source), String::new()];
+    let steps = STEPS.iter().enumerate().map(|(at, name)| match at + 1 == view.step {
         true => format!("[{} {name}]", at + 1),
         false => format!(" {} {name} ", at + 1),
     });
     lines.push(steps.collect::<Vec<_>>().join(" "));
-    lines.push(format!("   {}", told.latest));
+    lines.push(format!("   {}", view.latest));
     lines.push(String::new());
     let heads = ["topic", "for lines with the word", "safe", "written", "read"];
     let [topic, words, safe, written, read] = heads;
@@ -207,7 +211,7 @@ fn picture(told: &Told, tally: &Tally) -> Vec<String> {
     }
     lines.push(String::new());
     lines.push("as they are read, with the word that decides".to_owned());
-    for Seen { level, member, because, text } in tally.latest() {
+    for RecentEvent { level, member, because, text } in tally.latest() {
         let name = if member == 0 { "A" } else { "B" };
         let because = if because.is_empty() { "-".to_owned() } else { because };
         lines.push(format!("{name} {:<9}{} {text}", level.name(), column(&because, 9)));
@@ -215,14 +219,14 @@ fn picture(told: &Told, tally: &Tally) -> Vec<String> {
     lines.iter().map(|line| column(line, WIDTH).trim_end().to_owned()).collect()
 }
 
-/// Written, read by the group, read again.
+/// Counts of events produced, read by the group, and read after the restart.
 type Row = [Counts; 3];
 
 fn is_equal([written, group, again]: &Row) -> bool {
     written == group && written == again
 }
 
-/// Fits a terminal of 80 columns with tens of millions of events; cells are wrapped in a narrower one.
+/// Fits 80 columns with tens of millions of events. Cells wrap in a narrower terminal.
 fn table(rows: &[(Criticality, Row)], columns: Option<u16>) -> Table {
     let mut table = Table::new();
     if let Some(columns) = columns.filter(|columns| usize::from(*columns) < WIDTH) {
@@ -311,14 +315,14 @@ mod tests {
         for (member, partitions) in tally.members.iter().zip([7, 5]) {
             member.partitions.store(partitions, Ordering::SeqCst);
         }
-        let told = Told {
+        let view = ViewText {
             source: "1,204 lines of /var/log/syslog".to_owned(),
             step: 1,
             latest: "Two consumers share twelve partitions".to_owned(),
         };
-        let picture = picture(&told, &tally);
-        assert!(picture.len() < HEIGHT, "{}", picture.len());
-        assert!(picture.iter().all(|line| line.chars().count() <= WIDTH));
-        assert_eq!(format!("{}\n", picture.join("\n")), include_str!("screens/demo.txt"));
+        let frame = frame(&view, &tally);
+        assert!(frame.len() < HEIGHT, "{}", frame.len());
+        assert!(frame.iter().all(|line| line.chars().count() <= WIDTH));
+        assert_eq!(format!("{}\n", frame.join("\n")), include_str!("screens/demo.txt"));
     }
 }

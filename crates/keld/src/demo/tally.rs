@@ -1,4 +1,4 @@
-//! What went in and what came out, counted from both ends.
+//! Counts events as they are produced and consumed, so that the two can be compared.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -9,19 +9,19 @@ use keld_types::TopicPartition;
 
 use super::event::{Criticality, message};
 
-/// Events that are remembered of each level as they were read, for whoever watches: critical ones are
-/// rare, and what they are worth seeing for.
+/// Number of recently read events of each class that the live view shows. Classes are kept apart so
+/// that the rare critical events stay visible.
 const LATEST_MAX: [usize; 3] = [2, 3, 1];
 
-/// Letters of them: more than a line has.
-const LETTERS_MAX: usize = 100;
+/// Characters kept of each such event. This is more than fit in a line.
+const CHARS_MAX: usize = 100;
 
-/// One level's figures.
+/// Totals of one class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) events: u64,
     pub(crate) bytes: u64,
-    /// Sum over the events of a hash of the text: equal sums mean equal events, whatever the order.
+    /// The sum of the events' hashes. It compares sets of events regardless of order.
     pub(crate) fingerprint: u64,
 }
 
@@ -48,23 +48,23 @@ pub(crate) struct Member {
     pub(crate) is_gone: AtomicBool,
 }
 
-/// An event as a consumer saw it.
+/// A recently consumed event.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct RecentEvent {
     pub(crate) level: Criticality,
-    /// Which consumer.
+    /// The index of the consumer that read it.
     pub(crate) member: usize,
     /// The word that decided the level.
     pub(crate) because: String,
     pub(crate) text: String,
 }
 
-/// Shared by publisher, readers and whoever shows the progress.
+/// Counters shared by the publisher, the consumers and the live view.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) acknowledged: AtomicU64,
     pub(crate) read: AtomicU64,
-    /// Read by both consumers: the killed one had not committed them.
+    /// Events read twice because the killed consumer had not committed them.
     pub(crate) redelivered: AtomicU64,
     pub(crate) members: [Member; 2],
     inner: Mutex<Inner>,
@@ -75,20 +75,19 @@ struct Inner {
     written: [Counts; 3],
     group: [Counts; 3],
     again: [Counts; 3],
-    latest: [VecDeque<Seen>; 3],
+    latest: [VecDeque<RecentEvent>; 3],
     /// Offsets below this were counted, by partition. Offsets arrive in order.
     next_offset: BTreeMap<TopicPartition, i64>,
 }
 
 impl Tally {
-    /// An event was acknowledged.
+    /// Counts an acknowledged event.
     pub(crate) fn wrote(&self, level: Criticality, text: &[u8]) {
         self.with(|inner| inner.written[level as usize].add(text));
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A member of the group read records; those that were read before are only counted as
-    /// redelivered.
+    /// Counts the records that a group member read. Repeated records count only as redelivered.
     pub(crate) fn group_read(&self, member: usize, records: &[ConsumerRecord]) {
         for record in records {
             self.group_read_one(member, record);
@@ -97,7 +96,8 @@ impl Tally {
             let of_level =
                 |record: &&ConsumerRecord| record.partition.topic.as_str() == level.topic();
             let newest = records.iter().rev().filter(of_level).take(most);
-            let mut newest: Vec<Seen> = newest.filter_map(|record| seen(member, record)).collect();
+            let mut newest: Vec<RecentEvent> =
+                newest.filter_map(|record| seen(member, record)).collect();
             newest.reverse();
             self.with(|inner| {
                 let latest = &mut inner.latest[level as usize];
@@ -125,14 +125,14 @@ impl Tally {
         }
     }
 
-    /// A record was read again after the restart.
+    /// Counts a record that was read after the restart.
     pub(crate) fn read_again(&self, record: &ConsumerRecord) {
         if let Some((level, text)) = parts(record) {
             self.with(|inner| inner.again[level as usize].add(text));
         }
     }
 
-    /// Written, read by the group, read again, of a level.
+    /// A class's totals: produced, read by the group, and read after the restart.
     pub(crate) fn of(&self, level: Criticality) -> [Counts; 3] {
         let at = level as usize;
         self.with(|inner| [inner.written[at], inner.group[at], inner.again[at]])
@@ -142,8 +142,8 @@ impl Tally {
         self.with(|inner| inner.again.iter().map(|counts| counts.events).sum())
     }
 
-    /// The events of each level that were read last, the newest at the end.
-    pub(crate) fn latest(&self) -> Vec<Seen> {
+    /// The most recently read events of each class, oldest first.
+    pub(crate) fn latest(&self) -> Vec<RecentEvent> {
         self.with(|inner| inner.latest.iter().flatten().cloned().collect())
     }
 
@@ -158,14 +158,14 @@ fn parts(record: &ConsumerRecord) -> Option<(Criticality, &[u8])> {
     Some((level, record.value.as_deref().unwrap_or_default()))
 }
 
-fn seen(member: usize, record: &ConsumerRecord) -> Option<Seen> {
+fn seen(member: usize, record: &ConsumerRecord) -> Option<RecentEvent> {
     let (level, text) = parts(record)?;
     let because = record.headers.iter().find(|header| header.key == "because");
     let because = because.and_then(|header| header.value.as_deref()).unwrap_or_default();
-    Some(Seen {
+    Some(RecentEvent {
         level,
         member,
         because: String::from_utf8_lossy(because).into_owned(),
-        text: message(&String::from_utf8_lossy(text)).chars().take(LETTERS_MAX).collect(),
+        text: message(&String::from_utf8_lossy(text)).chars().take(CHARS_MAX).collect(),
     })
 }

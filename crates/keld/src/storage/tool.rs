@@ -1,6 +1,6 @@
-//! What `kafka-storage` of 4.4.0 does, with its flags, output and exit codes.
+//! `kafka-storage`, with the flags, output and exit codes of Kafka 4.4.0.
 //!
-//! [`run`] takes the arguments after the program's name. What `format` writes is `keld-quorum`'s.
+//! [`run`] takes the arguments after the program's name. `keld-quorum` does the formatting itself.
 
 mod arguments;
 mod scram;
@@ -21,10 +21,10 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Largest configuration file that is read.
+/// Maximum size of the configuration file.
 const CONFIG_BYTES_MAX: u64 = 16 << 20;
 
-/// Runs the tool; gives the exit code.
+/// Runs the tool and returns its exit code.
 pub(super) fn run(
     arguments: &[String],
     env: &Env,
@@ -34,7 +34,7 @@ pub(super) fn run(
     match run_parsed(arguments, env, out, errors) {
         Ok(code) => code,
         Err(error) => {
-            // There is nowhere left to complain when even this fails.
+            // A failure to print the error cannot be reported.
             writeln!(errors, "{error}").unwrap_or(());
             1
         }
@@ -82,6 +82,21 @@ fn read_config(env: &Env, path: &Path) -> Result<NodeConfig, StorageError> {
     let properties = resolve(&properties, &SURROUNDINGS).map_err(|error| refused(&error))?;
     NodeConfig::from_properties(&properties)
         .map_err(|error| StorageError::refused(error.to_string()))
+}
+
+/// Builds a format request for an already parsed configuration. Formatted directories are skipped.
+pub(super) fn request_from_arguments(
+    env: &Env,
+    config: &NodeConfig,
+    cluster_id: &str,
+    more: &[String],
+) -> Result<FormatRequest, StorageError> {
+    let fixed = ["format", "--ignore-formatted", "--config", "-", "--cluster-id", cluster_id];
+    let words: Vec<String> = fixed.map(str::to_owned).into_iter().chain(more.to_vec()).collect();
+    match arguments::parse(&words)? {
+        Invocation::Format(arguments) => format_request(env, config, *arguments),
+        _ => Err(StorageError::refused("expected arguments of `keld storage format`")),
+    }
 }
 
 fn format_request(

@@ -1,27 +1,26 @@
-//! What pages and programs can ask: each call is a verb of `keld`, and its answer what that prints with
-//! `-o json`.
+//! The console API's endpoints. Each runs a `keld` command and returns its `-o json` output.
 //!
-//! What somebody sends only ever becomes the value of an option or a word behind `--`, so none of it can
-//! become another option.
+//! User input only ever becomes an option's value or a positional argument after `--`, so it cannot
+//! inject options.
 
 use serde_json::{Map, Value};
 
-/// A call and the verb that answers it.
+/// An API endpoint and the `keld` command behind it.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// Its place below `api/`.
+    /// The path below `api/`.
     pub(crate) at: &'static str,
-    /// Whether it changes something, and is asked for by POST.
+    /// Whether it changes state and therefore requires POST.
     pub(crate) is_change: bool,
     verb: &'static [&'static str],
     takes: &'static [Taken],
-    /// What is given to the verb as its standard input.
+    /// The parameter that is passed to the command as standard input.
     pub(crate) input: Option<&'static str>,
-    /// Whether a cluster is asked.
+    /// Whether the command connects to the cluster.
     pub(crate) is_of_cluster: bool,
 }
 
-/// Something that a call takes.
+/// A parameter of an endpoint.
 #[derive(Debug)]
 struct Taken {
     name: &'static str,
@@ -30,13 +29,13 @@ struct Taken {
 
 #[derive(Debug)]
 enum Form {
-    /// Words behind the verb.
+    /// Positional arguments.
     Words,
-    /// A word that always stands there.
+    /// A constant positional argument.
     Always,
-    /// An option with a value; several make it stand several times.
+    /// An option with a value, repeated for each value.
     Option(&'static str),
-    /// An option that is there or not.
+    /// A boolean flag.
     Switch(&'static str),
 }
 
@@ -67,7 +66,7 @@ const fn change(at: &'static str, verb: Verb, takes: &'static [Taken]) -> Call {
 }
 
 const fn with_schema(at: &'static str, verb: Verb) -> Call {
-    // The file is standard input: none of this machine can be named.
+    // The schema comes from standard input, so a request cannot name a local file.
     const TAKES: &[Taken] = &[words("subject"), always("-"), option("format", "--format")];
     Call { at, is_change: true, verb, takes: TAKES, input: Some("schema"), is_of_cluster: true }
 }
@@ -83,11 +82,10 @@ const OPERATIONS: &[Taken] = &[
 
 const OF_LINK: &[Taken] = &[words("link"), words("topic"), switch("dry_run", "--dry-run")];
 
-/// The one call that goes on when nobody waits for it, and the one that ends it.
+/// The endpoints that start and cancel a background rebalance.
 pub(crate) const MOVES_START: &str = "moves/start";
 pub(crate) const MOVES_STOP: &str = "moves/stop";
 
-/// Every call.
 pub(crate) const CALLS: [Call; 61] = [
     look("health", &["cluster", "health"], &[]),
     look("brokers", &["cluster", "info"], &[]),
@@ -167,7 +165,7 @@ pub(crate) const CALLS: [Call; 61] = [
         ],
     ),
     change("groups/redrive", &["group", "redrive", "--to-source"], &[words("group")]),
-    // The word is a name: no file of this machine is read.
+    // With `--named` the argument is a pipe name, so no local file is read.
     change(
         "pipes/create",
         &["pipe", "create", "--named"],
@@ -203,24 +201,24 @@ pub(crate) const CALLS: [Call; 61] = [
     change("links/failover", &["link", "failover"], OF_LINK),
 ];
 
-/// The call of a place.
+/// Looks up the endpoint at a path.
 pub(crate) fn find(at: &str, is_change: bool) -> Option<&'static Call> {
     CALLS.iter().find(|call| call.at == at && call.is_change == is_change)
 }
 
-/// A command line, for this process and for people.
+/// A command line, in the forms to execute and to display.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Command {
-    /// The verb and its options.
+    /// The subcommand and its options.
     options: Vec<String>,
-    /// What stands behind them.
+    /// Positional arguments.
     words: Vec<String>,
-    /// What people type.
+    /// The shell command shown to the user.
     pub(crate) shown: String,
 }
 
 impl Command {
-    /// The whole line, with options that say which cluster is meant.
+    /// All arguments, with the connection options in `common`.
     pub(crate) fn line(&self, common: &[String]) -> Vec<String> {
         let end = "--".to_owned();
         self.options.iter().chain(common).chain([&end]).chain(&self.words).cloned().collect()
@@ -228,19 +226,25 @@ impl Command {
 }
 
 impl Call {
-    /// The command for what somebody sent; `told` is the address that people give after `-b`.
+    /// Whether the call has a parameter of this name.
+    pub(crate) fn takes(&self, name: &str) -> bool {
+        self.takes.iter().any(|taken| taken.name == name)
+    }
+
+    /// Builds the command from request parameters. `bootstrap` is the address to display after
+    /// `-b`.
     pub(crate) fn command(
         &self,
-        given: &Map<String, Value>,
-        told: Option<&str>,
+        params: &Map<String, Value>,
+        bootstrap: Option<&str>,
     ) -> Result<Command, String> {
         let taken = self.takes.iter().filter(|taken| !matches!(taken.form, Form::Always));
         let names: Vec<&str> = taken.map(|taken| taken.name).chain(self.input).collect();
-        takes_all(self.at, &names, given)?;
+        takes_all(self.at, &names, params)?;
         let mut options: Vec<String> = self.verb.iter().map(|word| (*word).to_owned()).collect();
         let (mut words, mut shown) = (Vec::new(), Vec::new());
         for Taken { name, form } in self.takes {
-            let values = texts(name, given.get(*name))?;
+            let values = texts(name, params.get(*name))?;
             match form {
                 Form::Always => words.push((*name).to_owned()),
                 Form::Words => words.extend(values),
@@ -260,13 +264,13 @@ impl Call {
                 },
             }
         }
-        let told = told.filter(|_| self.is_of_cluster);
-        shown.extend(told.map(|told| format!("-b {}", quoted(told))));
+        let bootstrap = bootstrap.filter(|_| self.is_of_cluster);
+        shown.extend(bootstrap.map(|bootstrap| format!("-b {}", quoted(bootstrap))));
         if words.iter().any(|word| word.starts_with('-') && word != "-") {
             shown.push("--".to_owned());
         }
         let line = ["keld"].iter().chain(self.verb).map(|word| (*word).to_owned());
-        // People put words first, unless one looks like an option.
+        // Positional arguments are shown first, unless one looks like an option.
         let (before, after): (Vec<String>, Vec<String>) =
             match shown.last().is_some_and(|it| it == "--") {
                 true => (shown, words.iter().map(|word| quoted(word)).collect()),
@@ -277,19 +281,19 @@ impl Call {
     }
 }
 
-/// Refuses what a call does not take.
+/// Fails if `params` has a parameter that is not in `names`.
 pub(crate) fn takes_all(
     at: &str,
     names: &[&str],
-    given: &Map<String, Value>,
+    params: &Map<String, Value>,
 ) -> Result<(), String> {
-    match given.keys().find(|name| !names.contains(&name.as_str())) {
+    match params.keys().find(|name| !names.contains(&name.as_str())) {
         Some(name) => Err(format!("{at} takes no `{name}`, but {}", names.join(", "))),
         None => Ok(()),
     }
 }
 
-/// One text or several.
+/// Reads a parameter as a list of strings. A scalar is a list of one.
 fn texts(name: &str, value: Option<&Value>) -> Result<Vec<String>, String> {
     let text = |value: &Value| match value {
         Value::String(text) if text.contains('\0') => {
@@ -306,7 +310,7 @@ fn texts(name: &str, value: Option<&Value>) -> Result<Vec<String>, String> {
     }
 }
 
-/// A word as a shell reads it.
+/// Quotes a word for a POSIX shell.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
     if !word.is_empty() && word.chars().all(is_plain) {
@@ -321,9 +325,9 @@ mod tests {
 
     use super::*;
 
-    fn command(at: &str, is_change: bool, given: Value) -> Result<Command, String> {
-        let Value::Object(given) = given else { panic!("an object") };
-        find(at, is_change).expect("a call").command(&given, None)
+    fn command(at: &str, is_change: bool, params: Value) -> Result<Command, String> {
+        let Value::Object(params) = params else { panic!("an object") };
+        find(at, is_change).expect("a call").command(&params, None)
     }
 
     #[test]
@@ -337,8 +341,8 @@ mod tests {
             found.shown,
             "keld group describe --watch=0 -- '-X ssl.keystore.location=/etc/passwd'"
         );
-        let given = json!({ "group": "a", "to": "--execute", "topic": ["t", "--help"] });
-        let found = command("groups/reset", true, given).expect("valid");
+        let params = json!({ "group": "a", "to": "--execute", "topic": ["t", "--help"] });
+        let found = command("groups/reset", true, params).expect("valid");
         let options =
             ["group", "reset", "--topic=t", "--topic=--help", "--to=--execute", "--", "a"];
         assert_eq!(found.line(&[]), options);
@@ -346,27 +350,27 @@ mod tests {
 
     #[test]
     fn commands_can_be_typed_as_they_are_shown() {
-        for (given, shown) in [
+        for (params, shown) in [
             (json!({ "topic": "orders" }), "keld topic describe orders"),
             (json!({ "topic": ["a", "b c"] }), "keld topic describe a 'b c'"),
             (json!({ "topic": "it's" }), r"keld topic describe 'it'\''s'"),
         ] {
-            assert_eq!(command("partitions", false, given).expect("valid").shown, shown);
+            assert_eq!(command("partitions", false, params).expect("valid").shown, shown);
         }
-        let Value::Object(given) = json!({ "topic": "t" }) else { panic!("an object") };
+        let Value::Object(params) = json!({ "topic": "t" }) else { panic!("an object") };
         let call = find("partitions", false).expect("a call");
-        let found = call.command(&given, Some("kafka:9093")).expect("valid");
+        let found = call.command(&params, Some("kafka:9093")).expect("valid");
         assert_eq!(found.shown, "keld topic describe t -b kafka:9093");
     }
 
     #[test]
     fn what_a_call_does_not_take_is_refused() {
-        for (given, reason) in [
+        for (params, reason) in [
             (json!({ "topics": "a" }), "partitions takes no `topics`, but topic"),
             (json!({ "topic": { "a": 1 } }), "`topic` is a text, or a list of texts"),
             (json!({ "topic": "a\0" }), "`topic` holds a null character"),
         ] {
-            assert_eq!(command("partitions", false, given), Err(reason.to_owned()));
+            assert_eq!(command("partitions", false, params), Err(reason.to_owned()));
         }
         assert!(command("topics", false, json!({ "all": "yes" })).is_err());
         let file = json!({ "subject": "a", "-": "/etc/passwd" });

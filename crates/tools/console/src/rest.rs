@@ -1,14 +1,15 @@
-//! HTTP for programs, as Confluent's REST proxy has it: its v2 (records, consumers) and v3 (clusters, topics,
-//! settings, groups, records), and records as they come (`stream`).
+//! The REST proxy, compatible with Confluent's v2 API (records, consumers) and v3 API (clusters,
+//! topics, configs, ACLs, groups, records). `stream` adds server-sent events.
 //!
-//! Whoever asks says who he is by HTTP's basic authentication, with the name and password that his Kafka
-//! clients have, and may do what they may; where the console knows nobody, neither does this.
-//! [`ROUTES`] is both what is served and what `/openapi.json` tells.
+//! Clients authenticate with HTTP Basic and their Kafka credentials, and have that user's
+//! permissions. If the console is anonymous, so is the proxy. [`ROUTES`] drives both routing and
+//! `/openapi.json`.
 
-mod asked;
+mod acls;
 mod configs;
 mod consumers;
-mod rights;
+mod dry_run;
+mod request;
 mod schemas;
 mod stream;
 mod v2;
@@ -22,11 +23,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-pub(crate) use self::asked::{Asked, Refusal};
 pub(crate) use self::consumers::Consumers;
-pub(crate) use self::schemas::Catalogues;
+pub(crate) use self::dry_run::is_validate_only;
+pub(crate) use self::request::{RestError, RestRequest};
+pub(crate) use self::schemas::SchemaCaches;
 
-/// What is asked for.
+/// A REST operation. The variant's name is its OpenAPI `operationId`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Call {
     Brokers,
@@ -90,7 +92,7 @@ pub(crate) enum Call {
 
 type Route = (&'static str, &'static str, Call, &'static str);
 
-/// Method, path, call, and what it does.
+/// Method, path pattern, operation and OpenAPI summary of each route.
 pub(crate) const ROUTES: [Route; 57] = [
     ("GET", "/brokers", Call::Brokers, "Ids of the brokers"),
     ("GET", "/topics", Call::Topics, "Names of the topics"),
@@ -341,27 +343,27 @@ pub(crate) const ROUTES: [Route; 57] = [
     ),
 ];
 
-/// Whether a path is one of these at all.
+/// Whether the path belongs to the REST proxy.
 pub(crate) fn is_path(path: &str) -> bool {
     let first = path.trim_start_matches('/').split('/').next();
     matches!(first, Some("brokers" | "topics" | "consumers" | "v3" | "openapi.json"))
 }
 
-/// The call of a method and path, and the parts that have names, in their order.
-pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refusal> {
-    let asked: Vec<&str> = path.trim_matches('/').split('/').collect();
+/// Matches a route. Returns its operation and the path parameters in order.
+pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), RestError> {
+    let request: Vec<&str> = path.trim_matches('/').split('/').collect();
     let parts = |pattern: &str| -> Option<Vec<String>> {
         let wanted: Vec<&str> = pattern.trim_matches('/').split('/').collect();
-        if wanted.len() != asked.len() {
+        if wanted.len() != request.len() {
             return None;
         }
         let mut named = Vec::new();
-        for (wanted, asked) in wanted.iter().zip(&asked) {
+        for (wanted, request) in wanted.iter().zip(&request) {
             match wanted.starts_with('{') {
-                // `configs:alter` is no name.
-                true if asked.is_empty() => return None,
-                true => named.push(keld_http::unescaped(asked, false)),
-                false if wanted != asked => return None,
+                // A path parameter cannot be empty.
+                true if request.is_empty() => return None,
+                true => named.push(keld_http::unescaped(request, false)),
+                false if wanted != request => return None,
                 false => {}
             }
         }
@@ -376,8 +378,8 @@ pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refu
         is_known = true;
     }
     Err(match is_known {
-        true => Refusal::new(StatusCode::METHOD_NOT_ALLOWED, 405, "HTTP 405 Method Not Allowed"),
-        false => Refusal::new(
+        true => RestError::new(StatusCode::METHOD_NOT_ALLOWED, 405, "HTTP 405 Method Not Allowed"),
+        false => RestError::new(
             StatusCode::NOT_FOUND,
             404,
             format!("there is no {path}: /openapi.json tells what there is"),
@@ -385,7 +387,7 @@ pub(crate) fn find(method: &str, path: &str) -> Result<(Call, Vec<String>), Refu
     })
 }
 
-/// What there is, for programs that make clients of it.
+/// The OpenAPI document.
 pub(crate) fn openapi(version: &str) -> Value {
     let mut paths = serde_json::Map::new();
     for (method, path, call, summary) in ROUTES {
@@ -394,7 +396,8 @@ pub(crate) fn openapi(version: &str) -> Value {
             let kind = if name == "partition" { "integer" } else { "string" };
             json!({ "name": name, "in": "path", "required": true, "schema": { "type": kind } })
         });
-        let parameters = parameters.chain(asked::query_of(call).iter().map(|(name, what)| {
+        let query = request::query_of(call).iter().chain(dry_run::query_parameter(call));
+        let parameters = parameters.chain(query.map(|(name, what)| {
             json!({ "name": name, "in": "query", "description": what, "schema": { "type": "string" } })
         }));
         let mut operation = json!({
@@ -437,11 +440,11 @@ pub(crate) fn openapi(version: &str) -> Value {
     })
 }
 
-/// Answers a call.
-pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal> {
+/// Executes an operation.
+pub(crate) async fn answer(call: Call, request: RestRequest) -> Result<Response, RestError> {
     let value = match call {
-        Call::Stream => return stream::answer(asked).await,
-        Call::Write => return v3::write(asked).await,
+        Call::Stream => return stream::answer(request).await,
+        Call::Write => return v3::write(request).await,
         Call::Brokers
         | Call::Topics
         | Call::Topic
@@ -450,7 +453,7 @@ pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal
         | Call::Offsets
         | Call::Records
         | Call::Produce
-        | Call::ProduceToPartition => v2::answer(call, &asked).await?,
+        | Call::ProduceToPartition => v2::answer(call, &request).await?,
         Call::NewConsumer
         | Call::EndConsumer
         | Call::Subscribe
@@ -463,8 +466,8 @@ pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal
         | Call::Assignment
         | Call::Seek
         | Call::SeekBeginning
-        | Call::SeekEnd => consumers::answer(call, &asked).await?,
-        Call::Acls | Call::CreateAcl | Call::DeleteAcls => rights::answer(call, &asked).await?,
+        | Call::SeekEnd => consumers::answer(call, &request).await?,
+        Call::Acls | Call::CreateAcl | Call::DeleteAcls => acls::answer(call, &request).await?,
         Call::TopicConfigs
         | Call::TopicConfig
         | Call::SetTopicConfig
@@ -479,11 +482,11 @@ pub(crate) async fn answer(call: Call, asked: Asked) -> Result<Response, Refusal
         | Call::AllConfig
         | Call::SetAllConfig
         | Call::ResetAllConfig
-        | Call::AlterAllConfigs => configs::answer(call, &asked).await?,
-        _ => v3::answer(call, &asked).await?,
+        | Call::AlterAllConfigs => configs::answer(call, &request).await?,
+        _ => v3::answer(call, &request).await?,
     };
     let status = match (call, &value) {
-        (Call::CreateTopic, _) => StatusCode::CREATED,
+        (Call::CreateTopic, _) if !request.validate_only => StatusCode::CREATED,
         (Call::CreateAcl, _) => return Ok(StatusCode::CREATED.into_response()),
         (_, Value::Null) => return Ok(StatusCode::NO_CONTENT.into_response()),
         _ => StatusCode::OK,

@@ -1,4 +1,4 @@
-//! `--add-scram`: users that a new cluster knows from its first record on.
+//! `--add-scram`: SCRAM credentials that are written when a cluster is formatted.
 //!
 //! ```text
 //! SCRAM-SHA-256=[name=alice,iterations=8192,password=alice-secret]
@@ -15,7 +15,7 @@ use keld_wire::metadata_records::UserScramCredentialRecord;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-/// The record of one argument.
+/// Parses one `--add-scram` argument into a credential record.
 pub(super) fn credential(env: &Env, argument: &str) -> Result<VersionedRecord, StorageError> {
     let refused = |text: String| Err(StorageError::refused(text));
     let argument = argument.trim();
@@ -75,7 +75,7 @@ pub(super) fn credential(env: &Env, argument: &str) -> Result<VersionedRecord, S
     let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
     let (salted, salt) = match (password, salted, salt) {
         (Some(password), _, salt) => {
-            let salt = salt.unwrap_or_else(|| drawn(env));
+            let salt = salt.unwrap_or_else(|| random_salt(env));
             (hash.salted_password(password, &salt, iterations), salt)
         }
         (None, Some(text), Some(salt)) => match base64::decode(text) {
@@ -93,11 +93,11 @@ pub(super) fn credential(env: &Env, argument: &str) -> Result<VersionedRecord, S
     Ok(record(hash, name, &salted, salt, iterations))
 }
 
-fn drawn(env: &Env) -> Vec<u8> {
+fn random_salt(env: &Env) -> Vec<u8> {
     format!("{}", env.random.uuid()).into_bytes()
 }
 
-/// The record of a user with this password.
+/// A credential record for a user and password, with a random salt.
 pub(in crate::storage) fn user(
     env: &Env,
     hash: ScramHash,
@@ -105,7 +105,7 @@ pub(in crate::storage) fn user(
     password: &str,
 ) -> VersionedRecord {
     let iterations = NonZeroU32::new(ITERATIONS_MIN).unwrap_or(NonZeroU32::MIN);
-    let salt = drawn(env);
+    let salt = random_salt(env);
     let salted = hash.salted_password(password, &salt, iterations);
     record(hash, name, &salted, salt, iterations)
 }

@@ -1,4 +1,4 @@
-//! The thread that the console works on, with a few more for what blocks.
+//! The console's worker thread, its blocking pool, and the state shared by all requests.
 
 use std::sync::Arc;
 
@@ -7,67 +7,66 @@ use keld_env::Env;
 use keld_env::os::OsRuntime;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::door::Door;
-use crate::jobs::Jobs;
-use crate::people::{People, Person, secret};
-use crate::rest::{Catalogues, Consumers};
-use crate::trouble::Trouble;
+use crate::broker_access::BrokerAccess;
+use crate::http_error::HttpError;
+use crate::rebalance::Rebalances;
+use crate::rest::{Consumers, SchemaCaches};
+use crate::sessions::{Session, Sessions, secret};
 
-/// Threads for what blocks.
 const BLOCKING_THREADS_MAX: usize = 2;
 
-/// Pages of records that are looked for at the same time, each with some answers of 1 MiB in memory.
+/// Concurrent record searches. Each holds a few 1 MiB fetch responses in memory.
 const SEARCHES_MAX: usize = 4;
 
-/// People who watch records come.
+/// Concurrent live tails.
 const TAILS_MAX: usize = 100;
 
-/// See the module's documentation.
+/// Created at the first request.
 #[derive(Debug)]
-pub(crate) struct Works {
+pub(crate) struct ConsoleRuntime {
     pub(crate) env: Env,
-    /// Who everybody is where nobody logs in.
-    pub(crate) nobody: Option<Person>,
-    pub(crate) people: People,
+    /// The session of all requests if the listener has no authentication.
+    pub(crate) anonymous: Option<Session>,
+    pub(crate) sessions: Sessions,
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) tails: Arc<Semaphore>,
-    pub(crate) jobs: Jobs,
-    /// Consumers that programs lead by HTTP.
+    pub(crate) rebalances: Rebalances,
+    /// Consumer instances of the REST proxy.
     pub(crate) consumers: Arc<Consumers>,
-    /// Schemas that programs write and read by.
-    pub(crate) schemas: Catalogues,
-    /// Its threads end with it.
+    /// Schema caches of the REST proxy.
+    pub(crate) schemas: SchemaCaches,
+    /// Dropping it stops the threads.
     _runtime: OsRuntime,
 }
 
-impl Works {
-    pub(crate) fn start(door: &Door) -> Result<Self, String> {
+impl ConsoleRuntime {
+    pub(crate) fn start(broker_access: &BrokerAccess) -> Result<Self, String> {
         let runtime = OsRuntime::start(1, BLOCKING_THREADS_MAX)
             .map_err(|error| format!("cannot start a thread: {error}"))?;
         let env = runtime.env();
-        let nobody = if door.has_login() {
+        let anonymous = if broker_access.has_login() {
             None
         } else {
-            Some(Person { user: None, env: door.open(&env)?, token: secret()? })
+            Some(Session { user: None, env: broker_access.open(&env)?, token: secret()? })
         };
         Ok(Self {
             env,
-            nobody,
-            people: People::default(),
+            anonymous,
+            sessions: Sessions::default(),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             tails: Arc::new(Semaphore::new(TAILS_MAX)),
-            jobs: Jobs::default(),
+            rebalances: Rebalances::default(),
             consumers: Arc::default(),
-            schemas: Catalogues::default(),
+            schemas: SchemaCaches::default(),
             _runtime: runtime,
         })
     }
 
-    /// Does something there. It is given up when nobody waits for it any more.
+    /// Runs `work` on the console's thread. It is cancelled if the returned future is dropped.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, HttpError> {
         let (mut done, answer) = oneshot::channel();
         let task = async move {
             let value = tokio::select! {
@@ -75,14 +74,14 @@ impl Works {
                 () = done.closed() => None,
             };
             if let Some(value) = value {
-                // Whoever has just gone does not miss it.
+                // Sending fails only if the caller has just gone away.
                 done.send(value).ok();
             }
         };
         self.env.spawn.spawn_on(0, "console", Box::pin(task));
         answer.await.map_err(|_| {
             let error = "this request ended a task of the console: the node's log says how";
-            Trouble::new(StatusCode::INTERNAL_SERVER_ERROR, error)
+            HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, error)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! A request of a program, and why it has no answer.
+//! A parsed REST proxy request, its embedded data formats, and error responses.
 
 use std::sync::Arc;
 
@@ -10,50 +10,52 @@ use keld_security::base64;
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use super::schemas::Catalogue;
+use super::schemas::SchemaCache;
 use super::{Call, Consumers};
 
-/// See the module's documentation.
+/// An authenticated request, with a Kafka client that connects as its user.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct RestRequest {
     pub(crate) client: Client,
-    /// Who asks: consumers are of whoever made them.
+    /// The authenticated user. Consumer instances belong to the user who created them.
     pub(crate) user: Option<String>,
     pub(crate) cluster: String,
-    /// The address as the program knows it, without a path.
+    /// The scheme and host that the client used, for links in responses.
     pub(crate) base: String,
-    /// The named parts of the path.
+    /// The path parameters, in order.
     pub(crate) parts: Vec<String>,
     pub(crate) query: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
+    /// The request is a dry run. Set only for routes that support one.
+    pub(crate) validate_only: bool,
     pub(crate) content_type: String,
     pub(crate) accept: String,
     pub(crate) last_event: Option<String>,
     pub(crate) consumers: Arc<Consumers>,
-    pub(crate) schemas: Arc<Catalogue>,
+    pub(crate) schemas: Arc<SchemaCache>,
 }
 
-/// How data stand in JSON.
+/// How keys and values are embedded in JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Format {
     /// Base64.
     #[default]
     Binary,
-    /// As JSON.
+    /// Plain JSON.
     Json,
-    /// As JSON, by the schema that they name.
+    /// JSON in the request or response, serialised with a registered schema in the record.
     Schema(keld_schemas::Format),
 }
 
-/// An error as Confluent's proxy writes it.
+/// An error response in the format of Confluent's REST proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct RestError {
     pub(crate) status: StatusCode,
     code: u32,
     message: String,
 }
 
-/// What may stand behind the path.
+/// Names and descriptions of the operation's query parameters.
 pub(super) fn query_of(call: Call) -> &'static [(&'static str, &'static str)] {
     match call {
         Call::Records => &[
@@ -80,8 +82,8 @@ pub(super) fn query_of(call: Call) -> &'static [(&'static str, &'static str)] {
 }
 
 impl Format {
-    /// By a media type such as `application/vnd.kafka.json.v2+json`.
-    pub(crate) fn of(media_type: &str) -> Result<Self, Refusal> {
+    /// Parses a media type such as `application/vnd.kafka.json.v2+json`.
+    pub(crate) fn of(media_type: &str) -> Result<Self, RestError> {
         let kind = media_type.split(';').next().unwrap_or_default().trim();
         match kind {
             "application/vnd.kafka.json.v2+json" | "application/json" => Ok(Self::Json),
@@ -97,7 +99,7 @@ impl Format {
             | "application/vnd.kafka.binary.v2+json"
             | "application/vnd.kafka.v2+json"
             | "application/vnd.kafka+json" => Ok(Self::Binary),
-            other => Err(Refusal::new(
+            other => Err(RestError::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 415,
                 format!(
@@ -107,7 +109,7 @@ impl Format {
         }
     }
 
-    /// By its name among the settings of a consumer.
+    /// Parses the `format` setting of a consumer instance.
     pub(crate) fn of_consumer(name: Option<&str>) -> Option<Self> {
         Some(match name {
             None | Some("binary") => Self::Binary,
@@ -119,29 +121,30 @@ impl Format {
         })
     }
 
-    /// Data of a request that has no schemas.
-    pub(crate) fn read(self, value: Option<&Value>) -> Result<Option<Bytes>, Refusal> {
+    /// Converts a key or value without a schema from the request to bytes.
+    pub(crate) fn read(self, value: Option<&Value>) -> Result<Option<Bytes>, RestError> {
         match (self, value) {
             (_, None | Some(Value::Null)) => Ok(None),
             (Self::Json | Self::Schema(_), Some(value)) => Ok(Some(Bytes::from(value.to_string()))),
             (Self::Binary, Some(Value::String(text))) => {
                 let bytes = base64::decode(text);
-                let bytes = bytes.ok_or_else(|| Refusal::unprocessable(42208, "a key or value is no base64; JSON has the type application/vnd.kafka.json.v2+json"))?;
+                let bytes = bytes.ok_or_else(|| RestError::unprocessable(42208, "a key or value is no base64; JSON has the type application/vnd.kafka.json.v2+json"))?;
                 Ok(Some(bytes.into()))
             }
-            (Self::Binary, Some(_)) => Err(Refusal::unprocessable(
+            (Self::Binary, Some(_)) => Err(RestError::unprocessable(
                 42208,
                 "binary keys and values are texts in base64; JSON has the type application/vnd.kafka.json.v2+json",
             )),
         }
     }
 
-    /// The same for a key, which is mostly a plain text where values have schemas.
+    /// Like [`Self::write`], but a key without a schema id is returned as a string. Topics whose
+    /// values have schemas mostly have plain keys.
     pub(crate) async fn write_key(
         self,
         data: Option<&Bytes>,
-        schemas: &Catalogue,
-    ) -> Result<Value, Refusal> {
+        schemas: &SchemaCache,
+    ) -> Result<Value, RestError> {
         let text = data.and_then(|data| std::str::from_utf8(data).ok());
         match (self, text) {
             (Self::Schema(_), Some(text))
@@ -153,17 +156,17 @@ impl Format {
         }
     }
 
-    /// Data for an answer.
+    /// Converts a key or value to JSON for the response.
     pub(crate) async fn write(
         self,
         data: Option<&Bytes>,
-        schemas: &Catalogue,
-    ) -> Result<Value, Refusal> {
+        schemas: &SchemaCache,
+    ) -> Result<Value, RestError> {
         let Some(data) = data else { return Ok(Value::Null) };
         match self {
             Self::Binary => Ok(json!(base64::encode(data))),
             Self::Json => serde_json::from_slice(data).map_err(|_| {
-                Refusal::unprocessable(
+                RestError::unprocessable(
                     42203,
                     "a key or value is no JSON: ask for application/vnd.kafka.binary.v2+json",
                 )
@@ -173,7 +176,7 @@ impl Format {
     }
 }
 
-impl Refusal {
+impl RestError {
     pub(crate) fn new(status: StatusCode, code: u32, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into() }
     }
@@ -200,7 +203,7 @@ impl Refusal {
     }
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for RestError {
     fn from(error: ApiError) -> Self {
         let message = error.to_string();
         match error.code {
@@ -226,7 +229,7 @@ impl From<ApiError> for Refusal {
     }
 }
 
-impl From<ClientError> for Refusal {
+impl From<ClientError> for RestError {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::Api { error, .. } => error.into(),
@@ -237,45 +240,45 @@ impl From<ClientError> for Refusal {
     }
 }
 
-impl Asked {
+impl RestRequest {
     pub(crate) fn admin(&self) -> Admin {
         Admin::new(self.client.clone())
     }
 
-    /// A named part of the path.
-    pub(crate) fn part(&self, place: usize) -> &str {
-        self.parts.get(place).map(String::as_str).unwrap_or_default()
+    /// The path parameter at `index`.
+    pub(crate) fn part(&self, index: usize) -> &str {
+        self.parts.get(index).map(String::as_str).unwrap_or_default()
     }
 
-    pub(crate) fn topic(&self, place: usize) -> Result<TopicName, Refusal> {
-        let name = self.part(place).parse::<TopicName>();
-        name.map_err(|_| Refusal::missing(40401, "Topic not found."))
+    pub(crate) fn topic(&self, index: usize) -> Result<TopicName, RestError> {
+        let name = self.part(index).parse::<TopicName>();
+        name.map_err(|_| RestError::missing(40401, "Topic not found."))
     }
 
-    pub(crate) fn partition(&self, place: usize) -> Result<TopicPartition, Refusal> {
-        let index = self.part(place + 1).parse::<i32>().ok().filter(|index| *index >= 0);
-        let index = index.ok_or_else(|| Refusal::missing(40402, "Partition not found."))?;
-        Ok(TopicPartition::new(self.topic(place)?, PartitionIndex::new(index)))
+    pub(crate) fn partition(&self, topic_index: usize) -> Result<TopicPartition, RestError> {
+        let index = self.part(topic_index + 1).parse::<i32>().ok().filter(|index| *index >= 0);
+        let index = index.ok_or_else(|| RestError::missing(40402, "Partition not found."))?;
+        Ok(TopicPartition::new(self.topic(topic_index)?, PartitionIndex::new(index)))
     }
 
-    /// A text behind the path.
+    /// A non-empty query parameter.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let given = self.query.iter().find(|(known, _)| known == name);
         given.map(|(_, text)| text.as_str()).filter(|text| !text.is_empty())
     }
 
-    /// A number behind the path.
-    pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Refusal> {
+    /// A numeric query parameter.
+    pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, RestError> {
         let given = self.query.iter().find(|(known, _)| known == name);
         let read = |(name, text): &(String, String)| {
             text.parse().map_err(|_| {
-                Refusal::new(StatusCode::BAD_REQUEST, 400, format!("`{name}` is a number"))
+                RestError::new(StatusCode::BAD_REQUEST, 400, format!("`{name}` is a number"))
             })
         };
         given.map(read).transpose()
     }
 
-    pub(crate) fn json(&self) -> Result<Value, Refusal> {
+    pub(crate) fn json(&self) -> Result<Value, RestError> {
         if self.body.is_empty() {
             return Ok(json!({}));
         }
@@ -285,6 +288,6 @@ impl Asked {
             Value::Object(_) => Ok(value),
             _ => Err("the body is a JSON object".to_owned()),
         });
-        object.map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, 400, reason))
+        object.map_err(|reason| RestError::new(StatusCode::BAD_REQUEST, 400, reason))
     }
 }

@@ -1,0 +1,131 @@
+//! Sessions of console and REST proxy users.
+//!
+//! Each session has its own `Env`, whose connections authenticate as that user. The password is
+//! kept only in memory, for the lifetime of the session.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use keld_env::{Env, Monotonic};
+use ring::digest::{SHA256, digest};
+use ring::rand::{SecureRandom as _, SystemRandom};
+
+/// A session expires after being unused for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(12 * 60 * 60);
+
+/// Beyond this many sessions, the least recently used one is evicted.
+const SESSIONS_MAX: usize = 1_000;
+
+/// An authenticated or anonymous user.
+#[derive(Clone, Debug)]
+pub(crate) struct Session {
+    /// `None` for the anonymous user.
+    pub(crate) user: Option<String>,
+    /// Opens broker connections as this user.
+    pub(crate) env: Env,
+    /// The CSRF token that pages send with each request.
+    pub(crate) token: String,
+}
+
+/// Sessions are keyed by a hash, so lookup time does not reveal how much of a guessed secret is
+/// right.
+type Digest = Vec<u8>;
+
+/// Active sessions and their last use, by cookie or `Authorization` header.
+#[derive(Debug, Default)]
+pub(crate) struct Sessions(Mutex<BTreeMap<Digest, (Session, Monotonic)>>);
+
+/// Generates 256 random bits, in hexadecimal.
+pub(crate) fn secret() -> Result<String, String> {
+    let mut bytes = [0; 32];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.map_err(|_| "the system gives no random numbers".to_owned())?;
+    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
+        // Writing to a string does not fail.
+        write!(text, "{byte:02x}").ok();
+        text
+    }))
+}
+
+fn key(secret: &str) -> Digest {
+    digest(&SHA256, secret.as_bytes()).as_ref().to_vec()
+}
+
+/// Compares two secrets. The time taken does not reveal where they differ.
+pub(crate) fn is_same(one: &str, two: &str) -> bool {
+    key(one) == key(two)
+}
+
+impl Sessions {
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<Digest, (Session, Monotonic)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a session and returns its cookie value.
+    pub(crate) fn create(&self, session: Session, now: Monotonic) -> Result<String, String> {
+        let cookie = secret()?;
+        self.insert(&cookie, session, now);
+        Ok(cookie)
+    }
+
+    /// Adds a session under the secret that the client sends with each request.
+    pub(crate) fn insert(&self, secret: &str, session: Session, now: Monotonic) {
+        let mut entries = self.entries();
+        entries.retain(|_, (_, seen)| now.saturating_sub(*seen) < IDLE_TIMEOUT);
+        if entries.len() >= SESSIONS_MAX {
+            let longest = entries.iter().min_by_key(|(_, (_, seen))| *seen);
+            if let Some(longest) = longest.map(|(key, _)| key.clone()) {
+                entries.remove(&longest);
+            }
+        }
+        entries.insert(key(secret), (session, now));
+    }
+
+    /// Looks up an unexpired session and marks it as used.
+    pub(crate) fn find(&self, cookie: &str, now: Monotonic) -> Option<Session> {
+        let mut entries = self.entries();
+        let (session, seen) = entries.get_mut(&key(cookie))?;
+        if now.saturating_sub(*seen) >= IDLE_TIMEOUT {
+            entries.remove(&key(cookie));
+            return None;
+        }
+        *seen = now;
+        Some(session.clone())
+    }
+
+    /// Removes a session.
+    pub(crate) fn remove(&self, cookie: &str) {
+        self.entries().remove(&key(cookie));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_env::sim::Simulation;
+
+    use super::*;
+
+    #[test]
+    fn people_are_known_until_they_leave_or_stay_away() {
+        let env = Simulation::new(1).process("node").env().clone();
+        let sessions = Sessions::default();
+        let start = Monotonic::default();
+        let session = |name: &str| Session {
+            user: Some(name.to_owned()),
+            env: env.clone(),
+            token: String::new(),
+        };
+        let anna = sessions.create(session("anna"), start).expect("a cookie");
+        let ben = sessions.create(session("ben"), start).expect("a cookie");
+        let name = |cookie: &str, at| sessions.find(cookie, start + at)?.user;
+        let hour = Duration::from_secs(3600);
+        assert_eq!(name(&anna, hour).as_deref(), Some("anna"));
+        assert_eq!(name("", hour), None);
+        assert_eq!(name(&anna, 12 * hour).as_deref(), Some("anna"), "seen an hour after the start");
+        assert_eq!(name(&ben, 12 * hour), None);
+        sessions.remove(&anna);
+        assert_eq!(name(&anna, 12 * hour), None);
+    }
+}
