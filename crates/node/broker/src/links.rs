@@ -22,6 +22,7 @@ use crate::controller::{ControllerClient, NewTopics};
 use crate::coordination::Groups;
 use crate::facts::Facts;
 use crate::replicas::partitions::PartitionTable;
+use crate::share_state::Persister;
 use keld_config::{LinkConfig, links_of};
 use keld_env::Monotonic;
 use keld_links::{DigestQuery, MIRROR_LINK, Marks, Report, has_epochs_of_mirrors, own_epochs};
@@ -66,11 +67,20 @@ impl Links {
         partitions: Arc<PartitionTable>,
         controller: Arc<ControllerClient>,
         groups: Arc<Groups>,
+        share_states: Arc<Persister>,
         topics: Arc<NewTopics>,
     ) -> Self {
         let brokers = Brokers::new(Arc::clone(facts), "links", 1);
         let facts = Arc::clone(facts);
-        let shared = Arc::new(Shared { facts, partitions, controller, groups, topics, brokers });
+        let shared = Arc::new(Shared {
+            facts,
+            partitions,
+            controller,
+            groups,
+            share_states,
+            topics,
+            brokers,
+        });
         Self { shared, state: Mutex::default() }
     }
 

@@ -200,17 +200,18 @@ impl Node {
             Arc::clone(&groups),
             Arc::clone(&producer_ids),
         ));
+        let share_states = Arc::new(ShareStates::new(Arc::clone(&facts), Arc::clone(&partitions)));
+        let share_persister = Arc::new(Persister::new(
+            Arc::clone(&facts),
+            Arc::clone(&share_states),
+            Arc::clone(&topics),
+        ));
         let links = Arc::new(Links::new(
             &facts,
             Arc::clone(&partitions),
             Arc::clone(&controller),
             Arc::clone(&groups),
-            Arc::clone(&topics),
-        ));
-        let share_states = Arc::new(ShareStates::new(Arc::clone(&facts), Arc::clone(&partitions)));
-        let share_persister = Arc::new(Persister::new(
-            Arc::clone(&facts),
-            Arc::clone(&share_states),
+            Arc::clone(&share_persister),
             Arc::clone(&topics),
         ));
         let keeper: Arc<dyn StateKeeper> = Arc::<Persister>::clone(&share_persister);

@@ -5,6 +5,7 @@ use crate::controller::{ControllerClient, NewTopics};
 use crate::coordination::Groups;
 use crate::facts::Facts;
 use crate::replicas::partitions::PartitionTable;
+use crate::share_state::Persister;
 use keld_links::{MIRROR_LINK, Marks};
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType};
 use keld_types::TopicName;
@@ -18,6 +19,7 @@ pub(super) struct Shared {
     pub(super) partitions: Arc<PartitionTable>,
     pub(super) controller: Arc<ControllerClient>,
     pub(super) groups: Arc<Groups>,
+    pub(super) share_states: Arc<Persister>,
     pub(super) topics: Arc<NewTopics>,
     /// For the ends of partitions that have no replica here.
     pub(super) brokers: Brokers,
