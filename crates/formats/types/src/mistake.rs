@@ -40,6 +40,8 @@ pub enum Mistake {
     AbortedUntold,
     /// The end of a transaction is given up where a partition does not take it at once.
     MarkerGivenUp,
+    /// A cluster link overwrites the offsets of a group that has committed on the mirror.
+    LinkOverwritesOffsets,
 }
 
 #[cfg(debug_assertions)]

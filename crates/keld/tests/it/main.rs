@@ -6,6 +6,7 @@ mod demo;
 mod everyday;
 mod finding;
 mod keeping;
+mod link_groups;
 mod nodes;
 mod operations;
 mod tasks;

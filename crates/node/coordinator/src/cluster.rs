@@ -1,6 +1,6 @@
 //! What the metadata of the cluster says that groups go by: topics, and options of groups.
 
-use keld_types::{PartitionIndex, TopicId, TopicName};
+use keld_types::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use std::fmt::Debug;
 use twox_hash::XxHash3_64;
 
@@ -100,6 +100,11 @@ pub trait Cluster: Debug + Send + Sync {
 
     /// The options of a streams group.
     fn streams_settings(&self, group: &str) -> StreamsSettings;
+
+    /// The topic's `keld.mirror.epoch` while a cluster link mirrors it.
+    fn mirror_epoch(&self, _topic: &TopicName) -> Option<LeaderEpoch> {
+        None
+    }
 }
 
 /// Before anything is known.

@@ -17,6 +17,7 @@ mod consumer;
 mod machine;
 mod now;
 mod offsets;
+mod origin;
 mod record;
 mod request;
 mod shard;
@@ -35,9 +36,12 @@ pub use config::CoordinatorConfig;
 pub use consumer::Expression;
 pub use machine::Machine;
 pub use now::Now;
+pub use origin::OffsetOrigin;
 pub use record::CoordinatorRecord;
 pub use request::RequestContext;
-pub use shard::{GroupShard, ShareAnswer, ShareOffsetDeletion, SharedTopic, StagedOffsets};
+pub use shard::{
+    GroupShard, ShareAnswer, ShareOffsetDeletion, SharedTopic, StagedOffsets, StoredOffset,
+};
 pub use share_state::{
     SharePartition, ShareStateConfig, ShareStateReply, ShareStateShard, ShareStateStep,
     StateAnswer, StateBatch, StateCall,

@@ -6,6 +6,7 @@
 //! Of a plain commit and one that a transaction brought, the one whose record stands later wins
 //! (not the one whose marker does): compaction keeps the later record only.
 
+use crate::origin::OffsetOrigin;
 use keld_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ pub(crate) struct CommittedOffset {
     pub(crate) expire_timestamp_ms: Option<i64>,
     /// Zero in records that are older than topic ids.
     pub(crate) topic_id: TopicId,
+    pub(crate) origin: OffsetOrigin,
 }
 
 /// Offsets of a group by topic and partition.

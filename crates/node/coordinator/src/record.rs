@@ -9,6 +9,7 @@
 //! ```
 
 use crate::offsets::CommittedOffset;
+use crate::origin::{self, OffsetOrigin};
 use bytes::{Buf, Bytes};
 use keld_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use keld_wire::coordinator_records::{
@@ -145,6 +146,7 @@ fn parse_offset(value: &Bytes, offset: Offset) -> Result<CommittedOffset, String
         return Err(format!("offset commit value of version {version}"));
     }
     let value: OffsetCommitValue = decode(body, version, "offset commit value")?;
+    let (origin, expiry) = origin::read(&value.unknown_tagged_fields);
     Ok(CommittedOffset {
         record_offset: offset,
         offset: Offset::new(value.offset),
@@ -155,8 +157,9 @@ fn parse_offset(value: &Bytes, offset: Offset) -> Result<CommittedOffset, String
         metadata: Arc::from(&*value.metadata),
         commit_timestamp_ms: value.commit_timestamp,
         // −1 is "none", never a moment in the past (KAFKA-8069).
-        expire_timestamp_ms: Some(value.expire_timestamp).filter(|expiry| *expiry >= 0),
+        expire_timestamp_ms: Some(value.expire_timestamp).filter(|expiry| *expiry >= 0).or(expiry),
         topic_id: TopicId::new(value.topic_id),
+        origin,
     })
 }
 
@@ -216,11 +219,12 @@ pub(crate) fn offset_commit(
         ..OffsetCommitValue::default()
     };
     let version = match offset.expire_timestamp_ms {
-        Some(expiry) => {
+        Some(expiry) if offset.origin == OffsetOrigin::Unmarked => {
             value.expire_timestamp = expiry;
             OFFSET_COMMIT_VALUE_VERSION_EXPIRING
         }
-        None => {
+        expiry => {
+            value.unknown_tagged_fields = origin::write(offset.origin, expiry);
             value.leader_epoch = offset.leader_epoch.get();
             value.topic_id = offset.topic_id.uuid();
             OFFSET_COMMIT_VALUE_VERSION

@@ -11,11 +11,13 @@ mod consumers;
 mod digest;
 mod expiry;
 mod groups;
+mod mirrored;
 mod offsets;
 mod shares;
 mod streams;
 mod transactions;
 
+pub use mirrored::StoredOffset;
 pub use shares::{ShareAnswer, ShareOffsetDeletion, SharedTopic};
 pub use transactions::StagedOffsets;
 

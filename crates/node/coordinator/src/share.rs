@@ -122,7 +122,7 @@ impl ShareGroup {
         self.state.as_ref()
     }
 
-    fn group_epoch(&self) -> i32 {
+    pub(crate) fn group_epoch(&self) -> i32 {
         self.epoch.map_or(FIRST_EPOCH, |known| known.epoch)
     }
 

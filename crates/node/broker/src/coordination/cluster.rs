@@ -3,8 +3,9 @@
 use crate::facts::Facts;
 use keld_config::{GroupConfig, NodeConfig};
 use keld_coordinator::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
+use keld_links::Marks;
 use keld_metadata::{ClusterImage, ConfigResource, LoadedDelta, TopicImage};
-use keld_types::{BrokerId, PartitionIndex, TopicId, TopicName};
+use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -91,6 +92,11 @@ impl Cluster for Metadata {
 
     fn topic_by_id(&self, id: TopicId) -> Option<Topic> {
         self.image.topic_by_id(id).map(|topic| summary(topic))
+    }
+
+    fn mirror_epoch(&self, topic: &TopicName) -> Option<LeaderEpoch> {
+        let marks = Marks::of(Some(self.image.config(&ConfigResource::topic(topic.as_str()))?));
+        marks.link.map(|_| marks.epoch_min)
     }
 
     fn topic_hash(&self, name: &str) -> Option<i64> {

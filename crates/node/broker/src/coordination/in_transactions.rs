@@ -5,6 +5,7 @@
 
 use super::Groups;
 use super::append::{Refused, batch};
+use super::cluster::Metadata;
 use super::shard::Asked;
 use keld_record::{AppendOrigin, BatchBuilder, BatchProducer};
 use keld_replication::{Append, Appended, Partition, PartitionError, TransactionMarker};
@@ -41,7 +42,9 @@ impl Groups {
         };
         let common = &self.shards.common;
         let (partition, leader_epoch) = (Arc::clone(shard.partition()), shard.leader_epoch());
+        let metadata = Metadata::new(&self.facts, &self.topics_version);
         shard.ask(common, |machine, token, now| {
+            machine.know(metadata);
             let staged = match machine.stage_offsets(request, api_version, topic_id, now) {
                 Ok(staged) => staged,
                 Err(error) => return machine.refuse(error, token, now),

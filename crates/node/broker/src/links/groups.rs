@@ -1,250 +1,242 @@
-//! Carries committed offsets of the source's groups along, each by the node that coordinates the group
-//! here: never over a group that is active here, never beyond what is mirrored.
+//! Offset sync: copies the positions of the source's groups to this cluster. Each node syncs the
+//! groups that it coordinates.
+//!
+//! A pass keeps no state. Whether an offset may be replaced follows from what is stored with it
+//! (`plan`), so restarts, coordinator changes and option changes make no difference.
+
+mod consumers;
+mod listing;
+mod mirrors;
+mod offsets;
+mod plan;
+mod shares;
 
 use super::link::Link;
 use super::shared::Shared;
 use super::source::Source;
 use crate::controller::OFFSETS_TOPIC;
-use keld_client::{ClientError, GroupListing, GroupOffset};
-use keld_coordinator::{Reply, RequestContext};
+use futures_util::{StreamExt as _, stream};
+use keld_client::ClientError;
+use keld_coordinator::{GroupShard, OffsetOrigin};
 use keld_links::Choice;
-use keld_types::{
-    BrokerId, ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
-};
-use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use keld_wire::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use keld_wire::messages::{ListOffsetsRequest, OffsetCommitRequest};
+use keld_types::{BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, TopicName};
+use listing::GroupKind;
+use mirrors::Mirrors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at the source's groups.
-const EVERY: Duration = Duration::from_secs(5);
-/// The same while this cluster's coordinators are not ready.
-const SOON: Duration = Duration::from_millis(500);
-/// The version of OffsetCommit that this stands for: a group that is not there yet is made.
-const COMMIT_VERSION: i16 = 9;
-/// ListOffsets' timestamp of the end of a log.
-const LATEST: i64 = -1;
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while this cluster's coordinators are not ready.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Groups synced at once, so that a slow group does not delay the others.
+const CONCURRENT_GROUPS: usize = 16;
 
-/// What was last written here for a group, so that nothing is written again and again.
-type Written = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
+/// The problem of a group on a topic whose failback has only just begun.
+const PENDING: &str =
+    "the link has not matched the topic with its source yet; see `keld link describe`";
 
-/// Whether every group that is this node's to carry was looked at.
-enum Carried {
-    All,
-    Some,
+/// Groups whose offsets here are not the source's, each with the reason and the next step.
+pub(super) type Problems = BTreeMap<GroupId, String>;
+
+/// The reason why a pass could not visit every group that this node coordinates.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Incomplete {
+    /// The link has no mirrors yet, or a local coordinator is loading or moving.
+    NotReady,
+    /// The source's groups could not all be listed.
+    Source(String),
+}
+
+/// The inputs that all groups of one pass share.
+struct Pass<'a> {
+    shared: &'a Shared,
+    link: &'a Link,
+    source: &'a Source,
+    mirrors: Mirrors,
+}
+
+/// A group to visit.
+struct Visit {
+    group: GroupId,
+    kind: GroupKind,
+    /// False for a group that exists only here. Its offsets may still point into a truncated log.
+    ask_source: bool,
 }
 
 /// Runs until the link ends.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
     let source = Source { admin: keld_client::Admin::new(source.client().separate()) };
     let clock = Arc::clone(&shared.facts.env.clock);
-    let mut written = Written::new();
+    // Only to log each problem once.
+    let (mut logged_groups, mut logged_reason) = (BTreeSet::new(), String::new());
     loop {
         let began = clock.monotonic();
-        let mut pause = EVERY;
-        tokio::select! {
+        let result = tokio::select! {
             biased;
             () = link.stop.cancelled() => return,
-            carried = carry(&shared, &link, &source, &mut written) => match carried {
-                Ok(Carried::All) => link.groups_synced(began, BTreeMap::new()),
-                // The coordinator is not ready; soon it will be.
-                Ok(Carried::Some) => pause = SOON,
-                Err(error) => {
-                    tracing::debug!(link = %link.name, %error, "offsets are not carried along");
+            result = sync_once(&shared, &link, &source) => result,
+        };
+        let mut interval = SYNC_INTERVAL;
+        match result {
+            Ok(problems) => {
+                for (group, reason) in &problems {
+                    if logged_groups.insert(group.clone()) {
+                        tracing::warn!(link = %link.name, %group, reason, "group offsets are not in sync");
+                    }
+                }
+                logged_reason.clear();
+                link.groups_synced(began, problems);
+            }
+            Err(Incomplete::NotReady) => interval = RETRY_INTERVAL,
+            Err(Incomplete::Source(reason)) => {
+                if reason != logged_reason {
+                    tracing::warn!(link = %link.name, reason, "cannot list all groups of the source");
+                    logged_reason = reason;
                 }
             }
         }
         tokio::select! {
             biased;
             () = link.stop.cancelled() => return,
-            () = clock.sleep_until(began + pause) => {}
+            () = clock.sleep_until(began + interval) => {}
         }
     }
 }
 
-async fn carry(
+/// Syncs every group that this node coordinates. An incomplete pass still syncs the groups it found.
+pub(super) async fn sync_once(
     shared: &Shared,
     link: &Link,
     source: &Source,
-    written: &mut Written,
-) -> Result<Carried, ClientError> {
-    let groups = Choice::new(&link.config.groups, &link.config.groups_exclude);
-    let mirrors: BTreeSet<TopicName> = shared.mirrors(&link.name).into_keys().collect();
+) -> Result<Problems, Incomplete> {
     if link.config.groups.is_empty() {
-        return Ok(Carried::All);
+        return Ok(Problems::new());
     }
-    if mirrors.is_empty() {
-        return Ok(Carried::Some);
+    if shared.mirrors(&link.name).is_empty() {
+        return Err(Incomplete::NotReady);
     }
-    let offsets = TopicName::new(OFFSETS_TOPIC);
-    if shared.facts.image().topic(&offsets).is_none() {
-        // No client has asked for a coordinator yet, and the first is to find its offsets.
-        shared.topics.create(offsets);
-        return Ok(Carried::Some);
-    }
-    let listed = source.admin.list_groups(&[], &[]).await?;
-    let is_meant = |group: &GroupListing| {
-        let is_of_consumers = matches!(&*group.group_type, "" | "classic" | "consumer" | "streams");
-        let is_connect = !matches!(&*group.protocol_type, "" | "consumer");
-        is_of_consumers && !is_connect && groups.has(group.group.as_str())
+    let Some(coordinators) = coordinators(shared) else {
+        // No client has asked for a coordinator yet, and the first one must find its offsets.
+        shared.topics.create(TopicName::new(OFFSETS_TOPIC));
+        return Err(Incomplete::NotReady);
     };
-    let mut carried = Carried::All;
-    let mut own = BTreeSet::new();
-    for group in listed.into_iter().filter(is_meant).map(|group| group.group) {
-        match shared.groups.look_at(group.as_str(), |_| ()) {
-            Ok(()) => {
-                own.insert(group);
-            }
-            Err(ErrorCode::NOT_COORDINATOR) => {}
-            Err(_loading) => carried = Carried::Some,
-        }
-    }
-    written.retain(|group, _| own.contains(group));
-    let prefix = link.config.prefix.as_str();
-    for group in own {
-        let there = source.admin.list_group_offsets(&group, None).await?;
-        let mirrored = there.into_iter().filter_map(|(partition, offset)| {
-            let name = TopicName::new(format!("{prefix}{}", partition.topic));
-            let is_mirrored = mirrors.contains(&name);
-            Some((TopicPartition::new(name, partition.partition), offset.ok()?))
-                .filter(|_| is_mirrored)
-        });
-        let mut offsets: BTreeMap<TopicPartition, GroupOffset> = mirrored.collect();
-        bound(shared, &mut offsets).await;
-        let before = written.entry(group.clone()).or_default();
-        offsets.retain(|partition, offset| before.get(partition) != Some(offset));
-        if !offsets.is_empty() && commit(shared, &group, &offsets).await {
-            before.extend(offsets);
-        }
-    }
-    Ok(carried)
-}
+    let (mirrors, metadata) =
+        Mirrors::load(shared, link, source).await.map_err(Incomplete::Source)?;
+    let listing = listing::list(source, &metadata, &mirrors).await;
+    let pass = Pass { shared, link, source, mirrors };
 
-/// Nobody goes on behind what is here. An offset whose partition cannot be asked waits.
-async fn bound(shared: &Shared, offsets: &mut BTreeMap<TopicPartition, GroupOffset>) {
-    let mut ends = BTreeMap::new();
-    let mut elsewhere: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
-    for partition in offsets.keys() {
-        let held = shared.partitions.partition(partition.topic.as_str(), partition.partition);
-        match held.and_then(|held| held.offsets()) {
-            Some(known) => {
-                ends.insert(partition.clone(), known.high_watermark);
+    let chosen = Choice::new(&link.config.groups, &link.config.groups_exclude);
+    let mut problems = Problems::new();
+    let mut visits = Vec::new();
+    for (group, kind) in listing.groups.iter().filter(|(group, _)| chosen.has(group.as_str())) {
+        let index = shared.groups.partition_of(group.as_str());
+        match coordinators.get(&index).map(|(leader, _)| *leader) {
+            Some(leader) if leader == shared.facts.config().node_id => {
+                visits.push(Visit { group: group.clone(), kind: *kind, ask_source: true });
             }
-            None => {
-                let image = shared.facts.image();
-                if let Some(known) = image.partition_of(&partition.topic, partition.partition) {
-                    elsewhere.entry(known.leader).or_default().push(partition.clone());
-                }
+            Some(leader) if leader.get() >= 0 => {}
+            _offline => {
+                let reason = format!(
+                    "it has no coordinator in this cluster: start a broker of {OFFSETS_TOPIC}-{index}"
+                );
+                problems.insert(group.clone(), reason);
             }
         }
     }
-    for (leader, partitions) in elsewhere {
-        ends.extend(ends_at(shared, leader, &partitions).await);
+    let local = pass.local_groups();
+    if listing.gap.is_none() {
+        let is_unlisted = |visit: &Visit| {
+            chosen.has(visit.group.as_str()) && !listing.groups.contains_key(&visit.group)
+        };
+        visits.extend(local.into_iter().filter(is_unlisted));
     }
-    offsets.retain(|partition, _| ends.contains_key(partition));
-    for (partition, offset) in offsets {
-        let Some(end) = ends.get(partition).filter(|end| **end < offset.offset) else { continue };
-        // The epoch of another record says nothing of this one.
-        (offset.offset, offset.leader_epoch) = (*end, LeaderEpoch::NONE);
+
+    let syncs: Vec<_> = visits.into_iter().map(|visit| pass.sync(visit)).collect();
+    let mut results = stream::iter(syncs).buffer_unordered(CONCURRENT_GROUPS);
+    let was_ready = is_serving(shared, &coordinators);
+    while let Some((group, result)) = results.next().await {
+        problems.extend(result.err().map(|reason| (group, reason)));
+    }
+    match listing.gap {
+        _ if !was_ready || !is_serving(shared, &coordinators) => Err(Incomplete::NotReady),
+        Some(reason) => Err(Incomplete::Source(reason)),
+        None => Ok(problems),
     }
 }
 
-async fn ends_at(
-    shared: &Shared,
-    leader: BrokerId,
-    partitions: &[TopicPartition],
-) -> Vec<(TopicPartition, Offset)> {
-    let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for partition in partitions {
-        topics.entry(partition.topic.as_str()).or_default().push(ListOffsetsPartition {
-            partition_index: partition.partition.get(),
-            current_leader_epoch: -1,
-            timestamp: LATEST,
-            ..ListOffsetsPartition::default()
-        });
-    }
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: topics
-            .into_iter()
-            .map(|(name, partitions)| ListOffsetsTopic {
-                name: name.into(),
-                partitions,
-                ..ListOffsetsTopic::default()
-            })
-            .collect(),
-        ..ListOffsetsRequest::default()
-    };
-    let Ok(response) = shared.brokers.call(leader, request).await else { return Vec::new() };
-    let topics = response.topics.into_iter().flat_map(|topic| {
-        let name = TopicName::new(&*topic.name);
-        topic.partitions.into_iter().map(move |found| (name.clone(), found))
-    });
-    topics
-        .filter(|(_, found)| found.error_code.is_none())
-        .map(|(name, found)| {
-            let index = PartitionIndex::new(found.partition_index);
-            (TopicPartition::new(name, index), Offset::new(found.offset))
-        })
-        .collect()
-}
+type Coordinators = BTreeMap<PartitionIndex, (BrokerId, LeaderEpoch)>;
 
-/// Commits as somebody outside of the group: refused while it has members here.
-async fn commit(
-    shared: &Shared,
-    group: &GroupId,
-    offsets: &BTreeMap<TopicPartition, GroupOffset>,
-) -> bool {
+/// The leaders of this cluster's `__consumer_offsets`.
+fn coordinators(shared: &Shared) -> Option<Coordinators> {
     let image = shared.facts.image();
-    let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for (partition, offset) in offsets {
-        topics.entry(&partition.topic).or_default().push(OffsetCommitRequestPartition {
-            partition_index: partition.partition.get(),
-            committed_offset: offset.offset.get(),
-            committed_leader_epoch: offset.leader_epoch.get(),
-            committed_metadata: Some(offset.metadata.as_str().into()),
-            ..OffsetCommitRequestPartition::default()
-        });
+    let partitions = image.topic(&TopicName::new(OFFSETS_TOPIC))?.partitions.iter();
+    Some(partitions.map(|(index, known)| (*index, (known.leader, known.leader_epoch))).collect())
+}
+
+/// Whether no coordinator has moved since `before`, and all of this node's are loaded.
+fn is_serving(shared: &Shared, before: &Coordinators) -> bool {
+    let node = shared.facts.config().node_id;
+    let led = before.values().filter(|(leader, _)| *leader == node).count();
+    coordinators(shared).as_ref() == Some(before)
+        && shared.groups.look_at_all(|_| ()).is_ok_and(|serving| serving.len() == led)
+}
+
+impl Pass<'_> {
+    async fn sync(&self, visit: Visit) -> (GroupId, Result<(), String>) {
+        let result = match visit.kind {
+            GroupKind::Consumer => consumers::sync(self, &visit).await,
+            GroupKind::Share => shares::sync(self, &visit).await,
+        };
+        (visit.group, result)
     }
-    let topics = topics.into_iter().filter_map(|(name, partitions)| {
-        let topic_id = image.topic(name)?.id.uuid();
-        let name = name.as_str().into();
-        Some(OffsetCommitRequestTopic {
-            name,
-            topic_id,
-            partitions,
-            ..OffsetCommitRequestTopic::default()
-        })
-    });
-    let request = OffsetCommitRequest {
-        group_id: group.as_str().into(),
-        topics: topics.collect(),
-        ..OffsetCommitRequest::default()
-    };
-    let context = RequestContext {
-        api_version: COMMIT_VERSION,
-        client_id: "keld-link".into(),
-        client_host: "".into(),
-        random: shared.facts.env.random.bytes16(),
-    };
-    let asked = shared.groups.ask(group.as_str(), |shard, token, now| {
-        shard.commit_offsets(&request, &context, token, now)
-    });
-    match asked.reply().await {
-        Reply::OffsetCommit(response) => {
-            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.all(|partition| partition.error_code.is_none())
-        }
-        // It has members here, and offsets of its own.
-        Reply::Error(ErrorCode::UNKNOWN_MEMBER_ID) => false,
-        Reply::Error(error) => {
-            tracing::debug!(%group, ?error, "offsets not written");
-            false
-        }
-        _other => false,
+
+    /// This node's groups that have a position on a mirror.
+    fn local_groups(&self) -> Vec<Visit> {
+        let of_shard = |shard: &GroupShard| {
+            let visits = shard.list_groups(&[], &[]).into_iter().filter_map(|listed| {
+                let group = GroupId::new(&*listed.group_id);
+                if let Ok(topics) = shard.shared_topics(group.as_str()) {
+                    let is_on_mirror = topics.iter().any(|(_, name, _)| self.mirrors.has(name));
+                    let visit = Visit { group, kind: GroupKind::Share, ask_source: false };
+                    return is_on_mirror.then_some(visit);
+                }
+                let mut stored = shard.stored_offsets(&group);
+                stored.retain(|at, _| self.mirrors.has(&at.topic));
+                // ListGroups hides a group once the link's user loses access to it. Asking for it by
+                // name turns that into an error.
+                let ask_source = stored.values().any(|it| it.origin == OffsetOrigin::Copied);
+                let visit = Visit { group, kind: GroupKind::Consumer, ask_source };
+                (!stored.is_empty()).then_some(visit)
+            });
+            visits.collect::<Vec<_>>()
+        };
+        // While a shard is loading, `is_serving` keeps the pass from counting.
+        self.shared.groups.look_at_all(of_shard).into_iter().flatten().flatten().collect()
     }
+}
+
+/// The problem of a group whose offsets the source did not return.
+fn source_problem(error: &ClientError) -> String {
+    match error {
+        ClientError::Api { error, .. } if error.code == ErrorCode::GROUP_AUTHORIZATION_FAILED => {
+            "the link's user may not read its offsets: grant DESCRIBE on the group at the source, or \
+             add the group to the link's `groups.exclude`"
+                .to_owned()
+        }
+        _other => format!("cannot read its offsets at the source ({error}): check its coordinator there"),
+    }
+}
+
+/// The problem of a group whose offsets this cluster did not accept.
+fn write_problem(code: ErrorCode) -> String {
+    let next = match code {
+        ErrorCode::GROUP_ID_NOT_FOUND => {
+            "a group of another type has its name here; delete that group, or add the name to the \
+             link's `groups.exclude`"
+        }
+        ErrorCode::OFFSET_METADATA_TOO_LARGE => "raise `offset.metadata.max.bytes` here",
+        _other => "the link retries; if this lasts, run `keld cluster health`",
+    };
+    format!("this cluster refused its offsets ({code}): {next}")
 }

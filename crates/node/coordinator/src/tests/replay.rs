@@ -342,6 +342,7 @@ impl History {
                     metadata: "staged".into(),
                     commit_timestamp_ms: now.wall_ms,
                     expire_timestamp_ms: None,
+                    origin: crate::OffsetOrigin::Unmarked,
                     topic_id: TopicId::ZERO,
                 };
                 let group = GroupId::new(GROUPS[group]);

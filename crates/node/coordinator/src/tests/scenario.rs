@@ -459,6 +459,7 @@ impl Runner {
             metadata: "".into(),
             commit_timestamp_ms: self.world.now.wall_ms,
             expire_timestamp_ms: None,
+            origin: crate::OffsetOrigin::Unmarked,
             topic_id: TopicId::ZERO,
         };
         let partition = PartitionIndex::new(partition.parse().expect("a partition"));

@@ -1,0 +1,145 @@
+//! The mirrors whose offsets a pass may write, and what their epochs tell about their history.
+
+use crate::controller::OFFSETS_TOPIC;
+use crate::links::link::Link;
+use crate::links::shared::{Shared, marks_of};
+use crate::links::source::Source;
+use keld_client::{ClusterMetadata, TopicMetadata};
+use keld_links::{Marks, epoch_above, has_epochs_of_mirrors};
+use keld_types::{ErrorCode, LeaderEpoch, TopicId, TopicName, TopicPartition};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Each generation of mirrors has its own block of so many leader epochs.
+const EPOCH_BLOCK: i32 = 1_000_000;
+
+/// Whether clients could write to a topic before it became a mirror.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum History {
+    /// The link created the topic.
+    AlwaysMirror,
+    /// The source is a former mirror, as after a failback to the former primary. The source wrote its
+    /// own records in epochs from `takeover` on.
+    Reversed { takeover: LeaderEpoch },
+    /// The topic was failed over and then made to follow its old source again.
+    Resumed,
+    /// `failback` has marked the topic, and the link has not yet matched it with the source.
+    Pending,
+}
+
+/// One mirror topic.
+#[derive(Clone, Debug)]
+pub(super) struct Mirror {
+    pub(super) id: TopicId,
+    pub(super) marks: Marks,
+    pub(super) history: History,
+    /// The source's topic when the pass began.
+    pub(super) source: TopicMetadata,
+}
+
+/// The mirrors of a link by their local names.
+#[derive(Debug)]
+pub(super) struct Mirrors {
+    prefix: String,
+    pub(super) topics: BTreeMap<TopicName, Mirror>,
+}
+
+impl Mirrors {
+    /// Compares the link's mirrors with the source's metadata, which is returned too. Offsets of
+    /// another cluster at the same address, or of a recreated topic, refer to other records.
+    pub(super) async fn load(
+        shared: &Shared,
+        link: &Link,
+        source: &Source,
+    ) -> Result<(Self, Arc<ClusterMetadata>), String> {
+        let prefix = link.config.prefix.as_str();
+        let at_source = |name: &TopicName| name.as_str().strip_prefix(prefix).map(TopicName::new);
+        let marked = shared.mirrors(&link.name);
+        let names = marked.keys().filter_map(at_source).chain([TopicName::new(OFFSETS_TOPIC)]);
+        let names: Vec<_> = names.collect();
+        let metadata = source.client().refresh_topics(names, false).await;
+        let metadata = metadata.map_err(|error| error.to_string())?;
+        let cluster = shared.facts.cluster_id.to_string();
+        let found = metadata.cluster_id.as_deref().unwrap_or_default();
+        if found == cluster || link.config.cluster_id.as_ref().is_some_and(|id| id != found) {
+            return Err(format!("cluster {found} answers at the source's address"));
+        }
+        let image = shared.facts.image();
+        let mut topics = BTreeMap::new();
+        for (name, marks) in marked {
+            let (Some(here), Some(there)) = (image.topic(&name), at_source(&name)) else {
+                continue;
+            };
+            let Some(source) = metadata.topics.get(&there) else {
+                // The link reports a deleted or forbidden topic itself.
+                let code = metadata.refused.get(&there).map(|error| error.code);
+                let is_final = |code: ErrorCode| {
+                    code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || !code.is_retriable()
+                };
+                if !code.is_some_and(is_final) {
+                    return Err(format!("the source has no metadata for topic {there}"));
+                }
+                continue;
+            };
+            let is_other =
+                |id| id != source.id && id != TopicId::ZERO && source.id != TopicId::ZERO;
+            if !marks.source_id.is_some_and(is_other) {
+                let epochs = source.partitions.iter().map(|partition| partition.leader_epoch);
+                let source_epoch = epochs.max().unwrap_or(LeaderEpoch::NONE);
+                let history = history(marks.epoch_min, source_epoch, &cluster);
+                topics.insert(name, Mirror { id: here.id, marks, history, source: source.clone() });
+            }
+        }
+        Ok((Self { prefix: prefix.to_owned(), topics }, metadata))
+    }
+
+    pub(super) fn has(&self, topic: &TopicName) -> bool {
+        self.topics.contains_key(topic)
+    }
+
+    /// The mirror of a source partition.
+    pub(super) fn of_source(&self, at: &TopicPartition) -> Option<TopicPartition> {
+        let name = TopicName::new(format!("{}{}", self.prefix, at.topic));
+        self.has(&name).then(|| TopicPartition::new(name, at.partition))
+    }
+
+    /// The mirror, unless it was failed over, failed back or recreated since the pass began.
+    pub(super) fn unchanged(&self, shared: &Shared, name: &TopicName) -> Option<&Mirror> {
+        let image = shared.facts.image();
+        self.topics.get(name).filter(|mirror| {
+            image.topic(name).is_some_and(|topic| topic.id == mirror.id)
+                && marks_of(&image, name) == mirror.marks
+        })
+    }
+}
+
+/// A new mirror starts at the first epoch of this cluster above the source's. A topic that follows
+/// its old source again starts above its own last epoch instead.
+fn history(mirror_epoch: LeaderEpoch, source_epoch: LeaderEpoch, cluster: &str) -> History {
+    if mirror_epoch <= source_epoch || mirror_epoch.get() <= 0 {
+        History::Pending
+    } else if mirror_epoch != epoch_above(source_epoch, cluster) {
+        History::Resumed
+    } else if has_epochs_of_mirrors(source_epoch) {
+        let takeover = LeaderEpoch::new(source_epoch.get() / EPOCH_BLOCK * EPOCH_BLOCK);
+        History::Reversed { takeover }
+    } else {
+        History::AlwaysMirror
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn epochs_tell_a_new_mirror_from_a_failback() {
+        let epoch = LeaderEpoch::new;
+        let west = epoch_above(epoch(7), "west");
+        assert_eq!(history(west, epoch(9), "west"), History::AlwaysMirror);
+        assert_eq!(history(epoch(west.get() + 1), epoch(9), "west"), History::Resumed);
+        assert_eq!(history(epoch(0), west, "home"), History::Pending);
+        let reversed = History::Reversed { takeover: epoch(EPOCH_BLOCK) };
+        assert_eq!(history(epoch_above(west, "home"), west, "home"), reversed);
+    }
+}

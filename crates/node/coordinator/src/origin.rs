@@ -1,0 +1,88 @@
+//! The origin of a committed offset on a mirror topic, and how it is stored.
+//!
+//! The origin is a tagged field of `OffsetCommitValue` version 4, so it is written atomically with
+//! the offset. Apache Kafka skips tags that it does not know. Offsets of ordinary topics have no tag.
+
+use bytes::Bytes;
+use keld_types::LeaderEpoch;
+use keld_wire::TaggedFields;
+
+/// An int32: the mirror epoch of a client's commit, or [`COPIED`]. Far above Kafka's own tags.
+const ORIGIN_TAG: u32 = 10_000;
+/// An int64: the expiry that an old client asked for. Version 4 has no field for it.
+const EXPIRY_TAG: u32 = 10_001;
+const COPIED: i32 = -1;
+
+/// The writer of a committed offset, as far as cluster links need to know.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OffsetOrigin {
+    /// Committed while the topic was not a mirror, or by a version that stored no origin.
+    Unmarked,
+    /// Written by a cluster link.
+    Copied,
+    /// Committed by a client while the topic was a mirror with this `keld.mirror.epoch`.
+    OnMirror(LeaderEpoch),
+}
+
+/// The tagged fields for an origin and an expiry in milliseconds since 1970.
+pub(crate) fn write(origin: OffsetOrigin, expiry: Option<i64>) -> TaggedFields {
+    let mut fields = TaggedFields::default();
+    let number = match origin {
+        OffsetOrigin::Unmarked => return fields,
+        OffsetOrigin::Copied => COPIED,
+        OffsetOrigin::OnMirror(epoch) => epoch.get(),
+    };
+    fields.insert(ORIGIN_TAG, Bytes::copy_from_slice(&number.to_be_bytes()));
+    if let Some(expiry) = expiry {
+        fields.insert(EXPIRY_TAG, Bytes::copy_from_slice(&expiry.to_be_bytes()));
+    }
+    fields
+}
+
+/// The inverse of [`write`].
+pub(crate) fn read(fields: &TaggedFields) -> (OffsetOrigin, Option<i64>) {
+    let origin = match array(fields, ORIGIN_TAG).map(i32::from_be_bytes) {
+        None => OffsetOrigin::Unmarked,
+        Some(COPIED) => OffsetOrigin::Copied,
+        Some(epoch) => OffsetOrigin::OnMirror(LeaderEpoch::new(epoch)),
+    };
+    (origin, array(fields, EXPIRY_TAG).map(i64::from_be_bytes).filter(|expiry| *expiry >= 0))
+}
+
+fn array<const N: usize>(fields: &TaggedFields, tag: u32) -> Option<[u8; N]> {
+    fields.get(tag)?[..].try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::offsets::CommittedOffset;
+    use crate::record::{Parsed, offset_commit, parse};
+    use keld_types::{GroupId, Offset, PartitionIndex, TopicId, TopicName};
+
+    #[test]
+    fn origin_and_expiry_survive_a_replay() {
+        let on_mirror = OffsetOrigin::OnMirror(LeaderEpoch::new(1_042_000));
+        for origin in [OffsetOrigin::Unmarked, OffsetOrigin::Copied, on_mirror] {
+            for expire_timestamp_ms in [None, Some(9_000)] {
+                let written = CommittedOffset {
+                    record_offset: Offset::new(3),
+                    offset: Offset::new(70),
+                    leader_epoch: LeaderEpoch::NONE,
+                    metadata: "the client's own".into(),
+                    commit_timestamp_ms: 5_000,
+                    expire_timestamp_ms,
+                    topic_id: TopicId::ZERO,
+                    origin,
+                };
+                let (group, topic) = (GroupId::new("billing"), TopicName::new("orders"));
+                let record = offset_commit(&group, &topic, PartitionIndex::new(0), &written);
+                let Parsed::Offset { value, .. } = parse(&record, Offset::new(3)) else {
+                    panic!("not an offset: {record:?}");
+                };
+                assert_eq!(value, Some(written));
+            }
+        }
+        assert!(write(OffsetOrigin::Unmarked, None).is_empty(), "ordinary commits have no tag");
+    }
+}

@@ -1,0 +1,137 @@
+//! Offsets on mirror topics: the reads and writes that a cluster link needs.
+//!
+//! The link decides which offsets to write, under the same lock as the write.
+
+use super::{GroupShard, ShareAnswer};
+use crate::now::Now;
+use crate::offsets::CommittedOffset;
+use crate::origin::OffsetOrigin;
+use crate::record;
+use crate::request::STRING_LENGTH_MAX;
+use crate::step::{Reply, ReplyToken, Step};
+use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
+use keld_wire::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A committed offset with its origin.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredOffset {
+    /// The next offset to read.
+    pub offset: Offset,
+    /// The leader epoch of the last record read, or −1.
+    pub leader_epoch: LeaderEpoch,
+    /// The client's metadata.
+    pub metadata: Arc<str>,
+    /// Milliseconds since 1970. Retention counts from here.
+    pub commit_timestamp_ms: i64,
+    /// Whether a client or a link wrote it.
+    pub origin: OffsetOrigin,
+}
+
+impl GroupShard {
+    pub(super) fn origin_of_commit(&self, topic: &TopicName) -> OffsetOrigin {
+        // After `failback` the epoch is 0 until the link has reached the source. Until then the log
+        // is not truncated, so the commit still refers to the topic's former history.
+        let epoch = self.cluster.mirror_epoch(topic).filter(|epoch| epoch.get() > 0);
+        epoch.map_or(OffsetOrigin::Unmarked, OffsetOrigin::OnMirror)
+    }
+
+    /// The committed offsets of a group, without those of deleted topics.
+    pub fn stored_offsets(&self, group: &GroupId) -> BTreeMap<TopicPartition, StoredOffset> {
+        let mut stored = BTreeMap::new();
+        for (name, partitions) in self.offsets.of_group(group.as_str()).into_iter().flatten() {
+            let Some(topic) = self.cluster.topic(name.as_str()) else { continue };
+            for (index, committed) in partitions {
+                if committed.topic_id == topic.id || committed.topic_id == TopicId::ZERO {
+                    let offset = StoredOffset {
+                        offset: committed.offset,
+                        leader_epoch: committed.leader_epoch,
+                        metadata: Arc::clone(&committed.metadata),
+                        commit_timestamp_ms: committed.commit_timestamp_ms,
+                        origin: committed.origin,
+                    };
+                    stored.insert(TopicPartition::new(name.clone(), *index), offset);
+                }
+            }
+        }
+        stored
+    }
+
+    /// Whether a member of the group subscribes to the topic, or an open transaction commits one of
+    /// the group's offsets on it.
+    pub fn is_consuming(&self, group: &GroupId, topic: &TopicName) -> bool {
+        let is_empty = self.classic.get(group).is_some_and(|it| it.members().next().is_none());
+        (!is_empty && self.is_subscribed(group, topic))
+            || self.offsets.unstable_of_group(group.as_str()).any(|(name, _)| name == topic)
+    }
+
+    /// Writes all of `offsets` or none, and replies [`Reply::Done`] once they are committed. With no
+    /// offsets, the reply waits for earlier writes. A new group becomes a simple group, which members
+    /// of the classic, consumer and streams protocols can all join.
+    pub fn store_offsets(
+        &mut self,
+        group: &GroupId,
+        offsets: &BTreeMap<TopicPartition, StoredOffset>,
+        token: ReplyToken,
+        now: Now,
+    ) -> Step {
+        self.assert_may_act();
+        let record = |(at, stored): (&TopicPartition, &StoredOffset)| {
+            if group.as_str().len() > STRING_LENGTH_MAX {
+                return Err(ErrorCode::INVALID_GROUP_ID);
+            }
+            if self.share.contains_key(group) {
+                return Err(ErrorCode::GROUP_ID_NOT_FOUND);
+            }
+            if self.is_metadata_too_long(&stored.metadata) {
+                return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
+            }
+            let topic = self.cluster.topic(at.topic.as_str());
+            let committed = CommittedOffset {
+                record_offset: Offset::NONE,
+                offset: stored.offset,
+                leader_epoch: stored.leader_epoch.max(LeaderEpoch::NONE),
+                metadata: Arc::clone(&stored.metadata),
+                commit_timestamp_ms: stored.commit_timestamp_ms,
+                expire_timestamp_ms: None,
+                topic_id: topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.id,
+                origin: stored.origin,
+            };
+            Ok(record::offset_commit(group, &at.topic, at.partition, &committed))
+        };
+        match offsets.iter().map(record).collect::<Result<Vec<_>, _>>() {
+            Ok(records) => {
+                self.out.records.extend(records);
+                self.reach(now).hold(token, Reply::Done);
+            }
+            Err(code) => self.reach(now).reply(token, Reply::Error(code)),
+        }
+        self.step(now)
+    }
+
+    /// The epoch of a share group. It changes whenever the last member leaves.
+    pub fn share_group_epoch(&self, group: &GroupId) -> Option<i32> {
+        self.share.get(group).map(crate::share::ShareGroup::group_epoch)
+    }
+
+    /// Like [`alter_share_offsets`](Self::alter_share_offsets), but a member that joins before the
+    /// share coordinator has responded waits for these offsets. Otherwise it would initialize the
+    /// partitions again, from `share.auto.offset.reset`.
+    pub fn copy_share_offsets(
+        &mut self,
+        request: &AlterShareGroupOffsetsRequest,
+        token: ReplyToken,
+        now: Now,
+    ) -> (Step, ShareAnswer<AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest>) {
+        let (step, answer) = self.alter_share_offsets(request, token, now);
+        if let Some(initialize) = &answer.request {
+            let asked = self.share_asked.entry(GroupId::new(&*request.group_id)).or_default();
+            let topics = initialize.topics.iter().map(|topic| TopicId::new(topic.topic_id));
+            asked.extend(topics.map(|topic| (topic, now.wall_ms)));
+        }
+        (step, answer)
+    }
+}
