@@ -48,6 +48,8 @@ pub enum Mistake {
     UnfollowedPartitionsSkipped,
     /// A link reports unknown lag as zero.
     UnknownLagIsZero,
+    /// A cluster link overwrites the offsets of a group that has committed on the mirror.
+    LinkOverwritesOffsets,
 }
 
 #[cfg(debug_assertions)]
