@@ -22,20 +22,17 @@ use crate::controller::{ControllerClient, NewTopics};
 use crate::coordination::Groups;
 use crate::facts::Facts;
 use crate::replicas::partitions::PartitionTable;
+use crate::transactions::abort_orphans;
 use keld_config::{LinkConfig, links_of};
 use keld_env::Monotonic;
 use keld_links::{DigestQuery, MIRROR_LINK, Marks, Report, has_epochs_of_mirrors, own_epochs};
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType, LoadedDelta};
-use keld_replication::{LeftOpen, Partition, TransactionMarker};
-use keld_types::{LeaderEpoch, TopicName, TopicPartition};
+use keld_types::{TopicName, TopicPartition};
 use link::Link;
 use shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-
-/// Between two tries to end what a source left open.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The links of a node.
 #[derive(Debug)]
@@ -171,8 +168,10 @@ impl Links {
             if partition.left_open(epoch_min).is_empty() {
                 continue;
             }
-            let (facts, partition) = (Arc::clone(&self.shared.facts), Arc::clone(partition));
-            let task = async move { abort_all(&facts, &partition, epoch_min).await };
+            let (shared, partition) = (Arc::clone(&self.shared), Arc::clone(partition));
+            let task = async move {
+                abort_orphans(&shared.facts, &shared.brokers, &partition, epoch_min).await;
+            };
             self.shared.facts.env.spawn.spawn("end of a mirror", Box::pin(task));
         }
     }
@@ -233,37 +232,4 @@ fn concerns_mirrors(loaded: &LoadedDelta) -> bool {
     !delta.changed_brokers.is_empty()
         || delta.changed_configs.iter().any(|it| is_mirror(before, it) || is_mirror(after, it))
         || topics.any(|topic| is_mirror(after, &ConfigResource::topic(topic.name.as_str())))
-}
-
-async fn abort_all(facts: &Facts, partition: &Arc<Partition>, epoch_min: LeaderEpoch) {
-    let name = partition.topic_partition();
-    loop {
-        let open = partition.left_open(epoch_min);
-        if open.is_empty() {
-            return;
-        }
-        for LeftOpen { producer_id, producer_epoch, coordinator_epoch } in open {
-            let marker = TransactionMarker {
-                producer_id,
-                producer_epoch,
-                committed: false,
-                coordinator_epoch: coordinator_epoch.max(0),
-                has_own_epoch: false,
-            };
-            match partition.append_marker(&marker) {
-                Ok(_) => {
-                    tracing::info!(partition = %name, %producer_id, "transaction of the former source aborted");
-                }
-                Err(error) => {
-                    tracing::info!(partition = %name, %producer_id, %error, "transaction not aborted yet");
-                }
-            }
-        }
-        let next = facts.env.clock.monotonic() + RETRY_PAUSE;
-        tokio::select! {
-            biased;
-            () = facts.stopped() => return,
-            () = facts.env.clock.sleep_until(next) => {}
-        }
-    }
 }

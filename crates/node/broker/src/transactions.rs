@@ -11,8 +11,10 @@ mod coordinator;
 mod ending;
 mod lane;
 mod markers;
+mod orphans;
 mod topics;
 
 pub(crate) use admission::{Admission, Admitted, NotAdmitted, Writer};
 pub(crate) use coordinator::Transactions;
 pub(crate) use markers::Markers;
+pub(crate) use orphans::abort_orphans;

@@ -315,14 +315,12 @@ impl By<'_> {
 }
 
 impl State {
-    /// The log, if this node leads in the epoch, enough replicas are in sync for the acks, and the
-    /// records do not come from elsewhere.
+    /// The log, if this node leads in the epoch and enough replicas are in sync for the acks.
     fn leader_for(
         &mut self,
         acks: RequiredAcks,
         epoch: LeaderEpoch,
     ) -> Result<&mut PartitionLog, PartitionError> {
-        self.check_writable()?;
         if acks == RequiredAcks::AllInSync
             && let Role::Leader(leadership) = &self.role
         {
@@ -355,6 +353,7 @@ impl State {
         acks: RequiredAcks,
         by: By<'_>,
     ) -> Result<Appended, PartitionError> {
+        self.check_appendable(batch)?;
         let info = match self.leader_for(acks, by.epoch)?.append_as_leader(by.append(batch)) {
             Ok(info) => info,
             Err(error) => {
@@ -379,6 +378,7 @@ impl State {
             true => RequiredAcks::AllInSync,
             false => *acks.first()?,
         };
+        self.check_writable().ok()?;
         let log = self.leader_for(strictest, by.epoch).ok()?;
         let infos = log.append_together(by.append(batches))?;
         self.note_appended(batches);

@@ -1,56 +1,66 @@
-//! This node as the leader of a mirror: a partition whose records come from another cluster.
+//! The leader of a mirror: a partition whose records come from another cluster.
 //!
-//! Such a leader is to the source's leader what a follower is to its own: it asks for what comes behind
-//! its end, appends the batches as they are, and cuts its log where the source's is another. The
-//! batches keep the leader epochs of the source, so that both logs have one history and
-//! (epoch, offset) names one record in both; this cluster's own leader epochs are higher and stand in
-//! no batch as long as the topic is a mirror. What clients want to write is refused.
+//! A mirror's leader acts as a follower of the source's leader. It fetches from its log end offset,
+//! appends the batches unchanged, and truncates where the two logs diverge. Batches keep the source's
+//! leader epochs, so (epoch, offset) names the same record in both clusters. This cluster's own
+//! leader epochs are higher and appear in no batch while the mirror follows. Client writes are refused.
 //!
 //! ```text
 //! begin_mirroring → mirror_position → Fetch → append_mirrored      records, or none
-//!                                           → truncate_mirror      the source's log is another
-//!                                           → restart_mirror       the source begins behind the end
+//!                                           → truncate_mirror      the logs diverge
+//!                                           → restart_mirror       the source starts past the log end
 //! ```
 //!
-//! Invariants: as in `follower`; after a cut no follower counts before it has fetched anew.
+//! A transaction of this cluster can be open when its topic is marked as a mirror. Its marker is
+//! handled as follows:
+//!
+//! | the transaction is | the mirror is | the marker is |
+//! |---|---|---|
+//! | open in the log | not following yet | appended; truncated later if the source lacks it |
+//! | open in the log | following | refused; the coordinator retries |
+//! | not open | either | acknowledged without a write, once the log is replicated |
+//!
+//! Invariants: those of `follower`; after a truncation a follower counts only once it has fetched again.
 
-use crate::append::By;
+use crate::append::{Appended, By};
 use crate::error::PartitionError;
 use crate::follower::{Fetched, Truncated, append};
 use crate::partition::Partition;
 use crate::state::{Role, State};
-use keld_log::{AppendOrigin, EpochEndOffset, PartitionLog};
-use keld_record::BatchHeader;
+use crate::transactions::TransactionMarker;
+use keld_log::{AppendError, AppendInfo, AppendOrigin, EpochEndOffset, PartitionLog};
+use keld_record::{BatchHeader, Validated};
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use std::sync::{Arc, MutexGuard};
 
-/// Where a mirror's log ends.
+/// The fetch position of a mirror's leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MirrorPosition {
-    /// The epoch in which this node leads it, which is above all that the source's batches may have.
+    /// This node's leader epoch, which is higher than the epoch of any source batch.
     pub leader_epoch: LeaderEpoch,
-    /// The first offset that is wanted.
+    /// The log end offset, from which to fetch.
     pub fetch_offset: Offset,
-    /// The source's epoch of what is before it.
+    /// The source's leader epoch of the last batch in the log.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// The start of the log.
+    /// The log start offset.
     pub log_start: Offset,
 }
 
-/// A transaction that the source left open when the topic became one of this cluster.
+/// A transaction that began before the last failover and is still open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeftOpen {
-    /// Whose it was.
+    /// The producer that began it.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
-    /// That of the coordinator that last wrote a marker for it; −1 for none.
+    /// The coordinator epoch of the producer's last marker, or −1 if it has none.
     pub coordinator_epoch: i32,
+    /// The offset of the transaction's first record.
+    pub first_offset: Offset,
 }
 
 impl Partition {
-    /// Prepares a log to be a mirror: an epoch of this cluster in which nothing was written is
-    /// forgotten. Blocks.
+    /// Prepares the log for mirroring: drops a trailing leader epoch that has no batch. Blocks.
     pub fn begin_mirroring(&self) -> Result<(), PartitionError> {
         let now_ms = self.env.clock.wall_ms();
         let mut state = self.state();
@@ -65,12 +75,13 @@ impl Partition {
         Ok(())
     }
 
-    /// What to ask the source for; `None` unless this node leads a mirror.
+    /// The position to fetch from the source; `None` unless this node leads a mirror.
     pub fn mirror_position(&self) -> Option<MirrorPosition> {
         self.peek(State::mirror_position)
     }
 
-    /// Takes records of the source. Where the log ends now; `None` when the answer is late.
+    /// Appends records fetched from the source. Returns the new log end offset, or `None` if the
+    /// position changed since the fetch.
     pub fn append_mirrored(
         self: &Arc<Self>,
         asked: &MirrorPosition,
@@ -88,7 +99,7 @@ impl Partition {
         state.note_failure();
         let mut info = appended?;
         if info.bytes == 0 {
-            // What is cut off at its end is asked for again.
+            // A partial batch is fetched again, but one from a newer epoch can never be appended.
             let first = BatchHeader::parse_stored(&fetched.records).ok();
             let epoch = first.map(|header| header.partition_leader_epoch);
             if let Some(epoch) = epoch.filter(|epoch| *epoch > asked.leader_epoch) {
@@ -105,7 +116,7 @@ impl Partition {
             self.finish(state, &mut [Ok(noted)], false);
             state = self.state();
         }
-        // What was deleted at the source goes here too.
+        // Records deleted at the source are deleted here too.
         if let Some(log) = &mut state.log
             && fetched.log_start > log.log_start_offset()
         {
@@ -117,8 +128,9 @@ impl Partition {
         Ok(Some(end))
     }
 
-    /// The source's log is another from the end of an epoch on: cuts what this one has more, as
-    /// [`truncate_diverging`](Self::truncate_diverging) does. `None` when the answer is late. Blocks.
+    /// Truncates the log where it diverges from the source's, as
+    /// [`truncate_diverging`](Self::truncate_diverging) does. Returns `None` if the position changed
+    /// since the fetch. Blocks.
     pub fn truncate_mirror(
         &self,
         asked: &MirrorPosition,
@@ -131,11 +143,11 @@ impl Partition {
         let Some(target) = state.diverges_at(asked.last_fetched_epoch, diverging)? else {
             return Ok(None);
         };
-        self.cut_mirror(state, target, false)
+        self.truncate_as_leader(state, target, false)
     }
 
-    /// The source has nothing at the offset that was asked for, but begins at `source_start`, behind
-    /// the end of this log, which begins anew there. `None` when the answer is late. Blocks.
+    /// Empties the log and restarts it at `source_start`, the source's log start offset, which is past
+    /// this log's end. Returns `None` if the position changed since the fetch. Blocks.
     pub fn restart_mirror(
         &self,
         asked: &MirrorPosition,
@@ -145,10 +157,10 @@ impl Partition {
         if state.mirror_position() != Some(*asked) || source_start <= asked.fetch_offset {
             return Ok(None);
         }
-        self.cut_mirror(state, source_start, true)
+        self.truncate_as_leader(state, source_start, true)
     }
 
-    fn cut_mirror(
+    fn truncate_as_leader(
         &self,
         mut state: MutexGuard<'_, State>,
         target: Offset,
@@ -160,7 +172,7 @@ impl Partition {
         let now_ms = state.brokers.as_ref().map_or(0, |brokers| brokers.now_ms());
         let State { role, followers, .. } = &mut *state;
         if let Role::Leader(leadership) = role {
-            // Else the high watermark would seem to lag behind it.
+            // Otherwise the high watermark would appear to lag behind the start of the epoch.
             leadership.epoch_start = leadership.epoch_start.min(end);
             followers.begin_anew(now_ms, end, &leadership.isr);
         }
@@ -168,25 +180,92 @@ impl Partition {
         cut.map(Some)
     }
 
-    /// Transactions that came from the source and are still open, though the topic is one of this
-    /// cluster now: nobody else ends them. They began in an epoch below `epoch_min`.
+    /// Open transactions that began in a leader epoch below `epoch_min`. Empty unless this node leads
+    /// the partition and it is no mirror.
     pub fn left_open(&self, epoch_min: LeaderEpoch) -> Vec<LeftOpen> {
         self.peek(|state| {
             let is_own = state.settings.mirror.is_none() && matches!(state.role, Role::Leader(_));
             let Some(log) = state.log.as_ref().filter(|_| is_own) else { return Vec::new() };
             let own = log.epoch_entries().iter().find(|(epoch, _)| *epoch >= epoch_min);
             let own_start = own.map_or(log.log_end_offset(), |(_, start)| *start);
-            let producers = log.producers().into_iter();
-            let open = producers.filter(|producer| {
-                producer.current_txn_start_offset.is_some_and(|start| start < own_start)
+            let open = log.producers().into_iter().filter_map(|producer| {
+                Some(LeftOpen {
+                    producer_id: producer.producer_id,
+                    producer_epoch: producer.producer_epoch,
+                    coordinator_epoch: producer.coordinator_epoch,
+                    first_offset: producer.current_txn_start_offset?,
+                })
             });
-            open.map(|producer| LeftOpen {
-                producer_id: producer.producer_id,
-                producer_epoch: producer.producer_epoch,
-                coordinator_epoch: producer.coordinator_epoch,
-            })
-            .collect()
+            open.filter(|open| open.first_offset < own_start).collect()
         })
+    }
+
+    /// Aborts a transaction that [`left_open`](Self::left_open) returned. Fails if it has ended since,
+    /// so the marker cannot hit the producer's next transaction.
+    pub fn abort_left_open(self: &Arc<Self>, open: &LeftOpen) -> Result<Appended, PartitionError> {
+        let marker = TransactionMarker {
+            producer_id: open.producer_id,
+            producer_epoch: open.producer_epoch,
+            committed: false,
+            coordinator_epoch: open.coordinator_epoch.max(0),
+            has_own_epoch: false,
+        };
+        self.append_marker_if(&marker, |state| {
+            state.check_writable()?;
+            let producer = state.log.as_ref().and_then(|log| log.producer(open.producer_id));
+            if producer.and_then(|it| it.current_txn_start_offset) == Some(open.first_offset) {
+                return Ok(());
+            }
+            Err(PartitionError::Append(AppendError::InvalidTxnState {
+                partition: state.partition.clone(),
+                producer_id: open.producer_id,
+                reason: "the transaction has already ended",
+            }))
+        })
+    }
+
+    /// Acknowledges a marker without writing it if this is a mirror in which the transaction is not
+    /// open. Returns `None` if the marker has to be appended.
+    ///
+    /// The coordinator forgets the transaction after the acknowledgement, so the marker or truncation
+    /// that closed it here must survive a leader change first.
+    pub(crate) fn skip_marker_in_mirror(
+        &self,
+        marker: &TransactionMarker,
+    ) -> Result<Option<Appended>, PartitionError> {
+        let mut state = self.state();
+        let Err(refusal) = state.check_writable() else { return Ok(None) };
+        let (log, leadership) = state.leader(None)?;
+        let is_open = log.producer(marker.producer_id).is_some_and(|producer| {
+            producer.current_txn_start_offset.is_some()
+                && producer.producer_epoch <= marker.producer_epoch
+        });
+        if is_open {
+            return Ok(None);
+        }
+        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let skipped = Appended {
+            info: AppendInfo {
+                first_offset: start,
+                last_offset: start,
+                max_timestamp: -1,
+                log_append_time_ms: -1,
+                log_start_offset: start,
+                bytes: 0,
+                is_duplicate: true,
+            },
+            required: end,
+            leader_epoch: leadership.epoch,
+            is_committed: log.high_watermark() >= end,
+            must_be_durable: false,
+        };
+        // A follower that has not fetched since a truncation may still hold the open transaction.
+        let isr = leadership.isr.clone();
+        let mut followers = isr.iter().filter_map(|id| state.followers.get(*id));
+        if followers.any(|follower| follower.log_end == Offset::NONE) {
+            return Err(refusal);
+        }
+        Ok(Some(skipped))
     }
 }
 
@@ -204,8 +283,8 @@ impl State {
         })
     }
 
-    /// The epoch in which this node leads and where it began, as long as no batch says so. A mirror's
-    /// own epoch never has a batch: it always begins at the end.
+    /// The current leader epoch and its start offset, while no batch records them. A mirror's own
+    /// epoch has no batch, so it always starts at the log end.
     pub(crate) fn begun_epoch(&self) -> Option<(LeaderEpoch, Offset)> {
         match (&self.role, &self.log) {
             (Role::Leader(leadership), Some(log)) if self.settings.mirror.is_some() => {
@@ -215,7 +294,17 @@ impl State {
         }
     }
 
-    /// What a client wants of a mirror that would change it.
+    /// Refuses local appends to a mirror, except transaction markers before it begins to follow.
+    #[inline]
+    pub(crate) fn check_appendable(&self, batches: &[Validated]) -> Result<(), PartitionError> {
+        let Some(mirror) = &self.settings.mirror else { return Ok(()) };
+        if !mirror.is_following && batches.iter().all(|batch| batch.header.is_control()) {
+            return Ok(());
+        }
+        self.check_writable()
+    }
+
+    /// Refuses a client's change to a mirror.
     pub(crate) fn check_writable(&self) -> Result<(), PartitionError> {
         match &self.settings.mirror {
             None => Ok(()),

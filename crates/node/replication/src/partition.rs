@@ -51,6 +51,9 @@ pub struct Settings {
 pub struct Mirror {
     /// The link that brings them.
     pub link: Arc<str>,
+    /// Whether the link may append to the log and truncate it. False from the moment a topic is
+    /// marked until the link has recorded the id of the source topic.
+    pub is_following: bool,
 }
 
 /// One partition's replica. All state is behind one mutex, held for memory and page-cache work only:

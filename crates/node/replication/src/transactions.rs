@@ -11,9 +11,9 @@ use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::state::State;
 use crate::verifications::{FirstBatch, VerificationGuard};
-use keld_log::{AppendError, AppendInfo, AppendOrigin, ProducerInfo};
+use keld_log::{AppendError, AppendOrigin, ProducerInfo};
 use keld_record::{BatchBuilder, BatchHeader, BatchProducer, Compression, EndTxnMarker};
-use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RequiredAcks};
+use keld_types::{LeaderEpoch, ProducerEpoch, ProducerId, RequiredAcks};
 use std::sync::Arc;
 
 /// The end of a transaction in one partition.
@@ -74,41 +74,24 @@ impl Partition {
         })
     }
 
-    /// What is told of the end of a transaction in a mirror, which has none of this cluster: those of
-    /// its source end there.
-    fn nothing_to_end(&self) -> Result<Option<Appended>, PartitionError> {
-        let mut state = self.state();
-        if state.check_writable().is_ok() {
-            return Ok(None);
-        }
-        let (log, leadership) = state.leader(None)?;
-        let start = log.log_start_offset();
-        Ok(Some(Appended {
-            info: AppendInfo {
-                first_offset: start,
-                last_offset: start,
-                max_timestamp: -1,
-                log_append_time_ms: -1,
-                log_start_offset: start,
-                bytes: 0,
-                is_duplicate: true,
-            },
-            required: Offset::ZERO,
-            leader_epoch: leadership.epoch,
-            is_committed: true,
-            must_be_durable: false,
-        }))
-    }
-
     /// Ends a producer's transaction here. A marker that was written before is written again: the
     /// coordinator asks until it hears of it.
     pub fn append_marker(
         self: &Arc<Self>,
         marker: &TransactionMarker,
     ) -> Result<Appended, PartitionError> {
-        if let Some(nothing) = self.nothing_to_end()? {
-            return Ok(nothing);
+        if let Some(skipped) = self.skip_marker_in_mirror(marker)? {
+            return Ok(skipped);
         }
+        self.append_marker_if(marker, |_| Ok(()))
+    }
+
+    /// Appends a marker unless `check`, which runs under the partition's lock, refuses it.
+    pub(crate) fn append_marker_if(
+        self: &Arc<Self>,
+        marker: &TransactionMarker,
+        check: impl FnOnce(&State) -> Result<(), PartitionError>,
+    ) -> Result<Appended, PartitionError> {
         let producer = BatchProducer {
             id: marker.producer_id,
             epoch: marker.producer_epoch,
@@ -131,7 +114,10 @@ impl Partition {
             acks: RequiredAcks::AllInSync,
             leader_epoch: None,
         };
-        self.append_if(&append, |state, _, epoch| state.check_marker(marker, epoch))
+        self.append_if(&append, |state, _, epoch| {
+            check(state)?;
+            state.check_marker(marker, epoch)
+        })
     }
 }
 

@@ -16,8 +16,9 @@ use std::sync::Arc;
 pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &TopicName) -> Settings {
     match image.config(&ConfigResource::topic(topic.as_str())) {
         Some(overrides) => {
-            let link = Marks::of(Some(overrides)).link;
-            let mirror = link.map(|link| Mirror { link: link.into() });
+            let Marks { link, source_id, .. } = Marks::of(Some(overrides));
+            let is_following = source_id.is_some();
+            let mirror = link.map(|link| Mirror { link: link.into(), is_following });
             Settings { mirror, ..from_config(node, &TopicConfig::resolve(node, overrides)) }
         }
         None => from_config(node, &node.topic_defaults),

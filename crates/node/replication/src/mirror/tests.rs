@@ -1,4 +1,4 @@
-//! A source and its mirror, each a partition of its own cluster.
+//! A source partition and its mirror, each in its own cluster.
 
 use super::*;
 use crate::partition::Mirror;
@@ -10,7 +10,7 @@ use keld_types::{IsolationLevel, RequiredAcks};
 const EPOCH: LeaderEpoch = LeaderEpoch::new(1_000_000);
 
 fn of_link() -> Option<Mirror> {
-    Some(Mirror { link: "west".into() })
+    Some(Mirror { link: "west".into(), is_following: true })
 }
 
 fn source(epoch: i32) -> World {
@@ -38,7 +38,7 @@ fn ask(source: &Partition, position: &MirrorPosition) -> Read {
     source.read(&request, Waiting::Allowed).unwrap()
 }
 
-/// One fetch of a mirror: cuts it, or brings what is new.
+/// Runs one fetch of a mirror, which truncates or appends. Returns the log end offset.
 fn follow(mirror: &Arc<Partition>, source: &Partition) -> Offset {
     let position = mirror.mirror_position().expect("it leads a mirror");
     let read = ask(source, &position);
@@ -65,7 +65,7 @@ fn stored(partition: &Partition) -> Vec<u8> {
 }
 
 #[test]
-fn a_mirror_has_the_sources_bytes_and_takes_none_of_clients() {
+fn a_mirror_copies_the_source_bytes_and_refuses_client_writes() {
     let (source, mirror) = (source(3), mirror());
     for sizes in [&[1, 2][..], &[3]] {
         append(&source.partition, &batch_of_sizes(sizes)).unwrap();
@@ -74,18 +74,18 @@ fn a_mirror_has_the_sources_bytes_and_takes_none_of_clients() {
     assert_eq!(stored(&mirror.partition), stored(&source.partition));
     let refused = append(&mirror.partition, &batch_of_sizes(&[1])).unwrap_err();
     assert!(refused.to_string().contains("link west"), "{refused}");
-    // Who begins at the end is told this cluster's epoch, which then must be known.
+    // A consumer that starts at the end gets this cluster's epoch and later validates it.
     let end = mirror.partition.end_offset_for_epoch(EPOCH, None).unwrap();
     assert_eq!(end.map(|end| end.end_offset), Some(Offset::new(3)));
 }
 
 #[test]
-fn what_the_source_lost_is_cut_and_after_a_failover_histories_part() {
+fn a_mirror_truncates_where_it_diverges_from_the_source() {
     let (first, mirror) = (source(3), mirror());
     append(&first.partition, &batch_of_sizes(&[1, 2])).unwrap();
     append(&first.partition, &batch_of_sizes(&[3])).unwrap();
     follow(&mirror.partition, &first.partition);
-    // Another leader has only the first batch, and writes on in its own epoch.
+    // A new source leader has only the first batch and continues in its own epoch.
     let second = source(3);
     append(&second.partition, &batch_of_sizes(&[1, 2])).unwrap();
     second.partition.apply(&registration(1, 4, 1, &[1]));
@@ -94,7 +94,7 @@ fn what_the_source_lost_is_cut_and_after_a_failover_histories_part() {
     assert_eq!(follow(&mirror.partition, &second.partition), Offset::new(3));
     assert_eq!(stored(&mirror.partition), stored(&second.partition));
 
-    // It takes over, while the source writes on, and then follows.
+    // The mirror fails over while the source keeps writing. Then the source fails back.
     mirror.partition.configure(settings(i64::MAX, 1));
     assert_eq!(mirror.partition.mirror_position(), None);
     append(&mirror.partition, &batch_of_sizes(&[5, 6])).unwrap();
@@ -107,41 +107,88 @@ fn what_the_source_lost_is_cut_and_after_a_failover_histories_part() {
     assert_eq!(stored(&mirror.partition), stored(&second.partition));
 }
 
-#[test]
-fn transactions_that_the_source_left_open_are_known_and_end() {
-    let (source, mirror) = (source(3), mirror());
-    let producer =
-        BatchProducer { id: ProducerId::new(7), epoch: ProducerEpoch::new(0), base_sequence: 0 };
+const PRODUCER: BatchProducer =
+    BatchProducer { id: ProducerId::new(7), epoch: ProducerEpoch::new(0), base_sequence: 0 };
+
+const COMMIT: TransactionMarker = TransactionMarker {
+    producer_id: PRODUCER.id,
+    producer_epoch: PRODUCER.epoch,
+    committed: true,
+    coordinator_epoch: 0,
+    has_own_epoch: false,
+};
+
+/// Opens a transaction of [`PRODUCER`] with one record.
+fn open_transaction(partition: &Arc<Partition>, base_sequence: i32) {
+    let producer = BatchProducer { base_sequence, ..PRODUCER };
     let mut builder = BatchBuilder::new(Compression::None).producer(producer).transactional(true);
     builder.append(keld_env::sim::WALL_START_MS, None, Some(b"open"), &[]).unwrap();
     let batch = builder.finish_batch().unwrap();
     let first = crate::FirstBatch {
         producer_id: producer.id,
         producer_epoch: producer.epoch,
-        base_sequence: 0,
+        base_sequence,
         has_own_epoch: false,
     };
-    let guard = source.partition.begin_verification(first).unwrap();
-    let acks = RequiredAcks::AllInSync;
-    let origin = AppendOrigin::Client;
+    let guard = partition.begin_verification(first).unwrap();
+    let (acks, origin) = (RequiredAcks::AllInSync, AppendOrigin::Client);
     let open = crate::Append { batch: &batch, origin, acks, leader_epoch: None };
-    source.partition.append_in_transaction(&open, guard).unwrap();
+    partition.append_in_transaction(&open, guard).unwrap();
+}
+
+fn has_open_transaction(partition: &Partition) -> bool {
+    let offsets = partition.offsets().unwrap();
+    offsets.last_stable < offsets.log_end
+}
+
+#[test]
+fn a_transaction_left_open_by_the_source_is_aborted_after_failover_only() {
+    let (source, mirror) = (source(3), mirror());
+    open_transaction(&source.partition, 0);
     follow(&mirror.partition, &source.partition);
-    let marker = TransactionMarker {
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
-        committed: false,
-        coordinator_epoch: 0,
-        has_own_epoch: false,
-    };
-    mirror.partition.append_marker(&marker).unwrap();
-    assert_eq!(stored(&mirror.partition), stored(&source.partition), "it is not this cluster's");
-    assert_eq!(mirror.partition.left_open(EPOCH), [], "as long as the source may end it");
+    assert_eq!(mirror.partition.left_open(EPOCH), [], "the source may still end it");
     mirror.partition.configure(settings(i64::MAX, 1));
-    let left = mirror.partition.left_open(EPOCH);
-    assert_eq!(left.iter().map(|open| open.producer_id).collect::<Vec<_>>(), [producer.id]);
-    mirror.partition.append_marker(&marker).unwrap();
-    assert_eq!(mirror.partition.left_open(EPOCH), []);
-    let offsets = mirror.partition.offsets().unwrap();
-    assert_eq!(offsets.last_stable, offsets.log_end);
+    let [left] = mirror.partition.left_open(EPOCH)[..] else { panic!("one is open") };
+    mirror.partition.abort_left_open(&left).unwrap();
+    assert!(!has_open_transaction(&mirror.partition));
+
+    open_transaction(&mirror.partition, 1);
+    mirror.partition.abort_left_open(&left).unwrap_err();
+    assert!(has_open_transaction(&mirror.partition), "the next transaction is not affected");
+}
+
+#[test]
+fn a_following_mirror_refuses_a_marker_until_the_transaction_is_closed() {
+    let (source, mirror) = (source(3), mirror());
+    open_transaction(&source.partition, 0);
+    follow(&mirror.partition, &source.partition);
+    let refused = mirror.partition.append_marker(&COMMIT).unwrap_err();
+    assert!(matches!(refused, PartitionError::Mirror { .. }), "{refused}");
+    source.partition.append_marker(&COMMIT).unwrap();
+    follow(&mirror.partition, &source.partition);
+    mirror.partition.append_marker(&COMMIT).unwrap();
+    assert_eq!(stored(&mirror.partition), stored(&source.partition));
+}
+
+#[test]
+fn a_marker_written_before_following_is_truncated_with_the_rest() {
+    // `new` mirrored an open transaction of `old`, failed over and aborted it.
+    let (old, new) = (source(3), mirror());
+    open_transaction(&old.partition, 0);
+    follow(&new.partition, &old.partition);
+    new.partition.configure(settings(i64::MAX, 1));
+    new.partition.abort_left_open(&new.partition.left_open(EPOCH)[0]).unwrap();
+
+    let marked = Some(Mirror { link: "east".into(), is_following: false });
+    old.partition.configure(crate::Settings { mirror: marked, ..settings(i64::MAX, 1) });
+    append(&old.partition, &batch_of_sizes(&[1])).unwrap_err();
+    old.partition.append_marker(&COMMIT).unwrap();
+    assert!(!has_open_transaction(&old.partition));
+
+    old.partition.configure(crate::Settings { mirror: of_link(), ..settings(i64::MAX, 1) });
+    old.partition.apply(&registration(1, 2 * EPOCH.get(), 1, &[1]));
+    old.partition.begin_mirroring().unwrap();
+    assert_eq!(follow(&old.partition, &new.partition), Offset::new(1));
+    assert_eq!(follow(&old.partition, &new.partition), Offset::new(2));
+    assert_eq!(stored(&old.partition), stored(&new.partition));
 }

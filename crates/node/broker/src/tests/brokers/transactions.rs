@@ -1,6 +1,8 @@
 //! Transactions over several brokers: the leaders of partitions ask the coordinator, and it sends
 //! them the markers.
 
+mod mirrors;
+
 use super::{Cluster, ErrorCode};
 use crate::tests::transactions::{
     JOINING, Producer, Seen, describe, find, initialize, read_committed, seen,
