@@ -16,7 +16,8 @@ pub use choice::Choice;
 pub use digest::{Digest, DigestQuery, DigestedBatch, Stretch};
 pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
 pub use marks::{
-    MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_of_links, stays_home,
+    MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_of_links, sets_mark,
+    stays_home, validate_marks,
 };
 pub use progress::{Lag, Progress};
 pub use report::{LinkState, PartitionReport, Report, link_of_status, status_option};

@@ -1,36 +1,36 @@
-//! What makes a topic a mirror: options of the topic, which stand in the metadata. Apache Kafka replays
-//! them and does not know them; a topic that is no mirror has none.
+//! The topic options that mark a topic as a mirror.
+//!
+//! They are stored in the metadata log, where Apache Kafka replays and ignores them. A topic that is
+//! no mirror has none of them.
 
+use crate::epochs::MIRROR_EPOCH_MAX;
 use keld_types::{LeaderEpoch, TopicId, TopicName, Uuid};
 use std::collections::BTreeMap;
 
-/// The link whose source a topic mirrors; without it clients may write.
+/// The link that feeds the topic. Clients can write to the topic only while this is unset.
 pub const MIRROR_LINK: &str = "keld.mirror.link";
-/// The id that the topic has at its source.
+/// The id of the source topic.
 pub const MIRROR_SOURCE_ID: &str = "keld.mirror.source.id";
-/// The least leader epoch in which this cluster leads the mirror.
+/// The lowest leader epoch in which this cluster leads the mirror.
 pub const MIRROR_EPOCH: &str = "keld.mirror.epoch";
-/// All that a topic loses when it is no mirror any more.
+/// The options that a failover removes.
 pub const MIRROR_OPTIONS: [&str; 3] = [MIRROR_LINK, MIRROR_SOURCE_ID, MIRROR_EPOCH];
 
-/// What a topic's options say of it as a mirror.
+/// A topic's mirror options, parsed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Marks {
-    /// The link that brings its records.
+    /// The link that feeds the topic.
     pub link: Option<String>,
-    /// The id that its source had when it began.
+    /// The id that the source topic had when mirroring began.
     pub source_id: Option<TopicId>,
-    /// The least epoch in which this cluster leads it: its batches are all older.
+    /// The lowest leader epoch in which this cluster leads the topic. All mirrored batches are older.
     pub epoch_min: LeaderEpoch,
 }
 
 impl Marks {
-    /// Of a topic with these options of its own.
+    /// Parses a topic's overrides. Empty and malformed values count as unset.
     pub fn of(options: Option<&BTreeMap<String, String>>) -> Self {
-        let text = |name: &str| {
-            let value = options.and_then(|options| options.get(name));
-            value.map(|value| value.trim()).filter(|value| !value.is_empty())
-        };
+        let text = |name: &str| mark(options?, name);
         let epoch = text(MIRROR_EPOCH).and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
         Self {
             link: text(MIRROR_LINK).map(str::to_owned),
@@ -42,12 +42,56 @@ impl Marks {
     }
 }
 
-/// Whether an option belongs to a link or a mirror: no setting to copy, or to remove.
+/// The value of a mirror option, unless it is absent or has its default.
+fn mark<'a>(options: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
+    options.get(name).map(|value| value.trim()).filter(|value| sets_mark(name, value))
+}
+
+/// Whether `option` is a mirror option and `value` is not its default.
+pub fn sets_mark(option: &str, value: &str) -> bool {
+    let value = value.trim();
+    let is_default = value.is_empty() || (option == MIRROR_EPOCH && value == "0");
+    MIRROR_OPTIONS.contains(&option) && !is_default
+}
+
+/// Validates the mirror options that differ between `before` and `after`, the overrides of `topic`.
+///
+/// Unchanged values pass, so a topic stored by a version without this check can still be altered.
+pub fn validate_marks(
+    topic: &TopicName,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), String> {
+    let is_name_character = |it: char| it.is_ascii_alphanumeric() || it == '-' || it == '_';
+    let is_epoch = |epoch: i32| (0..=MIRROR_EPOCH_MAX).contains(&epoch);
+    for option in MIRROR_OPTIONS {
+        let changed = mark(after, option).filter(|value| Some(*value) != mark(before, option));
+        let Some(value) = changed else { continue };
+        let reason = match option {
+            _ if topic.is_internal() => format!("the internal topic {topic} cannot be a mirror"),
+            _ if mark(after, MIRROR_LINK).is_none() => {
+                format!("topic {topic} is not a mirror ({MIRROR_LINK} is not set)")
+            }
+            MIRROR_LINK if !value.chars().all(is_name_character) => {
+                "a link name has only letters, digits, - and _".to_owned()
+            }
+            MIRROR_SOURCE_ID if value.parse::<Uuid>().is_err() => "not a topic id".to_owned(),
+            MIRROR_EPOCH if !value.parse().is_ok_and(is_epoch) => {
+                format!("it must be at most {MIRROR_EPOCH_MAX}, so that leader epochs can increase")
+            }
+            _ => continue,
+        };
+        return Err(format!("Invalid value {value} for configuration {option}: {reason}"));
+    }
+    Ok(())
+}
+
+/// Whether an option belongs to a link or a mirror. Tools must not copy or remove such options.
 pub fn is_of_links(option: &str) -> bool {
     option.starts_with("keld.link.") || option.starts_with("keld.mirror.")
 }
 
-/// Whether a topic belongs to the cluster that it is in, as Kafka's own and all that are named like them.
+/// Whether links skip a topic: Kafka's internal topics and all others that start with `__`.
 pub fn stays_home(topic: &TopicName) -> bool {
     topic.as_str().starts_with("__")
 }
@@ -57,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_say_what_a_mirror_is() {
+    fn marks_are_parsed_from_topic_options() {
         let options = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
             let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
             pairs.iter().map(owned).collect()

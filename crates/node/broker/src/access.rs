@@ -152,6 +152,11 @@ impl Access {
         self.current.facts.image()
     }
 
+    /// Whether the sender is a super user.
+    pub(crate) fn is_super_user(&self) -> bool {
+        self.asker.is_super_user()
+    }
+
     /// Whether topics are created when clients name them.
     pub(crate) fn creates_topics(&self) -> bool {
         self.current.facts.config().topics.auto_create_topics_enable

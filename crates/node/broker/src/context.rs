@@ -59,6 +59,11 @@ impl RequestContext {
         self.peer.ip().to_canonical()
     }
 
+    /// Whether the request came in an Envelope, which carries the client's address but no port.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.peer.port() == 0
+    }
+
     /// Who asks, and how.
     pub(crate) fn caller(&self) -> Caller<'_> {
         Caller { principal: &self.principal, host: self.host(), api: self.api_key }

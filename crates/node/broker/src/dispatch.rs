@@ -18,6 +18,7 @@ use crate::audit::{AuditLog, Watched, is_change};
 use crate::context::RequestContext;
 use crate::controller::{ControllerClient, is_forwarded};
 use crate::facts::Facts;
+use crate::guards::links;
 use crate::membership::liveness::Liveness;
 use crate::quotas::Quotas;
 use crate::repeats::Repeats;
@@ -223,6 +224,7 @@ impl Dispatch {
             && self.controller.is_elsewhere()
             // The controller does not see how the client has shown who it is.
             && !delegation_tokens::is_refused(&context)
+            && !links::is_refused(&context, &mut input)
         {
             return Ok(self.forward(context, api, input, watched));
         }

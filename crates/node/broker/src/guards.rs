@@ -13,6 +13,7 @@ mod cluster;
 mod configs;
 mod descriptions;
 mod groups;
+pub(crate) mod links;
 mod offsets;
 mod quorum;
 pub(crate) mod records;
@@ -219,7 +220,7 @@ fn take_out<T>(items: &mut Vec<T>, mut stays: impl FnMut(&T) -> bool) -> Vec<T> 
 }
 
 /// What is there more than once.
-fn repeated<T: Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
+pub(crate) fn repeated<T: Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
     for item in items {
         if let Some(again) = seen.replace(item) {

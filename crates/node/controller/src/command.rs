@@ -98,6 +98,8 @@ pub enum Command {
     CreatePartitions(wire::CreatePartitionsRequest),
     /// AlterConfigs.
     AlterConfigs(wire::AlterConfigsRequest),
+    /// AlterConfigs from a principal that may not change cluster links or mirrors.
+    AlterConfigsExceptLinks(wire::AlterConfigsRequest),
     /// IncrementalAlterConfigs.
     IncrementalAlterConfigs(wire::IncrementalAlterConfigsRequest),
     /// CreateAcls.

@@ -7,8 +7,9 @@ use crate::controller::Controller;
 use crate::mirrors::mirror_records;
 use keld_config::{
     Kind, Scope, definition, validate_broker_override, validate_client_metrics,
-    validate_group_override, validate_topic_override,
+    validate_group_override, validate_link_files, validate_topic_override,
 };
+use keld_links::validate_marks;
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, ConfigResourceType, MetadataRecord, VersionedRecord,
 };
@@ -253,7 +254,7 @@ impl Controller {
         }
         let layers = self.layers_of(image);
         validate_broker_override(&layers, options, !resource.name.is_empty())
-            .map(|_| ())
+            .and_then(|_| validate_link_files(&layers, &current(image, resource), options))
             .map_err(|error| invalid_request(error.to_string()))
     }
 
@@ -350,12 +351,13 @@ impl Controller {
                 if resource.name.is_empty() {
                     return Err(invalid_request("Default topic resources are not allowed."));
                 }
-                resource.name.parse::<TopicName>().map_err(|error| {
+                let topic = resource.name.parse::<TopicName>().map_err(|error| {
                     ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())
                 })?;
                 let node = self.node_config(image)?;
                 validate_topic_override(&node, existing, all)
-                    .map_err(|error| ApiError::config(&error))
+                    .map_err(|error| ApiError::config(&error))?;
+                validate_marks(&topic, existing, all).map_err(invalid_config)
             }
             ConfigResourceType::Broker => match resource.name.parse::<i32>() {
                 _ if resource.name.is_empty() => Ok(()),

@@ -54,6 +54,9 @@ impl Controller {
             Command::DeleteTopics(request, version) => self.delete_topics(image, &request, version),
             Command::CreatePartitions(request) => self.create_partitions(image, &request),
             Command::AlterConfigs(request) => self.alter_configs(image, &request),
+            Command::AlterConfigsExceptLinks(request) => {
+                crate::mirrors::refuse_link_changes(image, self.alter_configs(image, &request))
+            }
             Command::IncrementalAlterConfigs(request) => {
                 self.incremental_alter_configs(image, &request)
             }

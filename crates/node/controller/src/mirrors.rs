@@ -1,34 +1,41 @@
-//! What follows from a topic's becoming a mirror (`docs/design/links.md`): its leader epochs rise above
-//! those of its source, and this cluster gives away no producer ids that the source gives away.
+//! Metadata changes that accompany marking a topic as a mirror (`docs/design/links.md`).
+//!
+//! The topic's leader epochs rise above the source's, and the cluster moves to a producer id range
+//! that the source does not use. Removing `keld.mirror.link` removes the other mirror options too.
 
-use keld_links::{MIRROR_EPOCH, MIRROR_LINK, Marks, has_epochs_of_mirrors};
-use keld_metadata::{
-    ClusterImage, ConfigMap, ConfigResourceType, MetadataRecord, PartitionRegistration, TopicImage,
-    VersionedRecord,
+use crate::api_error::ApiError;
+use crate::command::Decision;
+use keld_links::{
+    MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, has_epochs_of_mirrors, is_of_links,
+    sets_mark,
 };
-use keld_types::{LeaderEpoch, PartitionEpoch, TopicName};
-use keld_wire::metadata_records::ProducerIdsRecord;
+use keld_metadata::{
+    ClusterImage, ConfigMap, ConfigResource, ConfigResourceType, MetadataRecord,
+    PartitionRegistration, TopicImage, VersionedRecord,
+};
+use keld_types::{ErrorCode, LeaderEpoch, PartitionEpoch, TopicName};
+use keld_wire::metadata_records::{ConfigRecord, ProducerIdsRecord};
 
-/// Producer ids from here on are given away by clusters that have, or had, a mirror, each in a range
-/// of its own. A cluster without one never comes so far.
+/// The first producer id of the ranges for clusters that have or had a mirror, and the size of each
+/// range. A cluster without mirrors never reaches it.
 pub const MIRRORS_PRODUCER_IDS: i64 = 1 << 32;
-/// How many such ranges there are: their ids stay whole numbers in every language.
+/// The number of such ranges. Ids stay below 2^53, so every language represents them exactly.
 const RANGES: i64 = 1 << 20;
 
-/// The least leader epoch that a topic's options ask for.
+/// The lowest leader epoch that a topic's options allow.
 pub(crate) fn epoch_min(configs: &ConfigMap) -> LeaderEpoch {
     Marks::of(Some(configs)).epoch_min
 }
 
-/// The leader epoch in which further partitions of a topic begin. One that was a mirror goes on in the
-/// epochs that its source never has, or both could write to a new partition in the same.
+/// The initial leader epoch of partitions added to a topic. A former mirror stays in epochs that its
+/// source never uses, or both clusters could write to a new partition in the same epoch.
 pub(crate) fn epoch_of_more(configs: &ConfigMap, topic: &TopicImage) -> LeaderEpoch {
     let epochs = topic.partitions.values().map(|partition| partition.leader_epoch);
     let highest = epochs.max().filter(|epoch| has_epochs_of_mirrors(*epoch));
     epoch_min(configs).max(highest.unwrap_or(LeaderEpoch::new(0)))
 }
 
-/// The records that have to stand beside changed options.
+/// The records that must be written in the same batch as the config changes in `records`.
 pub(crate) fn mirror_records(
     image: &ClusterImage,
     records: &[VersionedRecord],
@@ -40,8 +47,13 @@ pub(crate) fn mirror_records(
         if config.resource_type != ConfigResourceType::Topic.id() {
             continue;
         }
-        let Some(value) = config.value.as_deref() else { continue };
-        has_mirror |= &*config.name == MIRROR_LINK && !value.is_empty();
+        let value = config.value.as_deref().unwrap_or_default();
+        if &*config.name == MIRROR_LINK {
+            match sets_mark(MIRROR_LINK, value) {
+                true => has_mirror = true,
+                false => more.extend(remove_other_marks(image, config)),
+            }
+        }
         if &*config.name == MIRROR_EPOCH
             && let Ok(epoch) = value.trim().parse()
             && let Some(topic) = image.topic(&TopicName::new(&*config.resource_name))
@@ -53,7 +65,37 @@ pub(crate) fn mirror_records(
     more
 }
 
-/// The partitions of a topic whose leader epoch is too low, as they are from now on.
+/// Removes the stored source id and epoch of a topic whose `keld.mirror.link` is removed by `unlink`.
+fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<VersionedRecord> {
+    let stored = image.config(&ConfigResource::topic(&*unlink.resource_name));
+    let is_stored = |name: &&str| stored.is_some_and(|stored| stored.contains_key(*name));
+    let remove = |name: &str| {
+        let record = ConfigRecord { name: name.into(), value: None, ..unlink.clone() };
+        MetadataRecord::from(record).at(0)
+    };
+    [MIRROR_SOURCE_ID, MIRROR_EPOCH].into_iter().filter(is_stored).map(remove).collect()
+}
+
+/// Replaces `decision` with a refusal if it changes a link or a mirror.
+///
+/// AlterConfigs removes every option that the request omits. The broker authorizes the request against
+/// committed metadata, which lacks a link or mirror that is being created at the same moment.
+pub(crate) fn refuse_link_changes(image: &ClusterImage, decision: Decision) -> Decision {
+    let changes_link = |record: &VersionedRecord| {
+        let MetadataRecord::Config(config) = &record.record else { return false };
+        let resource_type = ConfigResourceType::from_id(config.resource_type);
+        let stored = image.config(&ConfigResource::new(resource_type, &*config.resource_name));
+        let before = stored.and_then(|stored| stored.get(&*config.name)).map(String::as_str);
+        is_of_links(&config.name) && before != config.value.as_deref()
+    };
+    if !decision.records.iter().any(changes_link) {
+        return decision;
+    }
+    let why = "Changing a cluster link or a mirror requires ALTER on the cluster.";
+    Decision::refused(ApiError::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, why))
+}
+
+/// Raises every partition of `topic` to at least leader epoch `epoch`.
 fn raised(image: &ClusterImage, topic: &TopicImage, epoch: LeaderEpoch) -> Vec<VersionedRecord> {
     let (version, elr) = (image.features.metadata_version(), image.features.is_elr_enabled());
     let low = topic.partitions.iter().filter(|(_, partition)| partition.leader_epoch < epoch);
@@ -68,8 +110,8 @@ fn raised(image: &ClusterImage, topic: &TopicImage, epoch: LeaderEpoch) -> Vec<V
     .collect()
 }
 
-/// The next producer id lies in a range that other clusters do not use, chosen by what only this
-/// cluster has: the ids that its brokers drew.
+/// Moves the next producer id into a range of this cluster, selected by a hash of the brokers' random
+/// incarnation ids.
 fn own_producer_ids(image: &ClusterImage) -> Option<VersionedRecord> {
     if image.next_producer_id >= MIRRORS_PRODUCER_IDS {
         return None;

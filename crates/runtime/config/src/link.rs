@@ -1,8 +1,12 @@
-//! Links to other clusters, which are dynamic options of all brokers: `keld.link.<link>.<option>`.
+//! Cluster link options: cluster-wide dynamic broker options named `keld.link.<link>.<option>`.
 //!
-//! Kafka replays such records and ignores them, and shows none of their values, because it does not
-//! know which are secrets. An option is one of `scope` link in the table, or one by which clients of
-//! Kafka say how their connections are protected.
+//! Apache Kafka replays and ignores these records. It hides their values, because it cannot tell which
+//! are secrets. An option is either a row of scope `link` in the table or one of the TLS and SASL
+//! options of Kafka clients. Values are used as written: config providers are never applied to them.
+
+mod credentials;
+
+pub use credentials::{redirected_credential, validate_link_files};
 
 use std::collections::BTreeMap;
 
@@ -17,17 +21,21 @@ use crate::table::{definition, definitions_of};
 
 const PREFIX: &str = "keld.link.";
 
-/// The protection of clients that has another name than brokers' options.
-const CLIENTS_OWN: [&str; 2] = ["security.protocol", "sasl.mechanism"];
+/// The option in which a link records the fingerprints of the ACLs that it created. A value holds at
+/// most 32,767 bytes, so the list continues in `acls.carried.1`, `acls.carried.2` and so on.
+pub const CARRIED_ACLS: &str = "acls.carried";
 
-/// A link, typed and checked.
+/// Client security options whose broker counterparts have another name.
+const CLIENT_ONLY_OPTIONS: [&str; 2] = ["security.protocol", "sasl.mechanism"];
+
+/// The validated options of a link.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LinkConfig {
     /// `acls`
     pub acls: Vec<String>,
     /// `bootstrap.servers`
     pub bootstrap: Vec<HostPort>,
-    /// How connections to them are protected.
+    /// TLS and SASL settings for connections to the source.
     pub protection: ConnectionProtection,
     /// `cluster.id`, once it is known.
     pub cluster_id: Option<String>,
@@ -50,12 +58,12 @@ pub struct LinkConfig {
 }
 
 impl LinkConfig {
-    /// Types a link's own options, as [`links_of`] has them.
+    /// Parses the options of one link, as [`links_of`] returns them.
     pub fn new(options: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
         for name in options.keys() {
             if row(name).is_none() {
                 let known = definitions_of(Scope::Link).map(|row| row.name);
-                let near = nearest(name, known.chain(CLIENTS_OWN));
+                let near = nearest(name, known.chain(CLIENT_ONLY_OPTIONS));
                 let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
                 return Err(invalid(format!("Unknown option of a link: {name}{near}")));
             }
@@ -67,7 +75,7 @@ impl LinkConfig {
                 .ok_or_else(|| invalid(format!("Invalid url in bootstrap.servers: {text}")))
         };
         let mut client = Properties::new();
-        for (name, value) in options.iter().filter(|(name, _)| is_of_client(name)) {
+        for (name, value) in options.iter().filter(|(name, _)| is_client_option(name)) {
             client.set(name.as_str(), value.as_str());
         }
         Ok(Self {
@@ -98,7 +106,7 @@ pub fn link_option(link: &str, option: &str) -> String {
     format!("{PREFIX}{link}.{option}")
 }
 
-/// The links among dynamic options of all brokers: their options by link, without the prefix.
+/// Groups the link options among cluster-wide dynamic options by link name, without the prefix.
 pub fn links_of(options: &BTreeMap<String, String>) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut links: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for (name, value) in options {
@@ -109,7 +117,13 @@ pub fn links_of(options: &BTreeMap<String, String>) -> BTreeMap<String, BTreeMap
     links
 }
 
-/// Whether an option is one of a link.
+/// Whether `option` is [`CARRIED_ACLS`] or one of its continuations.
+pub fn is_carried_acls(option: &str) -> bool {
+    let is_part = |rest: &str| rest.strip_prefix('.').is_some_and(|it| it.parse::<u16>().is_ok());
+    option.strip_prefix(CARRIED_ACLS).is_some_and(|rest| rest.is_empty() || is_part(rest))
+}
+
+/// Whether a full option name belongs to a link.
 pub(crate) fn is_of_link(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
@@ -119,7 +133,7 @@ pub(crate) fn link_row(name: &str) -> Option<&'static Definition> {
     row(split(name)?.1)
 }
 
-/// Checks all options of links together, as AlterConfigs does.
+/// Validates the complete set of link options that AlterConfigs would store.
 pub(crate) fn validate_links(
     options: &BTreeMap<String, String>,
     per_broker: bool,
@@ -141,25 +155,26 @@ pub(crate) fn validate_links(
 
 fn split(name: &str) -> Option<(&str, &str)> {
     let (link, option) = name.strip_prefix(PREFIX)?.split_once('.')?;
-    let is_letter = |letter: char| letter.is_ascii_alphanumeric() || letter == '-' || letter == '_';
-    (!link.is_empty() && link.chars().all(is_letter)).then_some((link, option))
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || it == '-' || it == '_';
+    (!link.is_empty() && link.chars().all(is_allowed)).then_some((link, option))
 }
 
 fn row(option: &str) -> Option<&'static Definition> {
-    let of_client = || {
+    let option = if is_carried_acls(option) { CARRIED_ACLS } else { option };
+    let client_row = || {
         let name = match option {
-            // The table has them under the names that brokers have for them.
+            // The table lists these under their broker names.
             "security.protocol" => "security.inter.broker.protocol",
             "sasl.mechanism" => "sasl.mechanism.inter.broker.protocol",
             name => name,
         };
-        definition(Scope::Broker, name).filter(|_| is_of_client(option))
+        definition(Scope::Broker, name).filter(|_| is_client_option(option))
     };
-    definition(Scope::Link, option).or_else(of_client)
+    definition(Scope::Link, option).or_else(client_row)
 }
 
-fn is_of_client(option: &str) -> bool {
-    CLIENTS_OWN.contains(&option) || is_protection(option)
+fn is_client_option(option: &str) -> bool {
+    CLIENT_ONLY_OPTIONS.contains(&option) || is_protection(option)
 }
 
 fn invalid(message: String) -> ConfigError {
@@ -200,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_link_is_refused_with_the_reason() {
+    fn invalid_link_options_are_refused_with_the_reason() {
         let check = |pairs: &[(&str, &str)], per_broker| {
             let checked = validate_links(&options(pairs), per_broker);
             checked.expect_err("refused").to_string()

@@ -199,6 +199,7 @@ async fn ask_remote(peer: &Peer, command: Command, timeout: Duration) -> Reply {
         Command::Activate { .. }
         | Command::DeleteTopics(..)
         | Command::AlterConfigs(_)
+        | Command::AlterConfigsExceptLinks(_)
         | Command::AlterClientQuotas(_)
         | Command::AlterUserScramCredentials(_)
         | Command::ChangeToken(_)

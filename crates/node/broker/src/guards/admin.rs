@@ -1,6 +1,6 @@
 //! APIs that change topics, replicas and the cluster.
 
-use super::{Guard, May, Verdict, amend, repeated, take_out, tell, topic_name, words};
+use super::{Guard, May, Verdict, amend, links, repeated, take_out, tell, topic_name, words};
 use keld_security::acl::{AclOperation, ResourceType};
 use keld_types::{ErrorCode, Uuid};
 use keld_wire::messages::alter_partition_reassignments_response::{
@@ -35,6 +35,18 @@ super::whole_in_words! { UpdateFeaturesRequest => UpdateFeaturesResponse }
 
 impl Guard for CreateTopicsRequest {
     fn guard(&mut self, may: &May<'_>) -> Verdict {
+        // Before looking for repeated names: a name that is no longer repeated must be authorized.
+        let mut mirrors = Vec::new();
+        take_out(&mut self.topics, |topic| {
+            let Some(why) = links::creation_refusal(may, topic) else { return true };
+            mirrors.push(CreatableTopicResult {
+                name: topic.name.clone(),
+                error_code: links::REFUSED,
+                error_message: Some(why.into()),
+                ..CreatableTopicResult::default()
+            });
+            false
+        });
         let mut refused = Vec::new();
         if !may.might_to_cluster(AclOperation::Create) {
             let repeated = repeated(self.topics.iter().map(|topic| topic.name.clone()));
@@ -61,7 +73,7 @@ impl Guard for CreateTopicsRequest {
                     topic.configs = Some(Vec::new());
                 }
             }
-            answer.topics.extend(refused);
+            answer.topics.extend(refused.chain(mirrors));
         })
     }
 }
@@ -72,9 +84,13 @@ impl Guard for DeleteTopicsRequest {
             return Verdict::Whole;
         }
         let (image, might) = (may.image(), may.later());
-        let named = self.topics.iter().filter_map(|topic| topic.name.clone());
+        // The controller drops an entry with both a name and an id before it looks for duplicates,
+        // so such an entry must not make another one count as repeated.
+        let by_name_only = self.topics.iter().filter(|topic| topic.topic_id == Uuid::ZERO);
+        let by_id_only = self.topics.iter().filter(|topic| topic.name.is_none());
+        let named = by_name_only.filter_map(|topic| topic.name.clone());
         let names = repeated(self.topic_names.iter().cloned().chain(named));
-        let ids = repeated(self.topics.iter().map(|topic| topic.topic_id));
+        let ids = repeated(by_id_only.map(|topic| topic.topic_id));
         let by_name = |name: &str| {
             // That a topic is not there is told to those who may know of it.
             let is_absent = !image.topic_ids.contains_key(name) && might.describes(name);

@@ -1,6 +1,6 @@
 //! APIs about configurations. Which right they need is by what is configured.
 
-use super::{Guard, May, Verdict, amend, repeated, take_out, words};
+use super::{Guard, May, Verdict, amend, links, repeated, take_out, words};
 use crate::access::Right;
 use keld_metadata::ConfigResourceType;
 use keld_security::acl::AclOperation;
@@ -77,12 +77,16 @@ macro_rules! alter {
                         // That is wrong whoever asks.
                         return true;
                     }
-                    let Some(error_code) = refusal(may, resource_type, name) else {
-                        return true;
+                    let (error_code, error_message) = match refusal(may, resource_type, name) {
+                        Some(error_code) => (error_code, words(error_code)),
+                        None => match links::refusal(may, &resource.into()) {
+                            Some(why) => (links::REFUSED, Some(why.into())),
+                            None => return true,
+                        },
                     };
                     refused.push($response::AlterConfigsResourceResponse {
                         error_code,
-                        error_message: words(error_code),
+                        error_message,
                         resource_type,
                         resource_name: name.clone(),
                         ..$response::AlterConfigsResourceResponse::default()

@@ -1,6 +1,8 @@
 //! Every API of the dispatch table, at every version and by both kinds of listeners, against every kind
 //! of access control list, beside an oracle that reads the entries one by one.
 
+mod duplicates;
+mod links;
 mod requests;
 
 use super::support::{Client, World};
@@ -147,10 +149,10 @@ impl World {
         self.run_for(Duration::from_secs(1));
     }
 
-    fn enable_share_groups(&self) {
+    fn enable(&self, feature: &'static str) {
         self.talk(|env| async move {
             let update = wire::update_features_request::FeatureUpdateKey {
-                feature: "share.version".into(),
+                feature: feature.into(),
                 max_version_level: 1,
                 upgrade_type: 1,
                 ..Default::default()
@@ -172,7 +174,7 @@ fn no_api_is_reached_without_its_rights() {
     use Permission::{Allow, Deny};
     let world = World::new(&AUTHORIZER);
     world.set_acls(&[acl((ResourceType::Cluster, Op::Alter), Literal, "", Allow)]);
-    world.enable_share_groups();
+    world.enable("share.version");
     world.set_acls(&[acl((ResourceType::Group, Op::Describe), Literal, NAME, Allow)]);
     world.begin_group();
     let (mut count, mut wrong) = (0, Vec::new());
@@ -223,7 +225,7 @@ fn no_api_is_reached_without_its_rights() {
 fn a_super_user_may_do_everything() {
     let options = [AUTHORIZER[0], AUTHORIZER[1], ("super.users", "User:eve;User:ANONYMOUS")];
     let world = World::new(&options);
-    world.enable_share_groups();
+    world.enable("share.version");
     let right = (ResourceType::Topic, Op::All);
     world.set_acls(&[acl(right, PatternType::Literal, WILDCARD, Permission::Deny)]);
     for key in APIS.iter().map(|api| api.key) {
@@ -308,7 +310,7 @@ fn a_share_session_gives_and_takes_nothing_while_the_right_is_gone() {
     ];
     let world = World::new(&options);
     world.set_acls(&[acl((ResourceType::Cluster, Op::Alter), Literal, "", Permission::Allow)]);
-    world.enable_share_groups();
+    world.enable("share.version");
     let topic_id = world.topic();
     let to = |of, operation, permission| acl((of, operation), Literal, NAME, permission);
     let group = to(ResourceType::Group, Op::All, Permission::Allow);

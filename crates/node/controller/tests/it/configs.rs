@@ -25,6 +25,22 @@ fn with_topic(elr: bool) -> Cluster {
     cluster
 }
 
+#[test]
+fn alter_configs_cannot_remove_a_mirror_mark_that_the_broker_has_not_seen() {
+    let mut cluster = with_topic(false);
+    alter(&mut cluster, 2, "t", &[("keld.mirror.link", 0, Some("west"))]);
+    let resource = alter_configs_request::AlterConfigsResource {
+        resource_type: 2,
+        resource_name: "t".into(),
+        ..Default::default()
+    };
+    let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    let decision = cluster.decide(Command::AlterConfigsExceptLinks(request));
+    assert_eq!(decision.records, []);
+    let Reply::Refused(error) = decision.reply else { panic!("{:?}", decision.reply) };
+    assert_eq!(error.code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+}
+
 type Change<'a> = (&'a str, i8, Option<&'a str>);
 
 fn alter(

@@ -44,6 +44,13 @@ pub struct Asker {
     also: Option<Arc<[Number]>>,
 }
 
+impl Asker {
+    /// Whether the principal, or one of its groups or roles, is in `super.users`.
+    pub fn is_super_user(&self) -> bool {
+        self.own == Number::SUPER_USER
+    }
+}
+
 /// Whom an entry is about.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Number(u32);

@@ -2,6 +2,7 @@
 
 use super::AdminApi;
 use crate::context::RequestContext;
+use crate::guards::links::may_manage_links;
 use crate::reply::Reply;
 use keld_controller::{ApiError, Command, Reply as Decided};
 use keld_types::ErrorCode;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 pub(crate) fn handle(
     api: &Arc<AdminApi>,
-    _context: &RequestContext,
+    context: &RequestContext,
     request: AlterConfigsRequest,
 ) -> Reply {
     let resources: Vec<_> = request
@@ -19,7 +20,10 @@ pub(crate) fn handle(
         .iter()
         .map(|resource| (resource.resource_type, resource.resource_name.clone()))
         .collect();
-    let decided = api.quorum.submit(Command::AlterConfigs(request));
+    let decided = api.quorum.submit(match may_manage_links(context) {
+        true => Command::AlterConfigs(request),
+        false => Command::AlterConfigsExceptLinks(request),
+    });
     Reply::later(async move {
         let error = match decided.await {
             Decided::AlterConfigs(response) => return response,

@@ -16,12 +16,18 @@ pub(crate) fn handle(
     mut request: CreatePartitionsRequest,
 ) -> Reply {
     let image = api.facts.image();
-    let held = api.hold_back(context, &mut request.topics, 3, |topic| {
-        let id = image.topic_ids.get(topic.name.as_str());
-        let known = id.and_then(|id| image.topic_by_id(*id));
-        let count = usize::try_from(topic.count).unwrap_or(0);
-        known.map_or(0, |known| count.saturating_sub(known.partitions.len()))
-    });
+    let held = api.hold_back(
+        context,
+        &mut request.topics,
+        3,
+        |it| it.name.clone(),
+        |topic| {
+            let id = image.topic_ids.get(topic.name.as_str());
+            let known = id.and_then(|id| image.topic_by_id(*id));
+            let count = usize::try_from(topic.count).unwrap_or(0);
+            known.map_or(0, |known| count.saturating_sub(known.partitions.len()))
+        },
+    );
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let decided = api.quorum.submit(Command::CreatePartitions(request));
     let reply = Reply::later(async move {

@@ -16,16 +16,22 @@ pub(crate) fn handle(
     mut request: CreateTopicsRequest,
 ) -> Reply {
     let image = api.facts.image();
-    let held = api.hold_back(context, &mut request.topics, 6, |topic| {
-        if image.topic_ids.contains_key(topic.name.as_str()) {
-            return 0;
-        }
-        let count = match topic.num_partitions {
-            ..0 => api.facts.config().topics.num_partitions,
-            count => count,
-        };
-        usize::try_from(count).unwrap_or(0).max(topic.assignments.len())
-    });
+    let held = api.hold_back(
+        context,
+        &mut request.topics,
+        6,
+        |it| it.name.clone(),
+        |topic| {
+            if image.topic_ids.contains_key(topic.name.as_str()) {
+                return 0;
+            }
+            let count = match topic.num_partitions {
+                ..0 => api.facts.config().topics.num_partitions,
+                count => count,
+            };
+            usize::try_from(count).unwrap_or(0).max(topic.assignments.len())
+        },
+    );
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let decided = api.quorum.submit(Command::CreateTopics(request));
     let reply = Reply::later(async move {

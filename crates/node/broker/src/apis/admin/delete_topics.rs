@@ -19,13 +19,19 @@ pub(crate) fn handle(
     let partitions = |id: Option<&TopicId>| {
         id.and_then(|id| image.topic_by_id(*id)).map_or(0, |topic| topic.partitions.len())
     };
-    let named = api.hold_back(context, &mut request.topic_names, 5, |name| {
+    let named = api.hold_back(context, &mut request.topic_names, 5, Clone::clone, |name| {
         partitions(image.topic_ids.get(name.as_str()))
     });
-    let stated = api.hold_back(context, &mut request.topics, 5, |topic| match &topic.name {
-        Some(name) => partitions(image.topic_ids.get(name.as_str())),
-        None => partitions(Some(&TopicId::new(topic.topic_id))),
-    });
+    let stated = api.hold_back(
+        context,
+        &mut request.topics,
+        5,
+        |it| (it.name.clone(), it.topic_id),
+        |topic| match &topic.name {
+            Some(name) => partitions(image.topic_ids.get(name.as_str())),
+            None => partitions(Some(&TopicId::new(topic.topic_id))),
+        },
+    );
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::ZERO));
     let by_state = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
     let asked: Vec<_> = by_name.chain(by_state).collect();

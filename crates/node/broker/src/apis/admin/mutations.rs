@@ -2,6 +2,7 @@
 
 use super::AdminApi;
 use crate::context::RequestContext;
+use crate::guards::repeated;
 use crate::quotas::Who;
 use std::time::Duration;
 
@@ -22,11 +23,15 @@ impl<T> HeldBack<T> {
 impl AdminApi {
     /// Takes out what may not be changed now. Before version `strict_since` all is done, and the
     /// sender is to wait afterwards.
-    pub(super) fn hold_back<T>(
+    ///
+    /// Items with a repeated `key` all stay. They were not authorized because the controller refuses
+    /// them, and it would accept one that is left alone.
+    pub(super) fn hold_back<T, K: Ord>(
         &self,
         context: &RequestContext,
         items: &mut Vec<T>,
         strict_since: i16,
+        key: impl Fn(&T) -> K,
         partitions: impl Fn(&T) -> usize,
     ) -> HeldBack<T> {
         if !self.quotas.are_set() {
@@ -35,9 +40,10 @@ impl AdminApi {
         let who = Who { user: context.principal.name(), client: context.client_id() };
         let is_strict = context.version >= strict_since;
         let mut longest = Duration::ZERO;
+        let repeated = repeated(items.iter().map(&key));
         let held = items.extract_if(.., |item| {
             // What changes nothing costs nothing.
-            let count = partitions(item);
+            let count = if repeated.contains(&key(item)) { 0 } else { partitions(item) };
             let mutated = match count {
                 0 => Ok(Duration::ZERO),
                 count => self.quotas.mutate(who, count as f64, is_strict),

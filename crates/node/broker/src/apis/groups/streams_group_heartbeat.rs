@@ -6,6 +6,7 @@ use crate::context::RequestContext;
 use crate::coordination::{Asked, context_of};
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
+use keld_links::sets_mark;
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use keld_types::{ErrorCode, TopicName};
 use keld_wire::Str;
@@ -25,7 +26,9 @@ pub(crate) fn handle(
     if !api.groups.serve_streams_groups() {
         return error(ErrorCode::UNSUPPORTED_VERSION).into();
     }
-    if let Some(message) = request.topology.as_ref().and_then(misnamed) {
+    if let Some(message) =
+        request.topology.as_ref().and_then(|it| misnamed(it).or_else(|| mirror_option(it)))
+    {
         return StreamsGroupHeartbeatResponse {
             error_message: Some(Str::from(message)),
             ..error(ErrorCode::STREAMS_INVALID_TOPOLOGY)
@@ -83,6 +86,18 @@ fn not_allowed(context: &RequestContext, topics: &[CreatableTopic]) -> Option<St
 
 fn error(error_code: ErrorCode) -> StreamsGroupHeartbeatResponse {
     StreamsGroupHeartbeatResponse { error_code, ..StreamsGroupHeartbeatResponse::default() }
+}
+
+/// Refuses a topology that would make an internal topic a mirror. The broker creates these topics
+/// under its own identity, so the CreateTopics guard never sees the client.
+fn mirror_option(topology: &Topology) -> Option<String> {
+    let subtopologies = topology.subtopologies.iter();
+    let mut internal = subtopologies
+        .flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics));
+    internal.find_map(|topic| {
+        let option = topic.topic_configs.iter().find(|it| sets_mark(&it.key, &it.value))?;
+        Some(format!("Internal topic {} cannot be a mirror: remove {}.", topic.name, option.key))
+    })
 }
 
 /// What is wrong with the names of a topology's topics, in Kafka's words.

@@ -107,3 +107,16 @@ fn a_broker_may_stop_without_handing_over() {
     cluster
         .wait("it is found to be gone", |cluster| cluster.known(2, 0).leader == BrokerId::new(2));
 }
+
+/// The controller has no authorizer here. Like Apache Kafka's, it would store the link.
+#[test]
+fn a_broker_does_not_forward_an_unauthorized_link_change() {
+    let authorizer = |_| {
+        let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        vec![("authorizer.class.name", class.to_owned())]
+    };
+    let cluster = Cluster::with(1, authorizer);
+    let link = [("keld.link.w.bootstrap.servers", Some("source:9092"))];
+    let answer = cluster.ask(1, crate::tests::audit::alter(4, "", &link), 1);
+    assert_eq!(answer.responses[0].error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+}

@@ -1,4 +1,4 @@
-//! `keld link create`: asks the source what it has before anything is made.
+//! `keld link create`: checks the source cluster, then creates the link.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,47 +19,47 @@ use crate::output::{Form, Rows};
 use crate::shared::{admin, client_config};
 use crate::verbs::{Connect, Shown};
 
-/// How long the first mirrors may take until the command leaves them alone.
-const PATIENCE: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(200);
-/// How long the source may take to answer.
-const SOURCE_PATIENCE: Duration = Duration::from_secs(10);
+/// How long the command waits for the first mirrors.
+const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The timeout of requests to the source.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Topics that begin with __ belong to their cluster and are left out; _schemas is a topic like any other.\nExample:\n  keld link create west --from kafka-1:9092 --from-config west.properties --topics 'orders*' --dry-run"
+    after_help = "Topics that start with __ are not mirrored; _schemas is mirrored like any other topic.\nRequires ALTER and ALTER_CONFIGS on the cluster.\nExample:\n  keld link create west --from kafka-1:9092 --from-config west.properties --topics 'orders*' --dry-run"
 )]
 pub(in crate::verbs) struct Create {
-    /// Its name: letters, digits, - and _.
+    /// Link name: letters, digits, - and _.
     link: String,
-    /// Brokers of the source, host:port, comma separated.
+    /// Bootstrap servers of the source, host:port, comma separated.
     #[arg(long, value_name = "SERVERS")]
     from: Option<String>,
-    /// Properties file with how clients of the source connect and log in.
+    /// Client properties file with the TLS and SASL settings for the source.
     #[arg(long, value_name = "FILE")]
     from_config: Option<String>,
-    /// Topics to mirror, comma separated, * for any letters.
+    /// Topics to mirror, comma separated, * matches any characters.
     #[arg(long, value_name = "NAMES", default_value = "*")]
     topics: String,
-    /// Topics to leave out.
+    /// Topics to exclude.
     #[arg(long, value_name = "NAMES", default_value = "")]
     exclude: String,
-    /// Groups whose offsets come along; nothing for none.
+    /// Groups whose offsets are copied; empty for none.
     #[arg(long, value_name = "NAMES", default_value = "*")]
     groups: String,
-    /// Whose rights (ACLs) come along, such as `User:*`; nothing for none.
+    /// Principals whose ACLs are copied, such as `User:*`; empty for none.
     #[arg(long, value_name = "PRINCIPALS", default_value = "")]
     acls: String,
-    /// What stands before the names of mirrors, such as `west.`, so that both clusters can write.
+    /// Prefix for mirror names, such as `west.`, so that both clusters can write.
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Replicas of each mirror; as for other topics unless given.
+    /// Replication factor of the mirrors; the cluster's default unless given.
     #[arg(long)]
     replication_factor: Option<i16>,
-    /// Do not ask the source first: only the brokers reach it.
+    /// Do not contact the source first, for example if only the brokers can reach it.
     #[arg(long)]
     unseen: bool,
-    /// Only say which topics would be mirrored.
+    /// Validate the link and list the topics that would be mirrored.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -68,8 +68,8 @@ pub(in crate::verbs) struct Create {
     shown: Shown,
 }
 
-/// What the source has.
-struct Seen {
+/// The source's cluster id and the selected topics with their partition counts.
+struct SourceSummary {
     cluster_id: String,
     topics: Vec<(TopicName, usize)>,
 }
@@ -96,9 +96,17 @@ pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Out
         return Err(Failure::failed(format!("there is a link {} already", create.link))
             .with_hint(format!("see `keld link describe {}`", create.link)));
     }
-    let seen = if create.unseen { None } else { Some(ask_source(env, &source, &config).await?) };
+    let seen =
+        if create.unseen { None } else { Some(inspect_source(env, &source, &config).await?) };
     if let Some(seen) = &seen {
         options.insert("cluster.id".to_owned(), seen.cluster_id.clone());
+    }
+    let set = |(option, value): (String, String)| {
+        (link_option(&create.link, &option), ConfigOperation::Set(value))
+    };
+    let changes = BTreeMap::from([(all_brokers(), options.into_iter().map(set).collect())]);
+    for result in admin.alter_configs(&changes, create.dry_run).await?.into_values() {
+        result?;
     }
     if create.dry_run {
         let mut rows = Rows::new(&["topic", "partitions", "mirror"]);
@@ -108,13 +116,6 @@ pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Out
         }
         rows.print(console, create.shown.form());
         return Ok(());
-    }
-    let set = |(option, value): (String, String)| {
-        (link_option(&create.link, &option), ConfigOperation::Set(value))
-    };
-    let changes = BTreeMap::from([(all_brokers(), options.into_iter().map(set).collect())]);
-    for result in admin.alter_configs(&changes, false).await?.into_values() {
-        result?;
     }
     let expected = seen.map_or(0, |seen| seen.topics.len());
     wait_for_mirrors(console, env, &admin, &create.link, expected).await?;
@@ -130,7 +131,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Out
     }
 }
 
-/// Waits until the first look at the source has borne fruit: mirrors, or a reason why there are none.
+/// Waits until every expected topic is mirrored or has a reported problem.
 async fn wait_for_mirrors(
     console: &mut Console,
     env: &Env,
@@ -138,7 +139,7 @@ async fn wait_for_mirrors(
     link: &str,
     expected: usize,
 ) -> Outcome {
-    let deadline = env.clock.monotonic() + PATIENCE;
+    let deadline = env.clock.monotonic() + MIRRORS_TIMEOUT;
     loop {
         let survey = Survey::take(admin, link).await?;
         let mut topics: Vec<&str> =
@@ -155,12 +156,12 @@ async fn wait_for_mirrors(
             }
             return Ok(());
         }
-        env.clock.sleep_until(env.clock.monotonic() + PAUSE).await;
+        env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
     }
 }
 
-/// The settings by which brokers reach the source. Certificates go with them, since the brokers do not
-/// see this machine's files.
+/// The settings that the brokers use to connect to the source. PEM files are embedded, because the
+/// brokers cannot read this machine's files.
 fn source_settings(create: &Create) -> Result<Properties, Failure> {
     let given = files::properties(create.from_config.as_deref())?;
     let mut settings = Properties::new();
@@ -186,7 +187,7 @@ fn source_settings(create: &Create) -> Result<Properties, Failure> {
         }
         settings.remove(&location);
         settings.set(format!("{store}.type"), "PEM");
-        let (keys, certificates) = parts(&text);
+        let (keys, certificates) = split_pem(&text);
         if store == "ssl.truststore" {
             settings.set("ssl.truststore.certificates", certificates);
         } else {
@@ -197,8 +198,8 @@ fn source_settings(create: &Create) -> Result<Properties, Failure> {
     Ok(settings)
 }
 
-/// The keys of a PEM text, and its certificates.
-fn parts(text: &str) -> (String, String) {
+/// Splits PEM text into its private keys and its certificates.
+fn split_pem(text: &str) -> (String, String) {
     let (mut keys, mut certificates, mut is_key) = (String::new(), String::new(), false);
     for line in text.lines() {
         if line.starts_with("-----BEGIN ") {
@@ -211,14 +212,14 @@ fn parts(text: &str) -> (String, String) {
     (keys, certificates)
 }
 
-async fn ask_source(
+async fn inspect_source(
     env: &Env,
     settings: &Properties,
     config: &LinkConfig,
-) -> Result<Seen, Failure> {
+) -> Result<SourceSummary, Failure> {
     let servers = settings.get("bootstrap.servers").unwrap_or_default();
     let mut client = client_config(servers, settings, "keld")?;
-    client.api_timeout = SOURCE_PATIENCE;
+    client.api_timeout = SOURCE_TIMEOUT;
     let source = admin(env, client);
     let metadata = source.client().refresh_all().await.map_err(|error| {
         Failure::failed(format!("the source does not answer: {error}"))
@@ -234,7 +235,7 @@ async fn ask_source(
             .with_hint("--unseen makes the link all the same, for topics that are to come"));
     }
     let meant = own.filter(|topic| choice.has(topic.name.as_str()));
-    Ok(Seen {
+    Ok(SourceSummary {
         cluster_id: metadata.cluster_id.clone().unwrap_or_default(),
         topics: meant.map(|topic| (topic.name.clone(), topic.partitions.len())).collect(),
     })
@@ -242,13 +243,13 @@ async fn ask_source(
 
 #[cfg(test)]
 mod tests {
-    use super::parts;
+    use super::split_pem;
 
     #[test]
-    fn keys_and_certificates_are_told_apart() {
+    fn pem_text_is_split_into_keys_and_certificates() {
         let certificate = "-----BEGIN CERTIFICATE-----\na\n-----END CERTIFICATE-----\n";
         let key = "-----BEGIN PRIVATE KEY-----\nb\n-----END PRIVATE KEY-----\n";
-        let (keys, certificates) = parts(&format!("{certificate}{key}{certificate}"));
+        let (keys, certificates) = split_pem(&format!("{certificate}{key}{certificate}"));
         assert_eq!((keys.as_str(), certificates), (key, certificate.repeat(2)));
     }
 }

@@ -1,0 +1,137 @@
+//! Rules that keep a link from sending a broker's files or its stored credentials to a new address.
+//!
+//! Both rules apply to changes only, so links stored by versions without them keep working.
+
+use std::collections::BTreeMap;
+
+use super::{invalid, link_option, links_of};
+use crate::error::ConfigError;
+use crate::layers::BrokerLayers;
+
+type Options = BTreeMap<String, String>;
+
+/// Link options that make a broker read a file, each with the static option that must list the value.
+const FILE_OPTIONS: [(&str, &str); 3] = [
+    ("sasl.oauthbearer.token.endpoint.url", "org.apache.kafka.sasl.oauthbearer.allowed.urls"),
+    ("ssl.keystore.location", "keld.links.allowed.files"),
+    ("ssl.truststore.location", "keld.links.allowed.files"),
+];
+
+/// Link options that authenticate the link at the source. DescribeConfigs never returns them.
+const CREDENTIALS: [&str; 4] =
+    ["sasl.jaas.config", "ssl.keystore.key", "ssl.keystore.password", "ssl.key.password"];
+
+/// Link options that decide which server receives the credentials, and in which form.
+const DESTINATION: [&str; 7] = [
+    "bootstrap.servers",
+    "security.protocol",
+    "sasl.mechanism",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+];
+
+/// Refuses a change of the cluster-wide dynamic options from `before` to `after` that makes a link
+/// read a file, or use one for a new destination, unless the node's static options allow that file.
+pub fn validate_link_files(
+    node: &BrokerLayers,
+    before: &Options,
+    after: &Options,
+) -> Result<(), ConfigError> {
+    let mut stored = links_of(before);
+    for (link, new) in links_of(after) {
+        let old = stored.remove(&link).unwrap_or_default();
+        for (option, allowlist) in FILE_OPTIONS {
+            let Some(file) = value(&new, option) else { continue };
+            let is_unchanged = value(&old, option) == Some(file) && !is_redirected(&old, &new);
+            let mut allowed = node.static_properties.get(allowlist).unwrap_or_default().split(',');
+            if !is_unchanged && !allowed.any(|allowed| allowed.trim() == file) {
+                return Err(invalid(format!(
+                    "link {link}: {option}={file} is not allowed; add it to {allowlist} in the \
+                     server.properties of the controllers"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The full name of a stored credential that would go to a new destination if `changes` were applied
+/// to the cluster-wide dynamic options `before`. A change with the value `None` deletes the option.
+///
+/// A credential that `changes` sets or deletes does not count: the sender knows it, or it is gone.
+pub fn redirected_credential(
+    before: &Options,
+    changes: &BTreeMap<&str, Option<&str>>,
+) -> Option<String> {
+    let mut after = before.clone();
+    for (name, value) in changes {
+        match value {
+            Some(value) => after.insert((*name).to_owned(), (*value).to_owned()),
+            None => after.remove(*name),
+        };
+    }
+    let stored = links_of(before);
+    links_of(&after).into_iter().find_map(|(link, new)| {
+        stored.get(&link).filter(|old| is_redirected(old, &new))?;
+        let kept = CREDENTIALS.into_iter().filter(|option| value(&new, option).is_some());
+        kept.map(|option| link_option(&link, option)).find(|it| !changes.contains_key(it.as_str()))
+    })
+}
+
+fn is_redirected(old: &Options, new: &Options) -> bool {
+    // An empty value is a change too: it turns host name verification off.
+    DESTINATION.into_iter().any(|option| old.get(option) != new.get(option))
+}
+
+fn value<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
+    options.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::properties::Properties;
+
+    fn link(pairs: &[(&str, &str)]) -> Options {
+        pairs.iter().map(|(name, value)| (link_option("w", name), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn a_link_reads_only_allowed_files_but_a_stored_link_keeps_working() {
+        for (option, allowlist) in FILE_OPTIONS {
+            let text = format!("{allowlist}=/other, /allowed");
+            let node = BrokerLayers::new(Properties::parse(&text).expect("syntax"));
+            let at = |servers, file| link(&[("bootstrap.servers", servers), (option, file)]);
+            let check = |before: &Options, after: &Options| {
+                validate_link_files(&node, before, after).map_err(|error| error.to_string())
+            };
+            assert_eq!(check(&Options::new(), &at("a:1", "/allowed")), Ok(()));
+            for file in ["/private", "/allowed/../private"] {
+                let error = check(&Options::new(), &at("a:1", file)).expect_err("not listed");
+                assert!(error.contains(allowlist), "{error}");
+            }
+            let stored = at("a:1", "/private");
+            let mut paused = stored.clone();
+            paused.extend(link(&[("paused", "true")]));
+            assert_eq!(check(&stored, &paused), Ok(()));
+            check(&stored, &at("b:1", "/private")).expect_err("a new destination");
+        }
+    }
+
+    #[test]
+    fn a_new_destination_needs_the_credentials_again() {
+        let stored = link(&[("bootstrap.servers", "a:1"), ("sasl.jaas.config", "secret")]);
+        let jaas = link_option("w", "sasl.jaas.config");
+        for option in DESTINATION {
+            let name = link_option("w", option);
+            let mut changes = BTreeMap::from([(name.as_str(), Some(""))]);
+            assert_eq!(redirected_credential(&stored, &changes), Some(jaas.clone()), "{option}");
+            changes.insert(&jaas, Some("another"));
+            assert_eq!(redirected_credential(&stored, &changes), None);
+        }
+        let pause = BTreeMap::from([("keld.link.w.paused", Some("true"))]);
+        assert_eq!(redirected_credential(&stored, &pause), None);
+    }
+}
