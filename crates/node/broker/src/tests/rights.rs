@@ -2,6 +2,7 @@
 //! of access control list, beside an oracle that reads the entries one by one.
 
 mod duplicates;
+mod link_acls;
 mod links;
 mod requests;
 
