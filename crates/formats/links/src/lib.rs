@@ -23,7 +23,8 @@ pub use digest::{Digest, DigestQuery, DigestedBatch, Stretch};
 pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
 pub use history::{History, history_option, parse_history_option};
 pub use marks::{
-    MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_of_links, stays_home,
+    MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_of_links, sets_mark,
+    stays_home, validate_marks,
 };
 pub use progress::{Confirmation, Progress};
 pub use promotion::{Blocker, Promotion};
