@@ -7,6 +7,7 @@ mod everyday;
 mod finding;
 mod keeping;
 mod link_groups;
+mod link_promotion;
 mod nodes;
 mod operations;
 mod safeguards;

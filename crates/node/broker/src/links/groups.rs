@@ -90,6 +90,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
             }
             Err(Incomplete::NotReady) => interval = RETRY_INTERVAL,
             Err(Incomplete::Source(reason)) => {
+                link.group_listing_failed(&reason);
                 if reason != logged_reason {
                     tracing::warn!(link = %link.name, reason, "cannot list all groups of the source");
                     logged_reason = reason;

@@ -151,6 +151,12 @@ impl Link {
         state.group_problems = problems;
     }
 
+    /// Records that an offset sync could not list the source's groups. It is reported as group `*`.
+    pub(super) fn group_listing_failed(&self, reason: &str) {
+        let problem = format!("cannot list all groups of the source: {reason}");
+        self.state().group_problems.insert(GroupId::new("*"), problem);
+    }
+
     /// Records that groups may have moved between coordinators.
     pub(super) fn coordinators_changed(&self, now: Monotonic) {
         self.state().coordinators_changed = now;

@@ -13,6 +13,7 @@ mod mixed;
 mod network;
 mod operations;
 mod pauses;
+mod promotion;
 mod reassigned;
 mod refusals;
 mod shares;

@@ -291,7 +291,7 @@ fn a_cluster_takes_over_under_load_and_gives_back() {
     until_equal(&west, &east, &topic, 3);
     let described = link(&west, "describe east");
     let words = described["partitions"][0]["what"].as_str().unwrap_or_default().to_owned();
-    assert!(words.contains("were cut"), "{described}");
+    assert!(words.contains("were truncated"), "{described}");
 
     let verified = link(&west, "verify east");
     assert!(verified.as_array().is_some_and(|rows| rows.len() == 3), "{verified}");
@@ -346,14 +346,14 @@ fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
         };
         let is_told = what(expired).contains("before they were read")
             && what(anew).contains("created anew at the source")
-            && what(taken).contains("which clients write to");
+            && what(taken).contains("a writable topic");
         if is_told { Ok(()) } else { Err(described.clone()) }
     });
     // Two links that claim one topic, and one that leads back to where it is.
     link(mirror, &format!("create second --from {from} --topics {expired}"));
     link(mirror, &format!("create circle --from {} --topics {taken}", mirror.bootstrap()));
     for (name, place, words) in [
-        ("second", "/topics/0/what", "a mirror by link troubled"),
+        ("second", "/topics/0/what", "a mirror of link troubled"),
         ("circle", "/what", "the source is this cluster itself"),
     ] {
         let described = link(mirror, &format!("describe {name}"));

@@ -28,11 +28,12 @@ const MISTAKES: [(Mistake, u64); 16] = [
 ];
 
 /// The same for the simulation of links.
-const LINK_MISTAKES: [(Mistake, u64); 4] = [
+const LINK_MISTAKES: [(Mistake, u64); 5] = [
     (Mistake::SourceLeaderTrusted, 1),
     (Mistake::AddedPartitionsIgnored, 1),
     (Mistake::UnfollowedPartitionsSkipped, 1),
     (Mistake::UnknownLagIsZero, 1),
+    (Mistake::LinkOverwritesOffsets, 1),
 ];
 
 /// How many seeds a mistake may stay unnoticed.

@@ -151,5 +151,5 @@ fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     });
     cluster.kill(leader);
     cluster.restart(other);
-    until_told("east", &from, "were cut");
+    until_told("east", &from, "were truncated");
 }

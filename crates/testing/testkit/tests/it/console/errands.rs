@@ -217,6 +217,10 @@ pub(super) fn follow_links(visitor: &mut Visitor, node: &TestNode) {
     for (topic, button) in [("planned", "Hand over"), ("sudden", "Take over now")] {
         let read = || keld(&here, &["consume", topic, "-o", "beginning", "-e"], "");
         eventually("the record is here", || (!read().is_empty()).then_some(()).ok_or("not yet"));
+        eventually("the source confirms that nothing is missing", || {
+            let described = link(node, &format!("describe west-{topic}"));
+            if described["behind_records"] == 0 { Ok(()) } else { Err(described) }
+        });
         visitor.go(&format!("links/west-{topic}"));
         visitor.see(&format!("keld link describe west-{topic}"));
         visitor.press(button);
