@@ -9,6 +9,7 @@ mod keeping;
 mod link_groups;
 mod nodes;
 mod operations;
+mod redrive;
 mod tasks;
 mod topics;
 mod trouble;

@@ -1,5 +1,6 @@
 //! The scenarios of `scenarios/*.txt`, and random histories.
 
+mod dead_letters;
 mod each;
 mod histories;
 mod scenario;

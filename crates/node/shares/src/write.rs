@@ -4,7 +4,7 @@
 //! one. A write tells only what changed, and the start that follows from it.
 
 use crate::partition::SharePartition;
-use crate::record::{Outcome, Record, State};
+use crate::record::{DeliveryState, Outcome, Record, State};
 use crate::rules::Rules;
 use crate::writes::{DeadLetter, StateBatch, Ticket, Write};
 use keld_types::Offset;
@@ -48,6 +48,9 @@ impl SharePartition {
             }
             let (first, last) = (run.start.max(start), Offset::new(run.end.get() - 1));
             let state = record.written_state();
+            if state == DeliveryState::Archiving {
+                self.writes.archiving.push(first..run.end);
+            }
             let deliveries = match &record.state {
                 // This delivery is not over.
                 State::Acquired(_) => record.deliveries.saturating_sub(1),
@@ -88,20 +91,18 @@ impl SharePartition {
                 State::Settling { lock, .. } => record.state = State::Acquired(lock.clone()),
                 _other => {}
             });
-            for (run, record) in self.window.within(&range) {
-                if let State::Dying(cause) = record.state {
-                    let last = Offset::new(run.end.get() - 1);
-                    let deliveries = record.deliveries;
-                    self.writes.letters.push(DeadLetter {
-                        first: run.start,
-                        last,
-                        deliveries,
-                        cause,
-                    });
-                }
-            }
             if let Some(from) = came_back {
                 self.available_again(range.start, from);
+            }
+        }
+        // A record that reached its delivery limit during this write belongs to the next one.
+        for range in std::mem::take(&mut self.writes.archiving) {
+            for (run, record) in self.window.within(&range) {
+                if let State::Dying(cause) = record.state {
+                    let (first, last) = (run.start, Offset::new(run.end.get() - 1));
+                    let deliveries = record.deliveries;
+                    self.writes.letters.push(DeadLetter { first, last, deliveries, cause });
+                }
             }
         }
         if !is_written {
@@ -111,6 +112,11 @@ impl SharePartition {
         }
         self.window.advance();
         Ticket(number)
+    }
+
+    /// The ticket of the write that will carry the changes made so far.
+    pub fn next_ticket(&self) -> Ticket {
+        Ticket(self.writes.next)
     }
 
     /// Dead letters that are to be written now.

@@ -55,6 +55,8 @@ pub(crate) struct Writes {
     /// It has to tell of the start, if of nothing else.
     pub(crate) is_start_news: bool,
     pub(crate) under_way: Option<Vec<Range<Offset>>>,
+    /// The records that the write in flight marks for the dead-letter topic.
+    pub(crate) archiving: Vec<Range<Offset>>,
     /// Dead letters that are to be written: that they are stands written.
     pub(crate) letters: Vec<DeadLetter>,
 }
@@ -66,6 +68,7 @@ impl Default for Writes {
             changed: Vec::new(),
             is_start_news: false,
             under_way: None,
+            archiving: Vec::new(),
             letters: Vec::new(),
         }
     }

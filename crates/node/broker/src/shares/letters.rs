@@ -2,6 +2,8 @@
 //!
 //! A letter names the record by headers, and has its key, value and headers only where the group asks
 //! for that. The record is given up whether or not the letter could be written.
+//!
+//! Batches come from an idempotent producer, so a retry after a timeout adds no duplicate.
 
 use super::keeper::Key;
 use super::read::{NotRead, read};
@@ -10,12 +12,15 @@ use crate::controller::{NewTopics, TAKES_LETTERS};
 use crate::facts::Facts;
 use keld_env::ColdReads;
 use keld_metadata::ConfigResource;
-use keld_record::{BatchBuilder, Compression, Header, Record, RecordBatch};
+use keld_record::{BatchBuilder, BatchProducer, Compression, Header, Record, RecordBatch};
 use keld_replication::{Partition, ReadFrom, ReadRequest};
 use keld_shares::{Cause, DeadLetter};
-use keld_types::{BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId, TopicName};
-use keld_wire::messages::ProduceRequest;
+use keld_types::{
+    BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerEpoch, ProducerId,
+    TopicId, TopicName,
+};
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use keld_wire::messages::{InitProducerIdRequest, ProduceRequest};
 use keld_wire::{Records, Str};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,9 +69,22 @@ struct Target {
     leader: BrokerId,
 }
 
+/// The idempotent producer of one share partition. Its sequence numbers belong to one partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Session {
+    topic_id: TopicId,
+    partition: PartitionIndex,
+    producer: BatchProducer,
+}
+
 impl Writer<'_> {
     /// Writes a letter for each record of a run; else why not.
-    pub(super) async fn send(&self, run: &DeadLetter, to: &LetterBox) -> Result<(), String> {
+    pub(super) async fn send(
+        &self,
+        run: &DeadLetter,
+        to: &LetterBox,
+        session: &mut Option<Session>,
+    ) -> Result<(), String> {
         self.target(to)?;
         let mut at = run.first;
         while at <= run.last {
@@ -75,7 +93,28 @@ impl Writer<'_> {
             } else {
                 BTreeMap::new()
             };
-            at = self.send_batch(run, at, &originals, to).await?;
+            let end = originals.last_key_value().map_or(run.last, |(last, _)| *last);
+            let wall_ms = self.facts.env.clock.wall_ms();
+            let first = at;
+            let build = |producer: Option<BatchProducer>| {
+                let mut builder = BatchBuilder::new(Compression::None);
+                if let Some(producer) = producer {
+                    builder = builder.producer(producer);
+                }
+                let mut at = first;
+                while at <= end && builder.size() < BATCH_BYTES {
+                    let original = originals.get(&at);
+                    let (key, value) = original
+                        .map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
+                    let headers = self.headers(run, at, original);
+                    builder
+                        .append(wall_ms, key, value, &headers)
+                        .map_err(|error| error.to_string())?;
+                    at = at.next();
+                }
+                Ok((builder.finish().map_err(|error| error.to_string())?.into(), at - first))
+            };
+            at = at + self.send_batch(build, to, session).await?;
         }
         Ok(())
     }
@@ -107,49 +146,60 @@ impl Writer<'_> {
         Ok(Some(Target { topic_id: topic.id, partition, leader: registration.leader }))
     }
 
-    /// Writes letters from a record on, as many as make a batch; where to go on.
+    /// Writes the batch that `build` returns with its record count, and returns that count.
     async fn send_batch(
         &self,
-        run: &DeadLetter,
-        from: Offset,
-        originals: &BTreeMap<Offset, Record>,
+        build: impl Fn(Option<BatchProducer>) -> Result<(Records, i64), String>,
         to: &LetterBox,
-    ) -> Result<Offset, String> {
-        let wall_ms = self.facts.env.clock.wall_ms();
-        let mut builder = BatchBuilder::new(Compression::None);
-        let mut at = from;
-        let end = originals.last_key_value().map_or(run.last, |(last, _)| *last);
-        while at <= end && builder.size() < BATCH_BYTES {
-            let original = originals.get(&at);
-            let (key, value) =
-                original.map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
-            let headers = self.headers(run, at, original);
-            builder.append(wall_ms, key, value, &headers).map_err(|error| error.to_string())?;
-            at = at.next();
-        }
-        let bytes = builder.finish().map_err(|error| error.to_string())?;
-        let mut pause = RETRY_MIN;
-        for attempt in 1.. {
-            let code = match self.target(to)? {
-                Some(target) => self.produce(&target, bytes.clone().into(), to).await,
-                None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            };
-            match code {
-                ErrorCode::NONE => break,
-                code if attempt >= TRIES_MAX || !code.is_retriable() => {
-                    return Err(code.to_string());
+        kept: &mut Option<Session>,
+    ) -> Result<i64, String> {
+        // Put back only on success: after a failure the next sequence number is unknown.
+        let mut session = kept.take();
+        let (mut attempt, mut pause) = (1, RETRY_MIN);
+        loop {
+            let mut code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            if let Some(target) = self.target(to)? {
+                let place = (target.topic_id, target.partition);
+                if session.is_none_or(|it| (it.topic_id, it.partition) != place) {
+                    session = self.open_session(&target).await;
                 }
-                _passing => {}
+                let (records, count) = build(session.map(|it| it.producer))?;
+                code = self.produce(&target, records, to).await;
+                if matches!(code, ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER) {
+                    *kept = session.and_then(|it| it.after(count));
+                    return Ok(count);
+                }
             }
+            let is_forgotten = matches!(
+                code,
+                ErrorCode::UNKNOWN_PRODUCER_ID | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+            );
+            if attempt >= TRIES_MAX || !(code.is_retriable() || is_forgotten) {
+                return Err(code.to_string());
+            }
+            session = session.filter(|_| !is_forgotten);
             let clock = &self.facts.env.clock;
             tokio::select! {
                 biased;
                 () = self.facts.stopped() => return Err("the node stops".to_owned()),
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
-            pause *= 2;
+            (attempt, pause) = (attempt + 1, pause * 2);
         }
-        Ok(at)
+    }
+
+    /// `None` if no producer id is available. The batch is then sent without one: a possible
+    /// duplicate is better than a lost record.
+    async fn open_session(&self, target: &Target) -> Option<Session> {
+        let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+        let response = self.brokers.call(self.facts.config().node_id, request).await.ok()?;
+        let producer = BatchProducer {
+            id: ProducerId::new(response.producer_id),
+            epoch: ProducerEpoch::new(response.producer_epoch),
+            base_sequence: 0,
+        };
+        let session = Session { topic_id: target.topic_id, partition: target.partition, producer };
+        response.error_code.is_none().then_some(session)
     }
 
     fn headers(&self, run: &DeadLetter, offset: Offset, original: Option<&Record>) -> Vec<Header> {
@@ -226,5 +276,14 @@ impl Writer<'_> {
         };
         let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         answers.next().map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |answer| answer.error_code)
+    }
+}
+
+impl Session {
+    /// The session after `count` more records; `None` when its sequence numbers run out.
+    fn after(mut self, count: i64) -> Option<Self> {
+        let count = i32::try_from(count).ok()?;
+        self.producer.base_sequence = self.producer.base_sequence.checked_add(count)?;
+        Some(self)
     }
 }

@@ -9,23 +9,25 @@
 //! time, in a task of its own; what changes meanwhile is the next one. Lock order: this, then the
 //! partition of the log.
 
+mod dead_letters;
+
 use super::alarm::Alarm;
 use super::beginning::Beginning;
 use super::codes::{acknowledged_code, final_code};
 use super::keeper::{self, Kept, Key, StateKeeper};
-use super::letters;
 use super::read::{NotRead, Stored, read};
 use super::settings::ShareSettings;
 use super::singles::{Asks, singles};
 use crate::brokers::Brokers;
 use crate::controller::NewTopics;
 use crate::facts::Facts;
+use dead_letters::Backlog;
 use keld_env::{ColdReads, Monotonic};
 use keld_log::ColdSpot;
 use keld_replication::{Partition, ReadFrom, ReadRequest, Seen, Waiter, Waiting};
 use keld_shares::{
-    Acknowledged, Acquired, Batch, DeadLetter, Departure, Refused, SharePartition, Single, Ticket,
-    Wanted, Write,
+    Acknowledged, Acquired, Batch, Departure, Refused, SharePartition, Single, Ticket, Wanted,
+    Write,
 };
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::{Records, RecordsPart};
@@ -89,6 +91,7 @@ struct Serving {
     shares: SharePartition,
     state_epoch: i32,
     is_writing: bool,
+    dead_letters: Backlog,
     /// No member reads from here: it goes as soon as everything is written.
     is_retired: bool,
     waiting: Vec<(Ticket, oneshot::Sender<ErrorCode>)>,
@@ -178,7 +181,7 @@ impl Shared {
     pub(super) fn retire(&self) {
         let mut state = self.state();
         match &mut state.phase {
-            Phase::Serving(serving) if serving.is_writing => serving.is_retired = true,
+            Phase::Serving(serving) if serving.is_busy() => serving.is_retired = true,
             Phase::Serving(_) => state.phase = Phase::Gone(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Phase::Loading | Phase::Gone(_) => {}
         }
@@ -203,14 +206,14 @@ impl Shared {
                 return;
             }
             match loaded {
-                Ok(mut serving) => {
-                    let letters = serving.shares.take_letters();
+                Ok(serving) => {
                     let mut state = self.state();
-                    state.phase = Phase::Serving(Box::new(serving));
-                    self.write(&mut state);
-                    state.wake();
-                    drop(state);
-                    self.spawn_letters(letters);
+                    if let Phase::Loading = state.phase {
+                        state.phase = Phase::Serving(Box::new(serving));
+                        self.write(&mut state);
+                        self.send_dead_letters(&mut state);
+                        state.wake();
+                    }
                     return;
                 }
                 Err(code) => {
@@ -244,6 +247,7 @@ impl Shared {
             shares,
             state_epoch: kept.state_epoch,
             is_writing: false,
+            dead_letters: Backlog::default(),
             is_retired: false,
             waiting: Vec::new(),
             record_bytes: RECORD_BYTES,
@@ -442,39 +446,6 @@ impl Shared {
         }
     }
 
-    /// Tells of records that are given up, and gives them up then.
-    fn spawn_letters(self: &Arc<Self>, letters: Vec<DeadLetter>) {
-        if letters.is_empty() {
-            return;
-        }
-        let this = Arc::clone(self);
-        let task = async move {
-            for letter in letters {
-                this.send_letter(&letter).await;
-                let mut state = this.state();
-                let Phase::Serving(serving) = &mut state.phase else { return };
-                serving.shares.bury(&letter);
-                this.write(&mut state);
-                state.wake();
-            }
-        };
-        self.common.facts.env.spawn.spawn("write dead letters", Box::pin(task));
-    }
-
-    async fn send_letter(&self, letter: &DeadLetter) {
-        let Some(to) = self.settings().letters else { return };
-        let Common { facts, brokers, topics, cold_reads, .. } = &*self.common;
-        let (key, partition) = (&self.key, &*self.partition);
-        let writer = letters::Writer { facts, brokers, topics, cold_reads, key, partition };
-        if let Err(reason) = writer.send(letter, &to).await {
-            tracing::error!(
-                group = %key.group, partition = %partition.topic_partition(), topic = %to.topic,
-                first = %letter.first, last = %letter.last, reason,
-                "records are given up without a dead letter"
-            );
-        }
-    }
-
     /// Takes what became of a write. Who is to be answered, and what is to be written next.
     fn written(
         self: &Arc<Self>,
@@ -493,24 +464,26 @@ impl Shared {
         serving.waiting = waiting;
         let next = serving.shares.begin_write().filter(|_| final_code(code).is_none());
         serving.is_writing = next.is_some();
-        let letters = match final_code(code) {
-            None => serving.shares.take_letters(),
-            // Whoever leads now knows of them.
-            Some(_) => Vec::new(),
-        };
         self.common.alarm.set(serving.shares.alarm());
-        let retired = (serving.is_retired && next.is_none()).then_some(ErrorCode::NONE);
-        if let Some(code) = final_code(code).or(retired) {
+        if let Some(code) = final_code(code) {
+            // The next leader loads the pending dead-letter records and writes them.
             state.phase = Phase::Gone(code);
         }
+        self.send_dead_letters(&mut state);
+        state.end_if_retired();
         state.wake();
-        drop(state);
-        self.spawn_letters(letters);
         (answered.into_iter().map(|(_, sender)| sender).collect(), next)
     }
 }
 
 impl State {
+    /// Unloads a share partition without members once nothing is left to write.
+    fn end_if_retired(&mut self) {
+        if matches!(&self.phase, Phase::Serving(it) if it.is_retired && !it.is_busy()) {
+            self.phase = Phase::Gone(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+    }
+
     /// Has a waiter hear of records that come back.
     fn watch(&mut self, waiter: &Arc<Waiter>) {
         if self.readers.len() >= self.sweep_at.max(SWEEP_MIN) {
@@ -531,6 +504,11 @@ impl State {
 }
 
 impl Serving {
+    /// Whether unloading would lose a state change, or have a dead-letter record written again.
+    fn is_busy(&self) -> bool {
+        self.is_writing || self.dead_letters.is_draining()
+    }
+
     /// Notes how large records are.
     fn learn(&mut self, batches: &[Stored]) {
         let bytes: usize = batches.iter().map(|stored| stored.bytes.len()).sum();

@@ -1,5 +1,7 @@
 //! Members of share groups against a node, with a coordinator of their state in memory.
 
+mod dead_letters;
+
 use super::data_path::named;
 use super::support::{Client, World, batch};
 use crate::apis::shares::{SharesApi, share_acknowledge, share_fetch};

@@ -1,20 +1,28 @@
 //! `keld group redrive`: records that a share group gave up go back to where they came from.
 //!
-//! Letters are read as a consumer group of its own, `GROUP.redrive`, which commits each once its
-//! record is written: a second call goes on where the first one ended.
+//! The consumer group `GROUP.redrive` stores the progress, so a second run continues where the first
+//! one ended. Concurrent runs are members of that group and work on different partitions. Each batch
+//! is announced in the committed offset before it is produced, so an interrupted batch is completed
+//! without duplicates (`intent`).
 
-use std::collections::BTreeMap;
+mod intent;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
 use keld_client::{
-    Admin, Client, ConfigResource, ConfigResourceType, Consumer, ConsumerConfig, ConsumerRecord,
-    OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord,
+    Admin, Client, ClientError, ConfigResource, ConfigResourceType, Consumer, ConsumerConfig,
+    ConsumerRecord, OffsetAndMetadata, OffsetReset, OffsetSpec, Producer, ProducerConfig,
+    ProducerRecord, SharedLog,
 };
 use keld_env::Env;
 use keld_record::Header;
-use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{
+    ErrorCode, GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition,
+};
 use serde_json::json;
 
 use super::super::{Connect, Shown};
@@ -22,6 +30,7 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::shared::words;
+use intent::Intent;
 
 /// The group's option that names the topic of its letters.
 pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
@@ -29,6 +38,14 @@ pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
 const ABOUT: &str = "__dlq.errors.";
 /// How long a record of the source may take.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time for which a killed run blocks the next one. Brokers allow no less by default.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
+/// The wait for a rebalance, or for a concurrent run.
+const IDLE_WAIT: Duration = Duration::from_millis(200);
+/// Dead-letter records per commit.
+const BATCH_RECORDS: usize = 500;
+/// Bytes per fetch.
+const READ_BYTES: i32 = 1 << 20;
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Redrive {
@@ -75,42 +92,25 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Redrive) -> Outc
     let admin = Admin::new(client.clone());
     let topic = letters_topic(&admin, &verb.group).await?;
     let ends = ends(&admin, &topic).await?;
-    let config = ConsumerConfig {
-        group: Some(reader(&verb.group)),
-        auto_commit: false,
-        offset_reset: OffsetReset::Earliest,
-        create_topics: false,
-        ..ConsumerConfig::default()
-    };
-    let mut letters = Consumer::new(&client, config)?;
-    letters.assign(ends.keys().cloned())?;
     // One batch at a time: what stands behind the record is not wanted.
     let plain = ConsumerConfig {
         create_topics: false,
         partition_fetch_bytes_max: 1,
         ..ConsumerConfig::default()
     };
-    let mut sources = Consumer::new(&client, plain)?;
-    let producer = Producer::new(&client, ProducerConfig::default())?;
-    let (mut sent, mut gone) = (BTreeMap::<TopicName, u64>::new(), 0_u64);
-    while is_behind(&mut letters, &ends).await? {
-        let mut deliveries = Vec::new();
-        for letter in letters.poll(Duration::from_millis(500)).await? {
-            let about = About::read(&letter.headers).filter(|about| about.group == verb.group);
-            let Some(about) = about else { continue };
-            match original(&mut sources, &admin, letter, &about).await? {
-                Some(record) => {
-                    *sent.entry(about.partition.topic).or_default() += 1;
-                    deliveries.push(producer.send(record).await?);
-                }
-                None => gone += 1,
-            }
-        }
-        for delivery in deliveries {
-            delivery.await?;
-        }
-        letters.commit().await?;
-    }
+    let mut run = Run {
+        group: &verb.group,
+        client: &client,
+        admin: &admin,
+        sources: Consumer::new(&client, plain)?,
+        producer: Producer::new(&client, ProducerConfig::default())?,
+        last_timestamp: 0,
+        seen: BTreeSet::new(),
+        sent: BTreeMap::new(),
+        gone: 0,
+    };
+    run.drain(&topic, &ends).await?;
+    let Run { producer, sent, gone, .. } = run;
     let form = verb.shown.form();
     let mut rows = Rows::new(&["topic", "records"]);
     for (topic, count) in &sent {
@@ -127,10 +127,193 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Redrive) -> Outc
     if gone > 0 {
         console.error(format!("warning: {gone} records are no longer in their topics"));
     }
-    letters.close(Duration::from_secs(10)).await?;
     producer.close(Duration::from_secs(30)).await?;
     Ok(())
 }
+
+/// The state of one `redrive` command.
+struct Run<'a> {
+    group: &'a str,
+    client: &'a Client,
+    admin: &'a Admin,
+    /// Reads the records of which the dead-letter topic has no copy.
+    sources: Consumer,
+    producer: Producer,
+    /// The timestamp of the previous batch. No two batches share one.
+    last_timestamp: i64,
+    /// Position and content hash of the records handled so far. A leader change can write a
+    /// dead-letter record twice.
+    seen: BTreeSet<(TopicPartition, Offset, u64)>,
+    sent: BTreeMap<TopicName, u64>,
+    /// Records that their topics no longer have.
+    gone: u64,
+}
+
+/// The unfinished part of one dead-letter partition.
+struct Backlog {
+    partition: TopicPartition,
+    from: Offset,
+    end: Offset,
+    /// The batch that an earlier run did not finish.
+    interrupted: Option<Intent>,
+}
+
+impl Run<'_> {
+    /// Returns once every record before `ends` has been handled, by this run or a concurrent one.
+    async fn drain(&mut self, topic: &TopicName, ends: &Ends) -> Outcome {
+        if self.backlogs(ends).await?.is_empty() {
+            return Ok(());
+        }
+        for session_timeout in [SESSION_TIMEOUT, ConsumerConfig::default().session_timeout] {
+            let mut member = self.member(topic, session_timeout)?;
+            let drained = self.drain_as(&mut member, ends).await;
+            // Leave after a failure too, or the next run waits for the session to expire.
+            let closed = member.close(Duration::from_secs(10)).await;
+            if drained? {
+                return Ok(closed?);
+            }
+        }
+        Err(Failure::failed(format!(
+            "group {} was refused its session timeout",
+            reader(self.group)
+        ))
+        .with_hint("set the brokers' group.min.session.timeout.ms to 45000 or less"))
+    }
+
+    fn member(
+        &self,
+        topic: &TopicName,
+        session_timeout: Duration,
+    ) -> Result<Consumer, ClientError> {
+        let config = ConsumerConfig {
+            group: Some(reader(self.group)),
+            auto_commit: false,
+            offset_reset: OffsetReset::Earliest,
+            create_topics: false,
+            session_timeout,
+            heartbeat_interval: Duration::from_millis(500),
+            ..ConsumerConfig::default()
+        };
+        let mut member = Consumer::new(self.client, config)?;
+        member.subscribe([topic.clone()])?;
+        Ok(member)
+    }
+
+    /// The member only holds partitions and commits. A rebalance waits for its next poll, so
+    /// partitions change hands between batches. False if the broker refuses the session timeout.
+    async fn drain_as(&mut self, member: &mut Consumer, ends: &Ends) -> Result<bool, Failure> {
+        loop {
+            let assigned = member.assignment();
+            member.pause(&assigned)?;
+            let backlogs = self.backlogs(ends).await?;
+            if backlogs.is_empty() {
+                return Ok(true);
+            }
+            let mut wait = IDLE_WAIT;
+            if let Some(backlog) = backlogs.iter().find(|it| assigned.contains(&it.partition)) {
+                self.redrive_batch(member, backlog).await?;
+                wait = Duration::ZERO;
+            }
+            match member.poll(wait).await {
+                Ok(_) => {}
+                Err(ClientError::Api { error, .. })
+                    if error.code == ErrorCode::INVALID_SESSION_TIMEOUT =>
+                {
+                    return Ok(false);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    async fn backlogs(&self, ends: &Ends) -> Result<Vec<Backlog>, Failure> {
+        let wanted = ends.keys().map(|at| (at.clone(), OffsetSpec::Earliest)).collect();
+        let starts = self.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+        let mut committed = self.admin.list_group_offsets(&reader(self.group), None).await?;
+        let mut backlogs = Vec::new();
+        for (partition, start) in starts {
+            let (start, stored) = (start?.offset, committed.remove(&partition).transpose()?);
+            let from = stored.as_ref().map_or(start, |stored| stored.offset.max(start));
+            let interrupted = stored.and_then(|stored| Intent::parse(&stored.metadata));
+            let interrupted = interrupted.filter(|intent| intent.until > from);
+            if let Some(end) = ends.get(&partition).copied().filter(|end| *end > from) {
+                backlogs.push(Backlog { partition, from, end, interrupted });
+            }
+        }
+        Ok(backlogs)
+    }
+
+    async fn redrive_batch(&mut self, member: &mut Consumer, backlog: &Backlog) -> Outcome {
+        let (letters, until) = self.read_batch(backlog).await?;
+        let mut records = Vec::new();
+        for letter in letters {
+            let about = About::read(&letter.headers).filter(|about| about.group == self.group);
+            let Some(about) = about else { continue };
+            let mut hasher = DefaultHasher::new();
+            (&letter.key, &letter.value).hash(&mut hasher);
+            if self.seen.insert((about.partition.clone(), about.offset, hasher.finish())) {
+                match original(&mut self.sources, self.admin, letter, &about).await? {
+                    Some(record) => records.push(record),
+                    None => self.gone += 1,
+                }
+            }
+        }
+        let intent = match backlog.interrupted {
+            Some(intent) => {
+                intent.remove_produced(self.admin, &mut records).await?;
+                intent
+            }
+            None => {
+                let now = self.client.env().clock.wall_ms();
+                self.last_timestamp = now.max(self.last_timestamp + 1);
+                Intent { until, timestamp: self.last_timestamp }
+            }
+        };
+        let commit = |offset, metadata| {
+            BTreeMap::from([(backlog.partition.clone(), OffsetAndMetadata { offset, metadata })])
+        };
+        // This commit also fails if the group has given the partition to another run.
+        member.commit_offsets(&commit(backlog.from, intent.to_string())).await?;
+        let mut deliveries = Vec::new();
+        for record in records {
+            *self.sent.entry(record.topic.clone()).or_default() += 1;
+            let record = ProducerRecord { timestamp: Some(intent.timestamp), ..record };
+            deliveries.push(self.producer.send(record).await?);
+        }
+        for delivery in deliveries {
+            delivery.await?;
+        }
+        Ok(member.commit_offsets(&commit(until, String::new())).await?)
+    }
+
+    /// The next batch and the offset after it. An interrupted batch is read with its former bounds.
+    async fn read_batch(
+        &self,
+        backlog: &Backlog,
+    ) -> Result<(Vec<ConsumerRecord>, Offset), Failure> {
+        let log = SharedLog::sharing(self.client, backlog.partition.clone(), READ_BYTES);
+        let mut until = backlog.interrupted.map_or(backlog.end, |intent| intent.until);
+        let (mut letters, mut next) = (Vec::new(), backlog.from);
+        while next < until {
+            let read = log.read(next, IDLE_WAIT).await?;
+            if read.next <= next {
+                let partition = &backlog.partition;
+                return Err(Failure::failed(format!("{partition} ends at {next}, before {until}"))
+                    .with_hint("its leader may have changed; run the command again"));
+            }
+            next = read.next;
+            letters.extend(read.records.into_iter().filter(|letter| letter.offset < until));
+            if backlog.interrupted.is_none() {
+                until = letters.get(BATCH_RECORDS).map_or(next.min(until), |first| first.offset);
+                letters.truncate(BATCH_RECORDS);
+            }
+        }
+        Ok((letters, until))
+    }
+}
+
+/// The end offsets of the dead-letter topic when the command started.
+type Ends = BTreeMap<TopicPartition, Offset>;
 
 /// The group that remembers which letters were dealt with.
 pub(super) fn reader(group: &str) -> GroupId {
@@ -164,18 +347,6 @@ async fn ends(
     found.into_iter().map(|(partition, result)| Ok((partition, result?.offset))).collect()
 }
 
-async fn is_behind(
-    letters: &mut Consumer,
-    ends: &BTreeMap<TopicPartition, Offset>,
-) -> Result<bool, Failure> {
-    for (partition, end) in ends {
-        if end.get() > 0 && letters.position(partition).await? < *end {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 /// The record that a letter is about: from the letter if it has a copy, else from its topic.
 async fn original(
     sources: &mut Consumer,
@@ -199,7 +370,10 @@ async fn original(
     }
     let wanted = [(about.partition.clone(), OffsetSpec::Earliest)].into();
     let starts = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
-    let start = starts.into_values().next().and_then(Result::ok);
+    let start = match starts.into_values().next() {
+        Some(Err(error)) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => None,
+        other => other.transpose()?,
+    };
     if start.is_none_or(|start| start.offset > about.offset) {
         return Ok(None);
     }

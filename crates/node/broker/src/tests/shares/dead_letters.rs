@@ -1,0 +1,130 @@
+//! Dead-letter records are written once, however members leave and state writes fail.
+
+use super::{Keeper, Served};
+use crate::apis::shares::SharesApi;
+use crate::controller::{ControllerClient, NewTopics};
+use crate::shares::{Shares, StateKeeper};
+use crate::tests::support::Client;
+use keld_env::BoxFuture;
+use keld_types::{ErrorCode, PartitionIndex};
+use keld_wire::messages as wire;
+use keld_wire::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+const REJECT: i8 = 3;
+const GROUP_RESOURCE: i8 = 32;
+
+/// Refuses the first writes that move the start offset, which are those that archive records.
+#[derive(Debug)]
+struct Failing {
+    keeper: Arc<Keeper>,
+    failures: AtomicUsize,
+}
+
+impl StateKeeper for Failing {
+    fn read(
+        self: Arc<Self>,
+        request: wire::ReadShareGroupStateRequest,
+    ) -> BoxFuture<wire::ReadShareGroupStateResponse> {
+        Arc::clone(&self.keeper).read(request)
+    }
+
+    fn write(
+        self: Arc<Self>,
+        request: wire::WriteShareGroupStateRequest,
+    ) -> BoxFuture<wire::WriteShareGroupStateResponse> {
+        let archives = request.topics[0].partitions[0].start_offset > 0;
+        if archives && self.failures.load(Ordering::Relaxed) > 0 {
+            self.failures.fetch_sub(1, Ordering::Relaxed);
+            return Box::pin(async { wire::WriteShareGroupStateResponse::default() });
+        }
+        Arc::clone(&self.keeper).write(request)
+    }
+}
+
+/// A node whose group `g` has the dead-letter topic `dlq.t`. Member `m` has rejected three records.
+fn after_three_rejections(failures: usize) -> Served {
+    let mut node = Served::new();
+    node.world.create("dlq.t", 1, &[("errors.deadletterqueue.group.enable", "true")]);
+    node.world.talk(|env| async move {
+        let config = AlterableConfig {
+            name: "errors.deadletterqueue.topic.name".into(),
+            value: Some("dlq.t".into()),
+            ..Default::default()
+        };
+        let resource = AlterConfigsResource {
+            resource_type: GROUP_RESOURCE,
+            resource_name: "g".into(),
+            configs: vec![config],
+            ..Default::default()
+        };
+        let request = wire::IncrementalAlterConfigsRequest {
+            resources: vec![resource],
+            ..Default::default()
+        };
+        let response = Client::connect(&env).await.call(request, 1).await;
+        assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
+    });
+    let (keeper, failures) = (Arc::clone(&node.keeper), AtomicUsize::new(failures));
+    let (facts, partitions) = (&node.world.node.facts, &node.world.node.partitions);
+    let (facts, partitions) = (Arc::clone(facts), Arc::clone(partitions));
+    let controller = ControllerClient::new(Arc::clone(&facts), node.world.node.quorum.clone());
+    let topics = Arc::new(NewTopics::new(Arc::clone(&facts), Arc::new(controller)));
+    let keeper = Arc::new(Failing { keeper, failures });
+    let shares = Arc::new(Shares::new(Arc::clone(&facts), Arc::clone(&partitions), keeper, topics));
+    node.api = Arc::new(SharesApi { facts, partitions, shares });
+
+    node.write(&["a", "b", "c"]);
+    assert_eq!(node.fetch(node.next("m", 0, &[]), 1), (ErrorCode::NONE, vec![(0, 2, 1)]));
+    assert_eq!(node.say("m", 1, (0, 2, REJECT)), ErrorCode::NONE);
+    node
+}
+
+/// The number of dead-letter records after another member has loaded the share partition.
+fn count_after_reload(node: &Served) -> i64 {
+    node.world.run_for(Duration::from_secs(10));
+    assert_eq!(node.fetch(node.next("n", 0, &[]), 2), (ErrorCode::NONE, vec![]));
+    node.world.run_for(Duration::from_secs(10));
+    let partition = node.world.node.partitions.partition("dlq.t", PartitionIndex::new(0));
+    partition.unwrap().offsets().unwrap().log_end.get()
+}
+
+#[test]
+fn the_last_member_leaves_while_dead_letters_are_written() {
+    let node = after_three_rejections(0);
+    node.api.closed(1);
+    assert_eq!(count_after_reload(&node), 3);
+}
+
+#[test]
+fn the_write_that_archives_the_records_fails() {
+    let node = after_three_rejections(2);
+    node.world.run_for(Duration::from_secs(10));
+    node.api.closed(1);
+    assert_eq!(count_after_reload(&node), 3);
+}
+
+#[test]
+fn dead_letters_come_from_one_idempotent_producer() {
+    let node = after_three_rejections(0);
+    node.world.run_for(Duration::from_secs(1));
+    node.write(&["d"]);
+    assert_eq!(node.fetch(node.next("m", 2, &[]), 1), (ErrorCode::NONE, vec![(3, 3, 1)]));
+    assert_eq!(node.say("m", 3, (3, 3, REJECT)), ErrorCode::NONE);
+    node.world.run_for(Duration::from_secs(1));
+    let described = node.world.talk(|env| async move {
+        let topic = wire::describe_producers_request::TopicRequest {
+            name: "dlq.t".into(),
+            partition_indexes: vec![0],
+            ..Default::default()
+        };
+        let request = wire::DescribeProducersRequest { topics: vec![topic], ..Default::default() };
+        Client::connect(&env).await.call(request, 0).await
+    });
+    let producers = &described.topics[0].partitions[0].active_producers;
+    assert_eq!(producers.iter().map(|it| it.last_sequence).collect::<Vec<_>>(), [3]);
+}
