@@ -11,6 +11,7 @@ mod link_promotion;
 mod nodes;
 mod operations;
 mod safeguards;
+mod redrive;
 mod tasks;
 mod topics;
 mod trouble;
