@@ -1,5 +1,5 @@
-//! Links to a source that wants TLS and a login: its schemas, compacted topics and its users' rights come
-//! along; with prefixes both clusters write, and read the other's.
+//! Links to a source that requires TLS and SASL. Schemas, compacted topics and ACLs are copied; with
+//! prefixes both clusters accept writes and mirror each other.
 
 use super::keld;
 use super::place::{PASSWORD, Place};
@@ -19,7 +19,7 @@ const OPTIONS: [(&str, &str); 6] = [
     ("log.initial.task.delay.ms", "10"),
 ];
 
-/// Writes a compacted topic of which most is gone by now.
+/// Fills a compacted topic and waits until the cleaner has removed most of it.
 fn compacted(node: &TestNode, topic: &str) {
     let mut driver = start(Client::FranzGo, &node.bootstrap());
     let configs = json!({ "cleanup.policy": "compact", "segment.bytes": "1048576" });
@@ -44,7 +44,7 @@ fn acl(node: &TestNode, words: &[&str]) -> String {
     told
 }
 
-/// Changes a byte of a record on the disk of a node that does not run, and the checksum with it.
+/// Changes one byte of a record on a stopped node's disk and fixes the batch checksums.
 fn flip(node: &TestNode, partition: &str, value: &str) {
     let path = node.log_dir().join(partition).join("00000000000000000000.log");
     let mut bytes = fs::read(&path).expect("a segment");
@@ -91,7 +91,7 @@ fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
     assert_eq!((&made["state"], &made["what"]), (&json!("active"), &json!("")), "{made}");
     until_same((&west.node, "_schemas"), (&east, "_schemas"), 1);
     eventually("the last user is here", || {
-        // Each cluster goes on compacting by itself, so only the end has to be the same.
+        // Each cluster compacts independently, so only the end has to match.
         let [one, other] =
             [&west.node, &east].map(|node| stored(&node.bootstrap(), "users", 0, 899));
         if one? == other? { Ok(()) } else { Err("not yet".to_owned()) }
@@ -107,18 +107,18 @@ fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
     let refused =
         call(&at_east, "POST", "/subjects/c/versions", &schema("bytes")).expect("an answer");
     assert!(refused.0 >= 400 && refused.1.to_string().contains("mirror"), "{refused:?}");
-    eventually("the right is here", || {
-        let rights = acl(&east, &["list"]);
-        if rights.contains("eve") { Ok(()) } else { Err(rights) }
+    eventually("the ACL is copied", || {
+        let acls = acl(&east, &["list"]);
+        if acls.contains("eve") { Ok(()) } else { Err(acls) }
     });
     acl(&west.node, &["remove", "eve", "-t", "users"]);
-    eventually("the right has gone", || {
-        let rights = acl(&east, &["list"]);
-        assert!(rights.contains("local"), "{rights}");
-        if rights.contains("eve") { Err(rights) } else { Ok(()) }
+    eventually("the ACL is deleted", || {
+        let acls = acl(&east, &["list"]);
+        assert!(acls.contains("local"), "{acls}");
+        if acls.contains("eve") { Err(acls) } else { Ok(()) }
     });
 
-    // Both write to a topic of the same name.
+    // Both clusters write to a topic of the same name.
     let mut drivers = [&west.node, &east].map(|node| start(Client::FranzGo, &node.bootstrap()));
     for (driver, name) in drivers.iter_mut().zip(["west", "east"]) {
         driver.call("create_topic", json!({ "topic": "both", "partitions": 1 }));
@@ -145,7 +145,7 @@ fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
     });
     assert_eq!(produce(&mut drivers[1], "both", 0, &numbered(1, "more")), [10]);
 
-    // Schemas are taken over like any other topic, and their ids go on.
+    // `_schemas` fails over like any other topic, and schema ids continue.
     link(&east, "failover west _schemas");
     eventually("a new schema has the next id", || {
         let (status, answer) =
@@ -153,7 +153,7 @@ fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
         if status == 200 && answer["id"] == 3 { Ok(()) } else { Err(answer) }
     });
 
-    // One record that changed on the disk is found, and named.
+    // `verify` finds a record that changed on disk and reports its offset.
     east.stop().expect("a clean stop");
     flip(&east, "west.both-0", "by-west-7");
     east.start().expect("it starts");
@@ -165,5 +165,5 @@ fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
         assert_eq!(Value::Array(found.collect()), differs, "{said}");
     }
     let output = east.output();
-    assert!(!output.contains(PASSWORD), "a password stands in the log");
+    assert!(!output.contains(PASSWORD), "the log contains a password");
 }
