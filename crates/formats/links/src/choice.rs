@@ -1,34 +1,32 @@
-//! Which topics or groups are meant: names with `*` for any letters.
+//! Selects topics or groups by name patterns, in which `*` matches any characters.
 
-/// Names that are meant, and those of them that are not.
+/// A filter of names: those that match an include pattern and no exclude pattern.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Choice {
-    /// What is meant.
     include: Vec<String>,
-    /// What is left out of it.
     exclude: Vec<String>,
 }
 
 impl Choice {
-    /// By two lists of patterns.
+    /// Creates a filter from include and exclude patterns.
     pub fn new(include: &[String], exclude: &[String]) -> Self {
         Self { include: include.to_vec(), exclude: exclude.to_vec() }
     }
 
-    /// Whether a name is meant.
+    /// Whether the filter selects `name`.
     pub fn has(&self, name: &str) -> bool {
         let any = |patterns: &[String]| patterns.iter().any(|pattern| fits(pattern, name));
         any(&self.include) && !any(&self.exclude)
     }
 
-    /// Patterns that mean none of these names: perhaps they are misspelt.
+    /// The include patterns that match none of `names`, and so may be misspelt.
     pub fn idle<'a>(&'a self, names: &[&str]) -> Vec<&'a str> {
         let is_idle = |pattern: &&String| !names.iter().any(|name| fits(pattern, name));
         self.include.iter().filter(is_idle).map(String::as_str).collect()
     }
 }
 
-/// Whether a pattern fits a whole name. Takes no more time than their lengths multiplied.
+/// Whether `pattern` matches all of `name`. The time is at most the product of their lengths.
 fn fits(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
     let first = parts.next().unwrap_or_default();

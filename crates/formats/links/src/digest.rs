@@ -1,22 +1,21 @@
-//! What a log adds up to, stretch by stretch: by it two clusters compare a partition, and only sums
-//! travel between them.
+//! Checksums of a log by offset range, with which two clusters compare a partition without
+//! transferring its records.
 //!
-//! A stretch is so many offsets; a batch belongs to the one that its first record is in. The sum of a
-//! stretch is that of its batches, so it does not matter in how many parts it was read. A batch counts
-//! with its place, the checksum that it has, and the one that its bytes have now.
+//! A batch belongs to the range of its first offset. A range's checksum is the sum of its batches'
+//! hashes, so it does not depend on how the log was read. A batch's hash covers its offsets, its
+//! stored CRC and the CRC of its current bytes.
 //!
-//! A broker answers for its own replica, as the value of an option that is there for whoever asks for
-//! it by name:
+//! A broker returns the digest of its own replica when DescribeConfigs asks for this option alone:
 //!
 //! ```text
-//! keld.log.digest.<partition>.<from>.<to>.<offsets in a stretch>.<topic>
+//! keld.log.digest.<partition>.<from>.<to>.<offsets per range>.<topic>
 //!
-//! stretch  number  records  sum
-//! next     offset                 what is below was looked at
-//! damage   offset  words          nothing can be read there
+//! stretch  number  records  checksum
+//! next     offset                      everything below it is covered
+//! damage   offset  reason              the log cannot be read there
 //! ```
 //!
-//! Fields have tabs between them.
+//! Fields are separated by tabs.
 
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
@@ -24,54 +23,54 @@ use std::fmt;
 
 const NAME: &str = "keld.log.digest.";
 
-/// The stretches of one answer, however small they are.
+/// The most ranges in one response.
 const STRETCHES_MAX: usize = 10_000;
 
-/// What somebody wants to know.
+/// A request for the [`Digest`] of part of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DigestQuery {
-    /// Of which partition.
+    /// The partition to read.
     pub partition: TopicPartition,
-    /// From the batch with this offset on.
+    /// The digest starts with the batch that holds this offset.
     pub from: Offset,
-    /// Up to the last batch that begins below this one.
+    /// The digest ends with the last batch that begins below this offset.
     pub to: Offset,
-    /// How many offsets a stretch has.
+    /// The number of offsets per range.
     pub each: i64,
 }
 
-/// What a stretch adds up to.
+/// The checksum of one offset range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stretch {
-    /// Its records.
+    /// The number of records in the range.
     pub records: i64,
-    /// The sum of its batches.
+    /// The wrapping sum of the hashes of its batches.
     pub sum: u64,
 }
 
-/// A batch as it counts.
+/// The properties of a batch that a [`Digest`] covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DigestedBatch {
     /// The offset of its first record.
     pub first: Offset,
-    /// That of the last.
+    /// The offset of its last record.
     pub last: Offset,
-    /// How many it has.
+    /// Its record count.
     pub records: i32,
-    /// The checksum that stands in it.
+    /// The CRC in its header.
     pub noted: u32,
-    /// The checksum of its bytes.
+    /// The CRC of its current bytes.
     pub computed: u32,
 }
 
-/// What a log adds up to.
+/// The checksums of a log, by offset range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Digest {
-    /// By number: the first offset divided by the length.
+    /// The ranges, keyed by their first offset divided by the range length.
     pub stretches: BTreeMap<i64, Stretch>,
-    /// Up to where it was looked at.
+    /// The first offset that is not covered.
     pub next: Offset,
-    /// Why not further.
+    /// The reason why the log cannot be read at `next`.
     pub damage: Option<String>,
     each: i64,
 }
@@ -84,7 +83,7 @@ impl fmt::Display for DigestQuery {
 }
 
 impl DigestQuery {
-    /// The query that an option's name is; `None` for any other option.
+    /// Parses an option name; `None` if it is not a digest query.
     pub fn parse(name: &str) -> Option<Self> {
         let mut fields = name.strip_prefix(NAME)?.splitn(5, '.');
         let mut number = || fields.next()?.parse::<i64>().ok();
@@ -97,17 +96,17 @@ impl DigestQuery {
 }
 
 impl Digest {
-    /// Nothing yet, from an offset on.
+    /// An empty digest that starts at `from`, with `each` offsets per range.
     pub fn new(from: Offset, each: i64) -> Self {
         Self { stretches: BTreeMap::new(), next: from, damage: None, each: each.max(1) }
     }
 
-    /// Whether it is large enough for one answer.
+    /// Whether the digest has as many ranges as one response may hold.
     pub fn is_full(&self) -> bool {
         self.stretches.len() >= STRETCHES_MAX
     }
 
-    /// Counts a batch.
+    /// Adds a batch to its range.
     pub fn add(&mut self, batch: &DigestedBatch) {
         let DigestedBatch { first, last, records, noted, computed } = *batch;
         let stretch = self.stretches.entry(first.get().div_euclid(self.each)).or_default();
@@ -120,7 +119,7 @@ impl Digest {
         self.next = last.next();
     }
 
-    /// As lines.
+    /// Encodes the digest as response lines.
     pub fn lines(&self) -> Vec<String> {
         let stretches = self.stretches.iter().map(|(number, Stretch { records, sum })| {
             format!("stretch\t{number}\t{records}\t{sum:016x}")
@@ -132,8 +131,8 @@ impl Digest {
         stretches.chain([next]).chain(damage).collect()
     }
 
-    /// Adds what a broker answered to a query from [`Self::next`] on. False when it said nothing: it
-    /// has no such log, or is not one of Keld's.
+    /// Merges a broker's response to a query that started at [`Self::next`]. Returns false if the
+    /// response has no digest: the broker lacks the log, or is not a Keld broker.
     pub fn take(&mut self, lines: &[String]) -> bool {
         let mut is_answered = false;
         for line in lines {
@@ -160,7 +159,7 @@ impl Digest {
         is_answered
     }
 
-    /// The stretches in which two logs differ, by number.
+    /// The numbers of the ranges in which two digests differ.
     pub fn differing<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = i64> + 'a {
         let both = self.stretches.keys().chain(other.stretches.keys());
         let numbers: std::collections::BTreeSet<i64> = both.copied().collect();
@@ -170,7 +169,7 @@ impl Digest {
     }
 }
 
-/// The last steps of `SplitMix64`: each bit of the value changes half of the result's.
+/// The finalizer of `SplitMix64`: each input bit flips about half of the output bits.
 fn mixed(value: u64) -> u64 {
     let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -1,4 +1,4 @@
-//! Which mirrors are to be made, to grow, and which cannot go on.
+//! Plans a link's topic sync: which mirrors to create or grow, and which cannot be mirrored.
 
 use crate::choice::Choice;
 use crate::epochs::epoch_above;
@@ -6,82 +6,82 @@ use crate::report::{ProblemKind, TopicProblem};
 use keld_types::{LeaderEpoch, TopicId, TopicName};
 use std::collections::BTreeMap;
 
-/// A topic of the source.
+/// A topic of the source cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SourceTopic {
-    /// Its name there.
+    /// Its name at the source.
     pub name: TopicName,
-    /// Its id there; zero from brokers that do not tell it.
+    /// Its id at the source; zero if the source does not send ids.
     pub id: TopicId,
-    /// How many partitions it has.
+    /// Its partition count.
     pub partitions: usize,
-    /// The largest leader epoch of them.
+    /// The highest leader epoch of its partitions.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A topic of this cluster that has a name which the link is interested in.
+/// A local topic that is a mirror of the link, or has a name that a mirror would need.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mirrored {
-    /// The link that it mirrors by.
+    /// The link that feeds it; `None` for a writable topic.
     pub link: Option<String>,
-    /// The id that its source had when it began.
+    /// The id that the source topic had when mirroring began.
     pub source_id: Option<TopicId>,
-    /// How many partitions it has.
+    /// Its partition count.
     pub partitions: usize,
-    /// The least leader epoch of its partitions, as its options have it.
+    /// Its `keld.mirror.epoch`.
     pub epoch_min: LeaderEpoch,
-    /// The largest that one of them has.
+    /// The highest leader epoch of its partitions.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// What a link wants.
+/// The options of a link that decide which mirrors it has.
 #[derive(Clone, Debug)]
 pub struct Wanted<'a> {
-    /// Its name.
+    /// The link's name.
     pub link: &'a str,
     /// This cluster's id.
     pub cluster: &'a str,
-    /// The topics that get a mirror.
+    /// The source topics to mirror.
     pub topics: &'a Choice,
-    /// What stands before the names of mirrors.
+    /// The prefix of the mirrors' names.
     pub prefix: &'a str,
 }
 
-/// Something to do, by the mirror's name.
+/// A change to one mirror.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Make it.
+    /// Create the mirror.
     Create {
-        /// What it mirrors.
+        /// The source topic.
         source: SourceTopic,
-        /// The least leader epoch.
+        /// The mirror's `keld.mirror.epoch`.
         epoch: LeaderEpoch,
     },
-    /// Give it more partitions.
+    /// Add partitions.
     Grow {
-        /// How many in all.
+        /// The new partition count.
         partitions: usize,
     },
-    /// A topic that became a mirror, or whose source came too near: note the source's id, and raise the
-    /// leader epochs.
+    /// Record the source topic's id and raise the leader epochs, after a failback or when the
+    /// source's epochs have reached the mirror's.
     Raise {
-        /// The source's topic.
+        /// The source topic's id.
         id: TopicId,
-        /// The least leader epoch.
+        /// The new `keld.mirror.epoch`.
         epoch: LeaderEpoch,
     },
 }
 
-/// Why a topic of the source is not mirrored, or no more.
+/// The reason why a source topic is not mirrored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Trouble {
-    /// The name is taken by a topic of this cluster.
+    /// A writable local topic has the name.
     Taken,
-    /// Another link mirrors to the name.
+    /// A mirror of this other link has the name.
     OtherLink(String),
-    /// The source's topic is another than the one that was mirrored.
+    /// The source topic was deleted and recreated.
     Recreated,
-    /// The source has no such topic any more.
+    /// The source no longer lists the topic.
     Gone,
     /// The topic here has more partitions than the source's.
     Larger,
@@ -120,17 +120,17 @@ impl From<&Trouble> for TopicProblem {
     }
 }
 
-/// What is to be done, and what cannot be.
+/// The result of [`plan`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
-    /// By the mirror's name.
+    /// The changes to make, by mirror name.
     pub steps: BTreeMap<TopicName, Step>,
-    /// By the mirror's name.
+    /// The topics that cannot be mirrored, by mirror name.
     pub troubles: BTreeMap<TopicName, Trouble>,
 }
 
-/// Compares the topics of the source with those here: all mirrors of the link, and whatever has the name
-/// that a mirror would have.
+/// Compares the source's topics with `here`, which holds all mirrors of the link and every local
+/// topic whose name a mirror would need.
 pub fn plan(
     wanted: &Wanted<'_>,
     source: &[SourceTopic],
@@ -191,8 +191,8 @@ fn follow(
         return Err(Trouble::Larger);
     }
     if held.epoch_min <= topic.leader_epoch || (held.source_id.is_none() && is_told) {
-        // Above all that was written here until now, too: what comes later and is not the source's is
-        // then known by its epoch.
+        // Also above every local epoch so far, so that a later local write is recognisable by its
+        // epoch.
         let next = LeaderEpoch::new(held.leader_epoch.get().saturating_add(1));
         return Ok(Some(Step::Raise { id: topic.id, epoch: epoch.max(next) }));
     }
@@ -224,7 +224,7 @@ mod tests {
         }
     }
 
-    /// What comes of each topic, in words.
+    /// The plan for each topic, as text.
     fn outcome(prefix: &str, source: &[SourceTopic], here: &[(&str, Mirrored)]) -> Vec<String> {
         let topics = Choice::new(&["o*".to_owned()], &[]);
         let wanted = Wanted { link: "west", cluster: "c", topics: &topics, prefix };
@@ -271,7 +271,7 @@ mod tests {
         let taken = |held| outcome("", &topics, &[("orders", held)]);
         assert_eq!(taken(mirror(None, None, 0)), ["orders: Taken"]);
         assert_eq!(taken(mirror(Some("east"), None, 0)), ["orders: OtherLink(\"east\")"]);
-        // It was given to the link, and is to follow now.
+        // The topic was failed back.
         assert_eq!(taken(mirror(Some("west"), None, 0)), ["orders: raise to 1 million"]);
     }
 }

@@ -176,8 +176,8 @@ impl Links {
         }
     }
 
-    /// Transactions that were open when a topic was taken from its source would hold back readers for
-    /// ever: whoever leads a partition aborts them there.
+    /// Aborts the source's transactions that were open at a failover, in the partitions that this
+    /// broker leads. They would block `read_committed` consumers forever.
     fn end_left_open(&self, name: &TopicName) {
         let Some(topic) = self.shared.partitions.topic(name.as_str()) else { return };
         let cluster = self.shared.facts.cluster_id.to_string();

@@ -1,5 +1,4 @@
-//! What a replica of this node adds up to (`crates/formats/links/src/digest.rs`): read from the disk, with the
-//! checksum of each batch as its bytes are now.
+//! Computes the [`Digest`] of a local replica from disk, with each batch's CRC computed again.
 
 use keld_links::{Digest, DigestQuery, DigestedBatch};
 use keld_log::ReadBounds;
@@ -7,12 +6,12 @@ use keld_record::stored_batches;
 use keld_replication::Partition;
 use keld_types::Offset;
 
-/// Bytes of one look. They are read without the partition's lock.
+/// The size of one read. The bytes are read without the partition's lock.
 const LOOK_BYTES: usize = 8 << 20;
-/// Looks for one answer: a slow disk has read so much before a client gives up.
+/// Reads per response, so that even a slow disk finishes before the client times out.
 const LOOKS_MAX: usize = 32;
 
-/// Looks at a log until the answer is long enough. Blocks.
+/// Reads the log until the query or one response is complete. Blocks.
 pub(super) fn digest(partition: &Partition, query: &DigestQuery) -> Digest {
     let mut digest = Digest::new(query.from, query.each);
     for _ in 0..LOOKS_MAX {
@@ -31,7 +30,7 @@ pub(super) fn digest(partition: &Partition, query: &DigestQuery) -> Digest {
     digest
 }
 
-/// Adds what one read brings; whether there may be more.
+/// Adds the batches of one read, and returns whether more may follow.
 fn look(partition: &Partition, to: Offset, digest: &mut Digest) -> Result<bool, String> {
     let found = partition.with_log(|log| {
         let bounds = ReadBounds {
@@ -45,7 +44,7 @@ fn look(partition: &Partition, to: Offset, digest: &mut Digest) -> Result<bool, 
     let found = found.ok_or("the log directory is offline")?.map_err(|error| error.to_string())?;
     let bytes = found.read_all().map_err(|error| error.to_string())?;
     let before = digest.next;
-    // The last batch may be cut off.
+    // The last batch may be incomplete.
     for batch in stored_batches(bytes).map_while(Result::ok) {
         let header = batch.header();
         if header.base_offset >= to {

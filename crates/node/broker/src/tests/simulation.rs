@@ -1,15 +1,16 @@
 //! Five whole nodes in the simulator, under faults that a seed decides.
 //!
-//! Each seed draws a cluster (three or five voters, topics with three or five replicas, durable or
-//! in memory) and some kinds of faults: killed processes, power losses, stops, pauses, partitions in
-//! both directions and in one, slow and failing disks, clocks that jump. Idempotent producers with
-//! acks=all and readers work all the time, in every fifth seed transactional ones too
-//! ([`transactors`]), in every twenty-fifth a second cluster that mirrors this one ([`mirror`]). The
-//! invariants ([`checks`]) are looked at every ten
-//! simulated milliseconds; at the end everything is healed, must come to rest, and is read back.
+//! Each seed draws a cluster (three or five voters, topics with three or five replicas, `fsync` or
+//! `replicated` durability) and some kinds of faults: kills, power losses, stops, pauses, network
+//! partitions, slow and failing disks, and clock jumps. Idempotent producers with `acks=all` and
+//! consumers run throughout. Every fifth seed adds transactional producers ([`transactors`]), and
+//! every twenty-fifth a second cluster that mirrors this one ([`mirror`]). The invariants
+//! ([`checks`]) are checked every 10 simulated milliseconds. At the end all faults are healed, the
+//! cluster must converge, and every record is read back. [`links`] is a second simulation, of two
+//! clusters.
 //!
-//! `KELD_SIM_SEEDS` says how many seeds are run, `KELD_SIM_BASE` which is the first, and
-//! `KELD_SIM_SEED` runs one alone and shows what happened in it.
+//! `KELD_SIM_SEEDS` is the number of seeds and `KELD_SIM_BASE` the first. `KELD_SIM_SEED` runs one
+//! alone.
 
 mod checks;
 mod clients;
@@ -29,9 +30,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// How many seeds are run where nothing else is said.
+/// The default of `KELD_SIM_SEEDS`.
 const SEEDS: u64 = 30;
-/// The first one.
+/// The default of `KELD_SIM_BASE`.
 const BASE: u64 = 1;
 /// Threads that run seeds.
 const THREADS: usize = 2;

@@ -1,15 +1,15 @@
-//! What must hold after every step, whatever fails: the invariants of replication.
+//! The invariants of replication, checked after every step of the simulation.
 //!
-//! The oracle remembers what was committed, who led, who was voted for and what the controllers
-//! decided. Nothing of that may change later, on any replica, after any crash:
+//! The oracle remembers committed batches, leaders, votes and controller decisions. None of them
+//! may change later, on any replica, after any crash:
 //!
-//! - the high watermark of a leader never falls in its epoch, and moves only while enough replicas
-//!   are in sync;
-//! - who the controller may elect (ISR and ELR) is a part of whom the leader counts, and each of them
-//!   that runs has everything that is committed, durable where only that counts;
-//! - replicas are equal, byte for byte, below what they hold for committed;
-//! - a partition has one leader in an epoch, the quorum one in its epoch, and a voter votes once;
-//! - what a client was told is committed by then.
+//! - A leader's high watermark never falls within its epoch, and advances only while enough
+//!   replicas are in sync.
+//! - Every electable replica (ISR and ELR) is in the leader's maximal ISR, and has every committed
+//!   record if it runs; with `fsync` durability, on disk.
+//! - Replicas are equal, byte for byte, below their high watermarks.
+//! - A partition and the quorum have one leader per epoch, and a voter votes once per epoch.
+//! - Every acknowledged record is committed.
 
 use super::clients::{History, Key};
 use super::metadata_log::MetadataLogs;
@@ -29,27 +29,26 @@ use std::sync::Arc;
 /// `min.insync.replicas` of all topics.
 const MIN_ISR: usize = 2;
 
-/// What is known for good.
+/// The facts that no later state of the cluster may contradict.
 pub(super) struct Oracle {
     pub(super) plan: Plan,
     /// The newest state of the cluster that any node had.
     image: Arc<ClusterImage>,
     truths: BTreeMap<Key, Truth>,
-    /// By node, its life, and the partition.
+    /// Keyed by node id, process number and partition.
     replicas: BTreeMap<(i32, u64, Key), Seen>,
     metadata: MetadataLogs,
     trace: u64,
 }
 
-/// What is committed of a partition.
+/// The committed history of a partition.
 #[derive(Default)]
 struct Truth {
     batches: Vec<Committed>,
     end: i64,
-    /// The highest end that a replica held for committed, even one whose disk failed just then and
-    /// cannot be read.
+    /// The highest high watermark of any replica, including one whose disk has just failed.
     told_end: i64,
-    /// What all in sync hold now, when all of them are there.
+    /// The lowest log end offset in the ISR; 0 unless all its members run.
     in_sync_end: i64,
     leaders: BTreeMap<LeaderEpoch, BrokerId>,
 }
@@ -62,18 +61,18 @@ struct Committed {
     checksum: u32,
 }
 
-/// What was seen of a replica.
+/// The last observed state of a replica.
 #[derive(Default)]
 struct Seen {
     /// How many committed batches were found in it.
     verified: usize,
     log_end: i64,
     led: Option<Led>,
-    /// What it found on its disk when it started: as durable as it was before.
+    /// Its log end offset at startup. The records below it are as durable as before the restart.
     found_end: Option<i64>,
 }
 
-/// A leader as it was.
+/// A leader's state at the previous check.
 #[derive(Clone, Copy)]
 struct Led {
     epoch: LeaderEpoch,
@@ -82,7 +81,7 @@ struct Led {
     in_sync: usize,
 }
 
-/// A replica now.
+/// The current state of a replica.
 struct Replica {
     node: i32,
     life: u64,
@@ -113,12 +112,12 @@ impl Oracle {
         &self.image
     }
 
-    /// Follows from everything that was seen.
+    /// A hash of every observed state, to test determinism.
     pub(super) fn trace(&self, steps: u64) -> u64 {
         mix(self.trace, steps)
     }
 
-    /// Looks at all nodes. A full look reads all logs again.
+    /// Checks all nodes. A full check reads every log again.
     pub(super) fn look(
         &mut self,
         slots: &[Slot],
@@ -142,8 +141,8 @@ impl Oracle {
         }
         for (key, end) in history.iter().flat_map(|history| &history.acknowledged_end) {
             let truth = self.truths.entry(*key).or_default();
-            // A leader may commit, acknowledge and be replaced by one that has still to hear of the
-            // others' logs, all since the last look.
+            // Since the last check, a leader may have acknowledged a record and been replaced by
+            // one whose high watermark has not caught up.
             let committed = truth.told_end.max(truth.in_sync_end);
             if *end > committed {
                 return Err(format!(
@@ -189,7 +188,8 @@ impl Oracle {
         let is_fsync = self.plan.topics[key.0].is_fsync;
         let mut replicas: Vec<Replica> =
             slots.iter().filter_map(|slot| replica_of(slot, name, key.1)).collect();
-        // Leaders first, the newest before: what is committed is learned from who committed it.
+        // Leaders first, newest epoch first, so that committed batches are learned from the replica
+        // that committed them.
         replicas.sort_by_key(|replica| match &replica.role {
             Role::Leader(leadership) => (0, -leadership.epoch.get()),
             Role::Follower { .. } => (1, 0),
@@ -257,7 +257,7 @@ impl Oracle {
                 before.high_watermark, now.high_watermark
             ));
         }
-        // Two changes since the last look: nobody saw who was in sync between them.
+        // After two ISR changes since the last check, the ISR between them is unknown.
         let is_unseen = now.partition_epoch.get() > before.partition_epoch.get() + 1;
         let was_enough = is_unseen || before.in_sync.max(now.in_sync) >= MIN_ISR;
         if before.high_watermark < now.high_watermark && !was_enough {
@@ -269,7 +269,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Takes what a replica holds for committed for true, where nothing is known yet.
+    /// Extends the committed history up to this replica's high watermark.
     fn learn(&mut self, key: Key, replica: &Replica) -> Result<(), String> {
         let truth = self.truths.entry(key).or_default();
         if replica.high_watermark <= truth.end {
@@ -291,8 +291,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Compares a replica with what is committed: all of it where it could be elected, else what it
-    /// holds for committed itself.
+    /// Compares a replica with the committed history: all of it if the replica is electable,
+    /// otherwise up to its own high watermark.
     fn verify(
         &mut self,
         key: Key,
@@ -341,8 +341,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Holds what a mirror has of a partition from a batch on against what is committed. How many more
-    /// batches are equal: those that are not known to be committed yet come later.
+    /// Compares a mirror partition with the committed history, from batch number `verified` on.
+    /// Returns how many more batches are equal.
     pub(super) fn compare_mirror(
         &self,
         key: Key,
@@ -370,7 +370,7 @@ impl Oracle {
         Ok(found.len())
     }
 
-    /// Whether every replica has everything, and knows it.
+    /// Whether every replica's log end and high watermark are at the committed end.
     pub(super) fn is_replicated(&self, slots: &[Slot]) -> bool {
         self.plan.keys().into_iter().all(|key| {
             let topic = &self.plan.topics[key.0];
@@ -382,11 +382,11 @@ impl Oracle {
         })
     }
 
-    /// At rest everything that was acknowledged is there, once, in order, on every replica.
+    /// The final check: every acknowledged record is on every replica, once and in order.
     pub(super) fn finish(&mut self, slots: &[Slot], history: &History) -> Result<(), String> {
         self.look(slots, Some(history), true)?;
         self.metadata.compare(slots)?;
-        // What transactions wrote is looked at by who wrote them.
+        // `Transactors::check` covers the transactional topic.
         let plain = |key: &Key| !self.plan.topics[key.0].is_transactional;
         for key in self.plan.keys().into_iter().filter(plain) {
             let name = self.plan.topics[key.0].name.clone();
@@ -432,7 +432,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// All replicas, for whoever reads a failure.
+    /// Describes all replicas for a failure report.
     pub(super) fn describe(&self, slots: &[Slot]) -> String {
         let mut out = String::new();
         for key in self.plan.keys() {
@@ -462,7 +462,7 @@ impl Oracle {
     }
 }
 
-/// What holds for a partition in every state of the cluster (I8), and from one to the next.
+/// Checks a partition's metadata (I8), by itself and against its previous state.
 fn check_registration(
     image: &ClusterImage,
     known: &PartitionRegistration,
@@ -493,7 +493,8 @@ fn check_registration(
     Ok(())
 }
 
-/// Whom the controller may elect is counted by the leader, if it counts enough to commit (I1).
+/// Checks that every electable replica is in the leader's maximal ISR, if the leader can commit
+/// (I1).
 fn check_superset(
     replica: &Replica,
     leadership: &Leadership,
@@ -583,7 +584,8 @@ impl Replica {
         self.partition.with_log(read).unwrap_or_else(|| Err("the log is gone".to_owned()))
     }
 
-    /// The batches between two offsets, each in the epoch that the log has noted for it (I10).
+    /// The batches between two offsets. Each must have the epoch that the leader epoch cache gives
+    /// (I10).
     fn read(&self, from: i64, to: i64) -> Result<Vec<Committed>, String> {
         let bytes = self.bytes(from, to)?;
         let mut found = Vec::new();

@@ -1,5 +1,5 @@
-//! Clients of the simulated cluster: idempotent producers that never give a batch up, and readers
-//! at the end of each partition. What they were told is the history that is checked.
+//! Clients of the simulated cluster: idempotent producers that retry forever, and consumers at the
+//! end of each partition. Their responses form the history that the oracle checks.
 
 use super::nodes::host;
 use bytes::Bytes;
@@ -13,29 +13,29 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a client waits for an answer.
+/// The clients' request timeout.
 pub(super) const ANSWER: Duration = Duration::from_millis(2500);
-/// How often in a row a batch may be out of order: for longer than a leader that was replaced can
-/// be reached when all is healed, or records are missing.
+/// Consecutive `OUT_OF_ORDER_SEQUENCE_NUMBER` errors that are tolerated. A replaced leader cannot
+/// stay reachable for that long, so more mean that records are lost.
 const OUT_OF_ORDER_MAX: u32 = 500;
 
-/// A partition: its topic's place in the plan, and its index.
+/// A partition: the index of its topic in the plan, and its own index.
 pub(super) type Key = (usize, i32);
 
-/// What the clients were told.
+/// The responses that the clients received.
 #[derive(Debug, Default)]
 pub(super) struct History {
     /// The value of each acknowledged record.
     pub(super) acknowledged: BTreeMap<(Key, i64), Bytes>,
-    /// The end of what was acknowledged.
+    /// The offset after the last acknowledged record.
     pub(super) acknowledged_end: BTreeMap<Key, i64>,
-    /// What a reader saw at an offset.
+    /// The value that a consumer read at each offset.
     pub(super) read: BTreeMap<(Key, i64), Bytes>,
-    /// How many records each producer was told are there.
+    /// The number of acknowledged records of each producer.
     pub(super) produced: BTreeMap<(Key, u32), i32>,
-    /// Producers that have not come to their end.
+    /// The number of producers that are still running.
     pub(super) producing: usize,
-    /// What no client may be told.
+    /// The first response that violates a guarantee.
     pub(super) wrong: Option<String>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Topic {
     pub(super) id: Uuid,
 }
 
-/// What the clients share.
+/// The state that all simulated clients share.
 #[derive(Debug)]
 pub(super) struct Clients {
     env: Env,
@@ -74,7 +74,7 @@ impl Clients {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Producers end after what they are about to produce.
+    /// Makes each producer stop after its current batch.
     pub(super) fn end(&self) {
         self.is_ending.store(true, std::sync::atomic::Ordering::Relaxed);
     }
@@ -180,7 +180,7 @@ impl Clients {
         }
     }
 
-    /// Produces until the end; an error is what may never be answered.
+    /// Produces until stopped. An error describes a response that must never occur.
     async fn produce(&self, key: Key, number: u32) -> Result<(), String> {
         let (id, epoch) = self.producer_id().await;
         let mut next = 0;
@@ -233,7 +233,7 @@ impl Clients {
             });
             match partition.map(|partition| (partition.error_code, partition.base_offset)) {
                 Some((ErrorCode::NONE, base)) if base >= 0 => return Ok(base),
-                // A leader that was replaced and does not know it misses what its successor has.
+                // A replaced leader lacks the batches that its successor has.
                 Some((ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, _))
                     if out_of_order < OUT_OF_ORDER_MAX =>
                 {
@@ -286,7 +286,7 @@ impl Clients {
         }
     }
 
-    /// Reads a partition for ever; ends with what may not be.
+    /// Consumes a partition forever. Returns only with a violation.
     async fn follow(&self, key: Key) -> String {
         let mut position = 0;
         loop {
@@ -307,7 +307,7 @@ impl Clients {
         }
     }
 
-    /// Asks the leader of a partition for what stands at a position.
+    /// Fetches from the partition's leader at `position`.
     pub(super) async fn fetch(
         &self,
         key: Key,
@@ -345,10 +345,10 @@ impl Clients {
         is_served.then_some(partition)
     }
 
-    /// Notes what was read; the next position.
+    /// Adds fetched records to the history, and returns the next position.
     fn take(&self, key: Key, position: i64, records: Bytes) -> Result<i64, String> {
         let mut next = position;
-        // The last batch may be cut off.
+        // The last batch may be incomplete.
         for batch in batches(records).map_while(Result::ok) {
             let at = next;
             let wrong = |error: &dyn std::fmt::Display| format!("{key:?} at {at}: {error}");

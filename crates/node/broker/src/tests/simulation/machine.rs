@@ -1,4 +1,4 @@
-//! The machine one node runs on: a disk that can be slow, and a clock on the wall of its own.
+//! The machine of one simulated node: a disk that can be slow, and a wall clock that can be wrong.
 
 use keld_env::sim::Process;
 use keld_env::{Bell, BoxFuture, Clock, Env, Monotonic, Spawn};
@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What can be set of a machine while a node runs on it.
+/// The machine's faults, which can change while a node runs.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
     /// How long work on the disk takes, in milliseconds.
     disk_ms: AtomicU64,
-    /// How far the clock on the wall is off.
+    /// The wall clock's offset, in milliseconds.
     wall_shift_ms: AtomicI64,
 }
 
@@ -66,7 +66,7 @@ impl Clock for ShiftedClock {
 }
 
 impl SlowSpawn {
-    /// The wait for the disk before some work; none where it is fast.
+    /// The delay before a disk operation; `None` if the disk is not slow.
     fn wait(&self) -> Option<BoxFuture<()>> {
         let wait = Duration::from_millis(self.machine.disk_ms.load(Ordering::Relaxed));
         (!wait.is_zero()).then(|| self.clock.sleep_until(self.clock.monotonic() + wait))
@@ -92,7 +92,7 @@ impl Spawn for SlowSpawn {
         let task = async move {
             wait.await;
             work();
-            // Nobody waits when the future was dropped.
+            // The receiver is gone if the future was dropped.
             done.send(()).ok();
         };
         self.spawn.spawn(name, Box::pin(task));

@@ -1,5 +1,5 @@
-//! The metadata quorum, as its disks and its nodes show it: one leader in an epoch, one vote of a
-//! voter in an epoch, and committed records that are the same everywhere and stay.
+//! The invariants of the metadata quorum: one leader per epoch, one vote per voter and epoch, and
+//! committed records that are equal everywhere and never change.
 
 use super::nodes::Slot;
 use crate::node::Node;
@@ -12,13 +12,13 @@ use std::sync::Arc;
 const LOG: &str = "/data/__cluster_metadata-0/00000000000000000000.log";
 const STATE: &str = "/data/__cluster_metadata-0/quorum-state";
 
-/// What is known of the quorum for good.
+/// The facts about the quorum that no later state may contradict.
 #[derive(Default)]
 pub(super) struct MetadataLogs {
     leaders: BTreeMap<LeaderEpoch, BrokerId>,
-    /// Whom a node voted for, or followed, in an epoch.
+    /// The candidate that each node voted for, by node and epoch.
     votes: BTreeMap<(i32, i64), i64>,
-    /// The state file of each node when it was last looked at.
+    /// Each node's `quorum-state` file at the previous check.
     states: BTreeMap<i32, Vec<u8>>,
     /// Committed batches: base offset and checksum.
     committed: Vec<(i64, u32)>,
@@ -27,14 +27,14 @@ pub(super) struct MetadataLogs {
 }
 
 impl MetadataLogs {
-    /// A voter gives one vote in an epoch, also over its crashes (I17).
+    /// Checks that a voter votes once per epoch, also across crashes (I17).
     pub(super) fn look_at_votes(&mut self, slot: &Slot) -> Result<(), String> {
         let Ok(content) = slot.disk().content(Path::new(STATE)) else { return Ok(()) };
         let held = self.states.entry(slot.id).or_default();
         if *held == content {
             return Ok(());
         }
-        // What is no such file ends its node.
+        // A corrupt file stops its node, which is reported elsewhere.
         let Ok(state) = serde_json::from_slice::<serde_json::Value>(&content) else {
             return Ok(());
         };
@@ -68,7 +68,7 @@ impl MetadataLogs {
         Ok(())
     }
 
-    /// What is committed is the same in every log (I5), and stays.
+    /// Checks that committed batches are equal in every log and never change (I5).
     pub(super) fn compare(&mut self, slots: &[Slot]) -> Result<(), String> {
         for slot in slots {
             let Some(status) = slot.node().and_then(|node| node.quorum.status()) else { continue };

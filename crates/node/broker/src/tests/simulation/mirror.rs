@@ -23,21 +23,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at what is announced.
+/// The reported lag is checked at every so many steps.
 const LOOK_EVERY: u32 = 10;
-/// How long what was acknowledged is remembered: longer than a seed has faults.
+/// The number of snapshots of acknowledged offsets to keep: more than a seed has faults for.
 const REMEMBERED: usize = 2000;
-/// How long the second cluster may take for an answer.
+/// The request timeout for the second cluster.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The second cluster, and the state of the checks on it.
 pub(super) struct Mirror {
     pub(super) slot: Slot,
-    /// Somebody makes the link, or has made it.
+    /// The task that creates the link has been started.
     has_link: bool,
     /// How many batches of a partition were found equal.
     verified: BTreeMap<Key, usize>,
-    /// What was acknowledged by when.
+    /// Snapshots of the acknowledged end offsets, with their times.
     acknowledged: VecDeque<(Monotonic, BTreeMap<Key, i64>)>,
 }
 
@@ -52,7 +52,7 @@ impl Mirror {
         }
     }
 
-    /// Starts what is to start, and has the link made once there is somebody to make it.
+    /// Restarts the node when that is due, and creates the link once the node runs.
     pub(super) fn tend(
         &mut self,
         simulation: &mut Simulation,
@@ -80,7 +80,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// A fault of the second cluster: its machine, or the way to it.
+    /// Kills, powers off or pauses the second cluster's node.
     pub(super) fn fault(
         &mut self,
         random: &mut SplitMix,
@@ -97,7 +97,7 @@ impl Mirror {
         }
     }
 
-    /// Looks at what is mirrored, and at what is announced.
+    /// Checks the mirrored batches and the reported lag.
     pub(super) fn look(
         &mut self,
         oracle: &Oracle,
@@ -151,7 +151,7 @@ impl Mirror {
         })
     }
 
-    /// Takes the topics from their source, and writes to each partition.
+    /// Fails all topics over, and writes to each partition.
     pub(super) fn take_over(
         &mut self,
         simulation: &mut Simulation,

@@ -1,13 +1,13 @@
-//! Mistakes planted on purpose: the simulation must notice each of them.
+//! Injects known bugs, each of which a simulation must detect.
 //!
-//! `KELD_SIM_MISTAKE` names one to look for alone.
+//! `KELD_SIM_MISTAKE` names one bug to test alone.
 
 use super::{Scenario, THREADS, links, run, run_caught};
 use keld_types::Mistake;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Mistakes, each with a seed that shows it: where the search begins.
+/// The bugs, each with the seed at which the search begins: one that detected it before.
 const MISTAKES: [(Mistake, u64); 16] = [
     (Mistake::MinIsrIgnored, 11),
     (Mistake::AcknowledgedUncommitted, 1),
@@ -36,7 +36,7 @@ const LINK_MISTAKES: [(Mistake, u64); 5] = [
     (Mistake::LinkOverwritesOffsets, 1),
 ];
 
-/// How many seeds a mistake may stay unnoticed.
+/// The number of seeds within which a bug must be detected.
 const SEEDS_PER_MISTAKE: u64 = 1000;
 
 #[test]

@@ -1,4 +1,4 @@
-//! The nodes of a simulated cluster: their configuration, their disks, their lives.
+//! The nodes of a simulated cluster: their configuration, disks and processes.
 
 use super::machine::Machine;
 use super::plan::{NODES, Plan};
@@ -18,19 +18,19 @@ pub(super) const SECOND: i32 = 9;
 /// How long a clean stop may take before the process is killed.
 const STOP_MAX: Duration = Duration::from_secs(20);
 
-/// A place for a node.
+/// One node of a simulated cluster, across restarts.
 pub(super) struct Slot {
     pub(super) id: i32,
     properties: Properties,
     pub(super) machine: Arc<Machine>,
-    /// Counts the processes that ran here.
+    /// The number of processes started so far.
     pub(super) life: u64,
     pub(super) state: State,
-    /// When a fault that lasts is over.
+    /// When the current pause or disk slowdown ends.
     pub(super) heals_at: Option<Monotonic>,
 }
 
-/// What is in a place.
+/// Whether a node runs.
 pub(super) enum State {
     /// No process; the next starts at a time.
     Down { disk: SimDisk, until: Monotonic },
@@ -38,16 +38,16 @@ pub(super) enum State {
     Up(Life),
 }
 
-/// A process.
+/// One run of a node's process.
 pub(super) struct Life {
     pub(super) process: Process,
     started: Arc<OnceLock<Arc<Node>>>,
-    /// Why it can not go on.
+    /// The error that ended the node.
     failed: Arc<OnceLock<String>>,
-    /// It is being stopped, at the latest until then.
+    /// During a clean stop: its completion flag and its deadline.
     stopping: Option<(Arc<OnceLock<()>>, Monotonic)>,
     pub(super) is_paused: bool,
-    /// A fault may make it fail.
+    /// A disk fault was injected, so a failure is expected.
     may_fail: bool,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn properties(id: i32, voters: RangeInclusive<i32>) -> Properties {
         ("controller.listener.names", "CONTROLLER"),
         ("controller.quorum.voters", &voters.join(",")),
         ("log.dirs", "/data"),
-        // All waits are a third of the defaults, or less: more happens in a second.
+        // Timeouts are a third of the defaults or less, so that more happens per simulated second.
         ("broker.session.timeout.ms", "3000"),
         ("broker.heartbeat.interval.ms", "600"),
         ("controller.quorum.election.timeout.ms", "400"),
@@ -122,13 +122,13 @@ pub(super) fn planned_properties(id: i32, plan: &Plan) -> Properties {
     properties
 }
 
-/// The places, without a process yet.
+/// All five nodes, not yet started.
 pub(super) fn slots(plan: &Plan) -> Vec<Slot> {
     (1..=NODES).map(|id| Slot::new(id, formatted(id), planned_properties(id, plan))).collect()
 }
 
 impl Slot {
-    /// A place with the disk of a formatted node.
+    /// A node with a formatted disk, not yet started.
     pub(super) fn new(id: i32, disk: SimDisk, properties: Properties) -> Self {
         let state = State::Down { disk, until: Duration::ZERO };
         Self { id, properties, machine: Arc::default(), life: 0, state, heals_at: None }
@@ -146,7 +146,7 @@ impl Slot {
         self.life()?.node()
     }
 
-    /// What a process sees on the disk.
+    /// The node's disk, whether or not it runs.
     pub(super) fn disk(&self) -> &SimDisk {
         match &self.state {
             State::Up(life) => life.process.disk(),
@@ -195,7 +195,7 @@ impl Slot {
     /// Ends the process; the disk is as `crash` says. True when there was one.
     pub(super) fn end(&mut self, crash: &Crash, until: Monotonic) -> bool {
         let State::Up(life) = &self.state else { return false };
-        // Whoever holds the node holds its listeners.
+        // The node owns its listeners, so it must be dropped first.
         let process = life.process.clone();
         self.state = State::Down { disk: process.disk().clone(), until };
         let disk = match crash {
@@ -224,17 +224,17 @@ impl Slot {
         true
     }
 
-    /// Whether a stop has come to its end, well or not.
+    /// Whether a clean stop has finished or timed out.
     pub(super) fn has_stopped(&self, now: Monotonic) -> bool {
         let stopping = self.life().and_then(|life| life.stopping.as_ref());
         stopping.is_some_and(|(stopped, at_most)| stopped.get().is_some() || *at_most <= now)
     }
 
-    /// Why the process cannot go on, and whether that was to be expected.
+    /// The error that ended the node, and whether it was expected.
     pub(super) fn failure(&self) -> Option<(String, bool)> {
         let life = self.life()?;
         let reason = life.failed.get()?;
-        // Nobody answered for a minute: a process manager starts it again.
+        // The controller did not answer for a minute. A service manager would restart the node.
         let gave_up = reason.starts_with("the broker was not registered within");
         Some((reason.clone(), life.may_fail || gave_up))
     }
@@ -260,7 +260,7 @@ impl Slot {
         true
     }
 
-    /// Ends what lasts.
+    /// Ends a pause, a disk slowdown and pending disk faults.
     pub(super) fn heal(&mut self) {
         self.machine.slow_disk(Duration::ZERO);
         self.heals_at = None;

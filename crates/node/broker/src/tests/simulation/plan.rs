@@ -1,4 +1,4 @@
-//! What a seed decides before anything runs: the cluster, its topics, and which faults there are.
+//! The choices that a seed makes before the run: the cluster, its topics and the kinds of faults.
 
 use keld_env::sim::SplitMix;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) enum Fault {
     PowerLossOfAll,
     /// A node is stopped as an operator does it, and started again.
     Stop,
-    /// A process stands still.
+    /// A process is paused, as by SIGSTOP.
     Pause,
     /// Groups of hosts cannot reach each other.
     Partition,
@@ -25,11 +25,11 @@ pub(super) enum Fault {
     OneWay,
     /// Connections between two hosts are reset.
     Reset,
-    /// A disk takes long for everything.
+    /// Every operation of a disk is slow.
     SlowDisk,
     /// An operation of a disk fails.
     DiskError,
-    /// The clock on a wall jumps.
+    /// A wall clock jumps.
     ClockJump,
 }
 
@@ -59,7 +59,7 @@ pub(super) struct TopicPlan {
     pub(super) is_transactional: bool,
 }
 
-/// What a seed decides.
+/// The cluster and the faults of one seed.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) voters: i32,
@@ -67,7 +67,7 @@ pub(super) struct Plan {
     pub(super) faults: Vec<Fault>,
     /// The mean time between faults.
     pub(super) fault_every: Duration,
-    /// How long there are faults.
+    /// How long faults are injected.
     pub(super) faulty_for: Duration,
 }
 
@@ -76,7 +76,7 @@ impl Plan {
         self.topics.iter().any(|topic| topic.is_transactional)
     }
 
-    /// Every partition, by its topic's place and its index.
+    /// Every partition, as the index of its topic and its own index.
     pub(super) fn keys(&self) -> Vec<(usize, i32)> {
         let topics = self.topics.iter().enumerate();
         topics
@@ -86,7 +86,7 @@ impl Plan {
 
     pub(super) fn new(random: &mut SplitMix, has_transactions: bool) -> Self {
         let voters = if random.below(2) == 0 { 3 } else { 5 };
-        // A third of the seeds has topics as Kafka's, in memory of several machines first.
+        // A third of the seeds use `replicated` durability, as Kafka does.
         let is_fsync = random.below(3) > 0;
         let topics = (0..2 + random.below(2)).map(|at| TopicPlan {
             name: format!("t{at}"),

@@ -1,5 +1,5 @@
-//! One seed: a cluster comes up, clients work, faults come and go; then everything is healed, and
-//! must come to rest.
+//! Runs one seed: the cluster starts, clients work under faults, and after healing the cluster must
+//! converge.
 
 use super::checks::Oracle;
 use super::clients::{Clients, Topic};
@@ -17,31 +17,31 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at the cluster.
+/// The time between two checks.
 const STEP: Duration = Duration::from_millis(10);
-/// Between two looks at everything.
+/// Every so many checks read all logs again.
 const FULL_EVERY: u32 = 300;
-/// Of so many seeds one has transactions: they cost a third more.
+/// One seed in this many has transactions, which cost a third more time.
 const TRANSACTIONS_EVERY: u64 = 5;
-/// Of so many seeds one has a second cluster that mirrors the first.
+/// One seed in this many has a second cluster that mirrors the first.
 const MIRROR_EVERY: u64 = 25;
 const MIRRORED: u64 = 6;
-/// How long a cluster without faults may take to come up, or to come to rest.
+/// How long a cluster without faults may take to start or to converge.
 const REST_MAX: Duration = Duration::from_secs(90);
 
-/// What a seed that failed leaves.
+/// The report of a failed seed.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) seed: u64,
     pub(super) reason: String,
-    /// What was done, and when.
+    /// The faults and events, with their times.
     pub(super) journal: String,
 }
 
-/// What a seed did.
+/// The statistics of a seed that passed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Report {
-    /// Follows from everything that was seen.
+    /// A hash of every observed state, to test determinism.
     pub(super) trace: u64,
     pub(super) simulated: Duration,
     pub(super) steps: u64,
@@ -60,7 +60,7 @@ struct World {
     clients: Option<Arc<Clients>>,
     transactors: Option<Arc<Transactors>>,
     mirror: Option<Mirror>,
-    /// Links that are cut, until a time.
+    /// Pairs of hosts that are disconnected, until a time.
     cuts: Vec<(Vec<(String, String)>, Monotonic)>,
     looks: u32,
     faults: u64,
@@ -77,7 +77,7 @@ pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
 }
 
 impl World {
-    /// What became of it.
+    /// Builds the report or the failure of this seed.
     fn report(&mut self, seed: u64, outcome: Result<(), String>) -> Result<Report, Box<Failure>> {
         let world = self;
         match outcome {
@@ -166,7 +166,7 @@ impl World {
         if let Some(mirror) = &mut self.mirror {
             mirror.take_over(&mut self.simulation, &self.client, &self.plan)?;
             self.note(format_args!("the mirrors were taken from their source"));
-            // What clients write there now is nobody's mirror.
+            // The topics are writable now, so the mirror checks no longer apply.
             self.end_mirror();
         }
         self.heal();
@@ -182,7 +182,7 @@ impl World {
         self.oracle.finish(&self.slots, &clients.history())
     }
 
-    /// A request of an operator.
+    /// Sends an admin request to node 1.
     fn ask<R: keld_wire::Rpc + Send + 'static>(&self, request: R) -> Result<R::Response, String>
     where
         R::Response: Send + 'static,
@@ -197,15 +197,15 @@ impl World {
         answer.map_err(|error| error.to_string())
     }
 
-    /// As in a cluster that `keld storage format` has made. Without them the last member of an ISR leads
-    /// again though it has lost its power, and what is not synced with it.
+    /// Enables ELR, as `keld storage format` does. Without it, the last ISR member leads again
+    /// after a power loss, although it has lost its unsynced records.
     fn keep_eligible_replicas(&self) -> Result<(), String> {
         let request = eligible_replicas_on();
         let answer = self.ask(request)?;
         answer.error_code.is_none().then_some(()).ok_or_else(|| format!("{answer:?}"))
     }
 
-    /// Every node is there, and the topics are.
+    /// Waits for all nodes, creates the topics and starts the clients.
     fn come_up(&mut self) -> Result<(), String> {
         self.wait("all nodes are active", |world| {
             world.oracle.image().brokers.values().filter(|broker| broker.is_active()).count()
@@ -292,7 +292,7 @@ impl World {
         ))
     }
 
-    /// Lets a moment pass, and looks at everything.
+    /// Advances the simulation by one step, and checks the invariants.
     fn step(&mut self) -> Result<(), String> {
         self.supervise()?;
         self.simulation.run_for(STEP).map_err(|stall| stall.to_string())?;
@@ -316,7 +316,7 @@ impl World {
         }
     }
 
-    /// Starts what is to start, takes away what ended, and ends faults that are over.
+    /// Restarts nodes that are due, removes those that ended, and ends expired faults.
     fn supervise(&mut self) -> Result<(), String> {
         let now = self.now();
         for at in 0..self.slots.len() {
@@ -329,7 +329,7 @@ impl World {
                 if !is_expected {
                     return Err(format!("node {id} failed: {reason}"));
                 }
-                // After a failed write nothing is known of what is in memory: the machine reboots.
+                // After a failed write the page cache cannot be trusted, so the machine reboots.
                 let crash = Crash::PowerLoss { seed: self.random.next_u64() };
                 let until = now + Duration::from_millis(200 + self.random.below(1500));
                 slot.end(&crash, until);
@@ -356,7 +356,7 @@ impl World {
         Ok(())
     }
 
-    /// Cuts exactly the links that are to be cut.
+    /// Makes the network match `cuts`.
     fn cut_links(&self) {
         let net = self.simulation.net();
         net.heal();
@@ -382,13 +382,13 @@ impl World {
         Duration::from_millis(least_ms + self.random.below(most_ms - least_ms))
     }
 
-    /// Whether a machine may lose what is not synced: always where records count when they are; else
-    /// only while every replica has everything.
+    /// Whether a machine may lose unsynced data: always with `fsync` durability, otherwise only
+    /// while every replica is in sync.
     fn may_lose(&self) -> bool {
         if self.plan.topics.iter().all(|topic| topic.is_fsync) {
             return true;
         }
-        // What the image says of a process that is not registered yet is of the one before.
+        // Until a process has registered, the metadata describes its predecessor.
         let is_known =
             |slot: &Slot| slot.node().is_some_and(|node| self.oracle.is_registered(node));
         let is_lossy_now = !self.slots.iter().all(is_known);
@@ -397,7 +397,7 @@ impl World {
         !is_lossy_now && partitions.all(|known| known.isr.len() == known.replicas.len())
     }
 
-    /// A fault of the second cluster, or of the way between the two.
+    /// Injects a fault into the second cluster, or disconnects the two.
     fn fault_of_mirror(&mut self) {
         let until = self.now() + self.lasting(50, 5000);
         if self.random.below(2) == 0 {
@@ -474,7 +474,7 @@ impl World {
                 self.slots[at].heals_at = Some(until);
                 true
             }
-            // Whoever reboots after a failed write loses what was not synced, and not now but then.
+            // The reboot after a failed write loses unsynced data at a time that is not known now.
             Fault::DiskError if self.plan.topics.iter().all(|topic| topic.is_fsync) => {
                 let operations = [DiskOperation::Sync, DiskOperation::Write, DiskOperation::Rename];
                 let operation = operations[self.random.below(3) as usize];

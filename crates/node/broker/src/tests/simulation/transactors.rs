@@ -1,13 +1,14 @@
-//! Transactional producers of the simulated cluster, and what a consumer of committed records makes
-//! of them.
+//! Transactional producers of the simulated cluster, and `read_committed` consumers of their
+//! records.
 //!
-//! Each transaction writes one record to every partition of a topic and, in it, an offset of a group;
-//! it is committed or aborted as chance has it. Whatever fails:
+//! Each transaction writes one record to every partition of a topic and commits a group offset; it
+//! is committed or aborted at random. Under any fault:
 //!
-//! - a transaction is there whole or not at all, in all partitions and in the group's offset;
-//! - what was told to be committed is there, what was aborted never is;
-//! - a reader that keeps up saw what one that comes later sees, in the same order (I13);
-//! - no transaction stays open for ever.
+//! - A transaction is visible completely or not at all, in all partitions and in the group's
+//!   offset.
+//! - An acknowledged commit is visible, and an aborted transaction never is.
+//! - A consumer that keeps up sees the same records, in the same order, as a later one (I13).
+//! - No transaction stays open forever.
 
 use super::clients::{ANSWER, Clients, Key};
 use keld_record::{BatchBuilder, BatchProducer, Compression, batches};
@@ -19,39 +20,39 @@ use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// How many there are.
+/// The number of transactional producers.
 const TRANSACTORS: u32 = 2;
-/// Short enough to pass while there are faults.
+/// The transaction timeout: short enough to expire during the faults.
 const TIMEOUT_MS: i32 = 6000;
 /// How often the end of a partition is asked for until no transaction is open.
 const CLOSED_TRIES_MAX: u32 = 300;
 
-/// Kinds of keys that coordinators are found by.
+/// The key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// What became of a transaction, as far as its producer knows.
+/// The outcome of a transaction, as far as its producer knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
     Committed,
     Aborted,
-    /// It was to be committed, and the producer was fenced before it had an answer.
+    /// The producer was fenced before its commit was answered.
     Unknown,
 }
 
-/// What producers and readers know.
+/// The outcomes and records that producers and consumers have seen.
 #[derive(Debug, Default)]
 struct Ledger {
     /// By producer and number.
     ends: BTreeMap<(u32, i32), End>,
-    /// What a reader that keeps up has of each partition.
+    /// The records that the tailing consumer has read from each partition.
     followed: BTreeMap<i32, Vec<Written>>,
 }
 
 /// A record: its producer, and the number of its transaction.
 type Written = (u32, i32);
 
-/// See the module.
+/// The transactional producers and their consumers.
 #[derive(Debug)]
 pub(super) struct Transactors {
     clients: Arc<Clients>,
@@ -60,7 +61,7 @@ pub(super) struct Transactors {
     ledger: Mutex<Ledger>,
 }
 
-/// A producer as the coordinator made it.
+/// A producer with the id and epoch that the coordinator assigned.
 struct Producer {
     number: u32,
     name: String,
@@ -70,7 +71,7 @@ struct Producer {
     sequence: i32,
 }
 
-/// The transaction cannot go on: the producer begins anew.
+/// The producer was fenced, and must initialize again.
 #[derive(Clone, Copy)]
 struct Fenced;
 
@@ -131,7 +132,7 @@ impl Transactors {
         }
     }
 
-    /// Asks the coordinator of a key until it answers something that `take` is content with.
+    /// Sends a request to the coordinator of `key` until `take` accepts the response.
     async fn ask<R: Rpc, T>(
         &self,
         kind: i8,
@@ -171,7 +172,7 @@ impl Transactors {
         };
         let take = |answer: wire::InitProducerIdResponse| match answer.error_code {
             ErrorCode::NONE => Ok((answer.producer_id, answer.producer_epoch)),
-            // Whoever held the name is gone: it is ours as soon as that is known.
+            // Every error is retried: the previous producer with this id has stopped.
             _any => Err(ErrorCode::CONCURRENT_TRANSACTIONS),
         };
         let made = self.ask(TRANSACTION, name, request, take).await;
@@ -277,7 +278,7 @@ impl Transactors {
         Ok(())
     }
 
-    /// Reads what is committed for ever; ends with what may not be.
+    /// Consumes with `read_committed` forever. Returns only with a violation.
     async fn follow(&self, index: i32) -> String {
         let key = (self.topic, index);
         let mut position = 0;
@@ -351,7 +352,7 @@ impl Transactors {
         found.ok().filter(|offset| *offset >= 0)
     }
 
-    /// Everything is at rest: compares what is there with what everybody was told.
+    /// The final check: compares the logs and offsets with the outcomes that the clients saw.
     pub(super) async fn check(self: Arc<Self>) -> Result<(), String> {
         let first = self.read(0).await?;
         self.compare(0, &first)?;
@@ -407,12 +408,12 @@ fn group_of(number: u32) -> String {
     format!("group-{number}")
 }
 
-/// The transactions of one producer, in the order in which they stand.
+/// The transaction numbers of one producer, in log order.
 fn of(written: &[Written], number: u32) -> Vec<i32> {
     written.iter().filter(|one| one.0 == number).map(|one| one.1).collect()
 }
 
-/// Leaves out what was aborted, as clients do; the next position.
+/// Filters out aborted records, as a client does, and returns the next position.
 fn take_committed(
     data: &PartitionData,
     position: i64,
@@ -424,7 +425,7 @@ fn take_committed(
     let mut aborting = BTreeSet::new();
     let mut next = position;
     let records = data.records.as_ref().and_then(|records| records.to_bytes()).unwrap_or_default();
-    // The last batch may be cut off.
+    // The last batch may be incomplete.
     for batch in batches(records).map_while(Result::ok) {
         let header = *batch.header();
         let (producer, end) = (header.producer_id.get(), header.next_offset().get());

@@ -158,6 +158,10 @@ async fn wait_for_mirrors(
             for (topic, problem) in &status.topic_problems {
                 console.error(format!("warning: {topic} is not mirrored: {}", problem.message));
             }
+            let mut unconfirmed = status.partitions().filter(|it| it.confirmation_age.is_none());
+            if let Some(it) = unconfirmed.find(|it| !it.problem.is_empty()) {
+                console.error(format!("warning: {}-{}: {}", it.topic, it.index, it.problem));
+            }
             return Ok(());
         }
         env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;

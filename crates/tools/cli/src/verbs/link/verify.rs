@@ -1,8 +1,8 @@
-//! `keld link verify`: every record of a mirror held against its source.
+//! `keld link verify`: compares mirrors with their source, record by record.
 //!
-//! Brokers of Keld say what their logs add up to (`crates/formats/links/src/digest.rs`), so that only stretches
-//! are read that differ. Batches that are equal in place, length and checksum are equal. Where compaction
-//! made others of them, their records are compared, and one side may lack some.
+//! Keld brokers return a [`Digest`] of their logs, so only offset ranges that differ are read.
+//! Batches with equal offsets and CRC are equal. Batches that compaction rewrote are compared by
+//! record, and one side may lack some.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,24 +25,24 @@ use crate::verbs::{Connect, Shown, Topics};
 
 /// Partitions that are read at the same time.
 const READERS_MAX: usize = 4;
-/// Records that are held while two sides do not have the same batches.
+/// The most records held in memory while the batch boundaries of the two logs differ.
 const HELD_MAX: usize = 1_000_000;
-/// Offsets in a stretch that has one sum: what is read because of one changed byte.
+/// Offsets per digest range: this many are read because of one changed byte.
 const STRETCH: i64 = 16_384;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Asks both clusters from here, so it needs to reach and to log in to both. Between clusters of Keld only sums travel, and what differs; of others every record is read.\nExample:\n  keld link verify west orders --from-config west.properties"
+    after_help = "Connects to both clusters, so it needs credentials for both. Between Keld clusters only checksums and differing ranges are transferred; from other clusters every record is read.\nExample:\n  keld link verify west orders --from-config west.properties"
 )]
 pub(in crate::verbs) struct Verify {
     /// The link.
     link: String,
     #[command(flatten)]
     topics: Topics,
-    /// Brokers of the source [default: those of the link].
+    /// Brokers of the source [default: the link's].
     #[arg(long, value_name = "SERVERS")]
     from: Option<String>,
-    /// Properties file with how clients of the source connect and log in.
+    /// Client properties file for the source, with TLS and SASL settings.
     #[arg(long, value_name = "FILE")]
     from_config: Option<String>,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(in crate::verbs) struct Verify {
     shown: Shown,
 }
 
-/// What came of a partition.
+/// The result for one partition.
 struct Compared {
     mirror: TopicPartition,
     records: i64,
@@ -164,9 +164,9 @@ struct Side {
     batches: VecDeque<RecordBatch>,
 }
 
-/// Why two logs are not compared any further.
+/// The reason why a comparison ends early.
 enum Stop {
-    /// Something cannot be read, though it is there.
+    /// The batch at this offset is corrupt.
     Unreadable(Offset),
     Failed(Failure),
 }
@@ -203,7 +203,7 @@ struct Pair {
 }
 
 impl Pair {
-    /// Compares what both have.
+    /// Compares the offsets that both logs have.
     async fn compare(self) -> Result<Compared, Failure> {
         let logs = [
             SharedLog::new(self.source.client(), self.there.clone()),
@@ -236,12 +236,12 @@ impl Pair {
                 return Ok(done(records, Some(at)));
             }
         }
-        // What cannot be read at all is in no sum.
+        // An unreadable batch is in no checksum.
         let damage = [&one, &other].into_iter().find(|sums| sums.damage.is_some());
         Ok(done(records, damage.map(|sums| sums.next)))
     }
 
-    /// Reads a stretch of both logs: how many records are in it, and the first that differs.
+    /// Reads a range of both logs. Returns its record count and the first offset that differs.
     async fn read(
         &self,
         logs: &[SharedLog; 2],
@@ -264,7 +264,7 @@ impl Pair {
     }
 }
 
-/// What a log adds up to between two offsets, as its leader says; `None` if it does not.
+/// The digest of a log between two offsets, from its leader; `None` if that broker offers none.
 async fn sums(
     admin: &Admin,
     partition: &TopicPartition,
@@ -324,7 +324,7 @@ async fn compare(
 
 type Records = BTreeMap<Offset, Record>;
 
-/// The records of both sides up to where batches of both end at the same offset again.
+/// Reads both sides until their batches end at the same offset again.
 async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Stop> {
     let mut records = [Records::new(), Records::new()];
     let mut ends = [Offset::ZERO; 2];
@@ -349,7 +349,7 @@ async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Stop> {
     }
 }
 
-/// The first offset at which two sides have different records. Compaction may have taken some away.
+/// The first offset at which the sides differ. A compacted topic may lack records on either side.
 fn difference(one: &Records, other: &Records, start: Offset, is_compacted: bool) -> Option<Offset> {
     let offsets: BTreeSet<&Offset> = one.keys().chain(other.keys()).collect();
     let differs = |offset: &&&Offset| match (one.get(**offset), other.get(**offset)) {
