@@ -10,7 +10,8 @@ use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;
 use keld_links::Marks;
 use keld_replication::Partition;
-use keld_types::TopicId;
+use keld_types::{TopicId, TopicName};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ const ACL_SYNC_INTERVAL: Duration = Duration::from_secs(10);
 struct Manager {
     topics: TopicSync,
     acls_due: Monotonic,
+    /// The mirrors that existed at the last ACL sync.
+    acls_cover: BTreeSet<TopicName>,
 }
 
 /// Runs until the link is changed or deleted.
@@ -98,13 +101,17 @@ async fn refresh(
     }
     assign(shared, link, targets);
     if is_manager {
-        manager.topics.run(shared, link, &metadata, began).await?;
+        // ACLs come first, so that a topic sync that counts as complete covers its mirrors' ACLs.
         // Once the last mirror is promoted, the ACLs belong to this cluster and stay as they are.
         let now = clock.monotonic();
-        if manager.acls_due <= now && !link.config.acls.is_empty() && !mirrors.is_empty() {
+        let has_new_mirror = mirrors.keys().any(|name| !manager.acls_cover.contains(name));
+        let is_due = has_new_mirror || (manager.acls_due <= now && !mirrors.is_empty());
+        if is_due && !link.config.acls.is_empty() {
             link.acls_synced(rights::carry(shared, link, &link.source).await);
             manager.acls_due = now + ACL_SYNC_INTERVAL;
+            manager.acls_cover = mirrors.into_keys().collect();
         }
+        manager.topics.run(shared, link, &metadata, began).await?;
     }
     Ok(())
 }

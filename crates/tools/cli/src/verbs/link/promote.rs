@@ -171,6 +171,9 @@ async fn make_writable(
         rows.push(vec![json!(name), json!(lag.records), json!(lag.seconds())]);
     }
     rows.print(console, target.shown.form());
+    if !status.problem.is_empty() {
+        console.error(format!("warning: {}", status.problem));
+    }
     if target.shown.form() == Form::Table {
         console.error(match topics.len() {
             _ if target.dry_run => "Dry run: nothing was changed.".to_owned(),
