@@ -1,9 +1,8 @@
-//! How fast a log is compacted, with the records of the benchmark P9: one is filled on the disk,
-//! then compacted.
+//! Measures compaction throughput on disk, with the records of benchmark P9.
 //!
-//! `cargo run --release -p keld-log --example compact -- DIRECTORY [RECORDS [KEYS]]` fills the
-//! directory if it is not there, and else compacts the log in it. A copy of hard links (`cp -al`)
-//! is enough to compact the same log again: no segment is written to.
+//! `cargo run --release -p keld-log --example compact -- DIRECTORY [RECORDS [KEYS]]` fills a log if
+//! the directory does not exist, and compacts the log otherwise. Segments are never modified in
+//! place, so a hard-linked copy (`cp -al`) is enough to repeat a run.
 
 #![allow(clippy::print_stdout, reason = "a program that reports on its standard output")]
 
@@ -23,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const VALUE_BYTES: usize = 1024;
-/// Different values; records take them in turn.
+/// Number of distinct values, which records use round-robin.
 const VALUES: usize = 4096;
 const BATCH_RECORDS: u64 = 500;
 
@@ -77,7 +76,7 @@ fn next(state: &mut u64) -> u64 {
     *state
 }
 
-/// Words at random, as in the benchmark.
+/// Generates a value of random words, as the benchmark does.
 fn value(state: &mut u64) -> Vec<u8> {
     const WORDS: [&str; 12] = [
         "page_view",
@@ -167,7 +166,7 @@ fn compact(log: &mut PartitionLog) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Processor time of this process.
+/// CPU time used by this process.
 fn cpu() -> Result<Duration, Box<dyn Error>> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     let (_, fields) = stat.rsplit_once(')').ok_or("an odd /proc/self/stat")?;

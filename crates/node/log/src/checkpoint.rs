@@ -1,4 +1,4 @@
-//! Kafka's checkpoint files: text, a version line, a count line, one entry a line.
+//! Kafka's text checkpoint files: a version line, a count line, then one entry per line.
 //!
 //! ```text
 //! 0
@@ -7,20 +7,20 @@
 //! topic-b 3 17
 //! ```
 //!
-//! They are replaced as a whole (write aside, sync, rename, sync of the directory). A reader gets
-//! the whole file or an error, never part of it.
+//! A checkpoint is replaced atomically: write a temporary file, sync, rename, sync the directory.
+//! Decoding returns every entry or an error, never a partial result.
 
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Largest checkpoint that is read: a million partitions at the longest names would be less.
+/// Size limit for reading a checkpoint. It fits a million partitions with maximum-length names.
 pub(crate) const BYTES_MAX: u64 = 512 << 20;
 
-/// Offsets by partition, as four files of a log directory hold them.
+/// Offsets by partition: the content of each of a log directory's four offset checkpoints.
 pub(crate) type PartitionOffsets = BTreeMap<TopicPartition, Offset>;
 
-/// The text of a file of offsets.
+/// Encodes an offset checkpoint.
 pub(crate) fn encode_offsets(offsets: &PartitionOffsets) -> String {
     let mut text = format!("0\n{}\n", offsets.len());
     for (partition, offset) in offsets {
@@ -30,7 +30,7 @@ pub(crate) fn encode_offsets(offsets: &PartitionOffsets) -> String {
     text
 }
 
-/// Reads a file of offsets.
+/// Parses an offset checkpoint.
 pub(crate) fn decode_offsets(content: &[u8]) -> Result<PartitionOffsets, String> {
     let mut offsets = PartitionOffsets::new();
     decode(content, |line| {
@@ -47,7 +47,7 @@ pub(crate) fn decode_offsets(content: &[u8]) -> Result<PartitionOffsets, String>
     Ok(offsets)
 }
 
-/// The text of `leader-epoch-checkpoint`.
+/// Encodes `leader-epoch-checkpoint`.
 pub(crate) fn encode_epochs(entries: &[(LeaderEpoch, Offset)]) -> String {
     let mut text = format!("0\n{}\n", entries.len());
     for (epoch, start) in entries {
@@ -73,7 +73,7 @@ pub(crate) fn decode_epochs(content: &[u8]) -> Result<Vec<(LeaderEpoch, Offset)>
     Ok(entries)
 }
 
-/// Version, count and exactly that many lines.
+/// Checks the version and the entry count, and passes each entry line to `entry`.
 fn decode(content: &[u8], mut entry: impl FnMut(&str) -> Option<()>) -> Result<(), String> {
     let text = std::str::from_utf8(content).map_err(|_| "not UTF-8".to_owned())?;
     if text.is_empty() {

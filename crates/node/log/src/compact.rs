@@ -1,31 +1,32 @@
-//! Compaction: of each key only the newest record stays.
+//! Log compaction: keeps only the newest record of each key.
 //!
-//! [`PartitionLog::compactable`](crate::PartitionLog::compactable) says what could be compacted,
-//! [`PartitionLog::start_compaction`](crate::PartitionLog::start_compaction) begins, and a
-//! [`Compaction`] does the work in steps beside the log. What stays is decided by pure code
-//! (`filter`, `transactions`, `map`, `winners`, `outline`, `group`); `job`, `reader` and `output` read and write.
+//! [`PartitionLog::compactable`](crate::PartitionLog::compactable) reports how much of a log is
+//! dirty, [`PartitionLog::start_compaction`](crate::PartitionLog::start_compaction) starts a round,
+//! and a [`Compaction`] runs it in steps outside the partition lock. Pure modules (`filter`,
+//! `transactions`, `key_map`, `retained`, `block_index`, `group`) decide which records to keep. `job`,
+//! `reader` and `output` do the I/O.
 
+mod block_index;
 mod error;
 mod filter;
 mod group;
 mod hash;
 mod job;
-mod map;
-mod naming;
+mod key_map;
 mod options;
-mod outline;
 mod output;
 mod plan;
+mod read_buffer;
 mod reader;
 mod records;
+mod retained;
+mod swap;
 mod transactions;
-mod window;
-mod winners;
 
 pub use error::CompactError;
 pub(crate) use filter::LastOfProducer;
 pub use job::Compaction;
-pub(crate) use naming::{Cleaned, Naming};
 pub use options::{CompactOptions, CompactStats, Step};
-pub(crate) use output::marked;
-pub(crate) use plan::{Plan, Source};
+pub(crate) use output::suffixed_path;
+pub(crate) use plan::{CompactionPlan, SourceSegment};
+pub(crate) use swap::{CleanedSegment, SwapStep};

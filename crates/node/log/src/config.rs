@@ -1,26 +1,26 @@
-//! The settings a log obeys, resolved and typed. The broker fills them from topic and node
-//! configuration; nothing here has a default of its own but [`LogConfig::default`], Kafka's.
+//! Typed log configuration, which the broker resolves from topic and node settings.
+//! [`LogConfig::default`] holds Kafka's defaults.
 
-/// What a log obeys. Every field is Kafka's option of that name; −1 means unlimited where Kafka
-/// allows it.
+/// Configuration of a partition log. Most fields are the Kafka option of the same name, with −1 for
+/// unlimited where Kafka allows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`: a segment is rolled before it grows beyond this.
     pub segment_bytes: u64,
     /// `segment.ms`: a segment whose first batch is older than this is rolled by the next append.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: up to this much is taken off `segment_ms`, differently per segment.
+    /// `segment.jitter.ms`: maximum per-segment jitter subtracted from `segment_ms`.
     pub segment_jitter_ms: i64,
     /// `segment.index.bytes`: a segment is rolled when one of its indexes would be larger.
     pub segment_index_bytes: u64,
-    /// `index.interval.bytes`: an index entry is added when more than this was appended since.
+    /// `index.interval.bytes`: bytes appended between two index entries.
     pub index_interval_bytes: u64,
     /// `flush.messages`: sync when this many records are not yet durable.
     pub flush_messages: i64,
     /// `flush.ms`: sync when the oldest record that is not yet durable is this old.
     pub flush_ms: i64,
-    /// A segment that was rolled asks for a flush. Without it only `flush_messages`, `flush_ms` and
-    /// a clean stop do.
+    /// Whether rolling a segment requests a flush. If false, only `flush_messages`, `flush_ms` and
+    /// a clean shutdown trigger one.
     pub flush_sealed: bool,
     /// `retention.bytes`: −1 is unlimited.
     pub retention_bytes: i64,
@@ -32,33 +32,34 @@ pub struct LogConfig {
     pub delete: bool,
     /// `cleanup.policy` contains `compact`.
     pub compact: bool,
-    /// `delete.retention.ms`: how long a deletion stays visible after compaction reached it.
+    /// `delete.retention.ms`: how long a tombstone is retained after it is first compacted.
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`: a segment with a younger record is not compacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: a dirty segment that is older is compacted however little it is.
+    /// `max.compaction.lag.ms`: an older dirty segment is compacted regardless of the dirty ratio.
     pub max_compaction_lag_ms: i64,
-    /// `min.cleanable.dirty.ratio`: what part must be dirty before it is compacted, 0 to 1.
+    /// `min.cleanable.dirty.ratio`: fraction of the log (0 to 1) that must be dirty to compact it.
     pub min_cleanable_dirty_ratio: f64,
     /// `preallocate`: reserve the segment's space when it is created.
     pub preallocate: bool,
-    /// `keld.disk.zeros.ahead`: many small syncs are made shorter by zeros behind the last batch.
+    /// `keld.disk.zeros.preallocation`: zero-fill the space after the last batch to speed up small fsyncs.
     pub zeros_ahead: bool,
-    /// `keld.disk.free.min.bytes`: records leave this much of the volume free; 0 for logs that may
-    /// fill it.
+    /// `keld.disk.free.min.bytes`: free space that appends must leave on the volume. Logs that may
+    /// fill the volume use 0.
     pub free_bytes_min: u64,
-    /// The active segment's file is never closed to spare descriptors: the node ends without this log.
+    /// Never close the active segment to free file descriptors. Set for a log that the node cannot
+    /// run without.
     pub keeps_file: bool,
-    /// `producer.id.expiration.ms`: an idle producer is forgotten after this.
+    /// `producer.id.expiration.ms`: the state of a producer expires after this idle time.
     pub producer_id_expiration_ms: i64,
-    /// The rules for a client's batch, apart from what changes from append to append.
+    /// Validation settings for produced batches.
     pub append: AppendRules,
 }
 
-/// The part of a topic's configuration that `keld_record::validate` asks for.
+/// The topic settings that `keld_record::validate` needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AppendRules {
-    /// `compression.type` (and level): keep the producer's, or always this one.
+    /// `compression.type` and its level: the producer's codec or a fixed one.
     pub compression: keld_record::CompressionTarget,
     /// `message.timestamp.type`.
     pub timestamp_type: keld_record::TimestampType,

@@ -1,18 +1,21 @@
-//! One directory of `log.dirs`: whose it is, the partitions in it, and what is checkpointed of them.
+//! A log directory (one entry of `log.dirs`): its identity, partitions and checkpoints.
 //!
-//! Invariants: one process holds it (`.lock`); it belongs to the cluster and node that
-//! `meta.properties` names; the mark of a clean stop is gone before anything is written; once a
-//! write or sync failed it is offline until the process ends.
+//! Invariants:
+//!
+//! - One process holds the directory, through `.lock`.
+//! - It belongs to the cluster and node named in `meta.properties`.
+//! - The clean shutdown marker is removed before anything is written.
+//! - After a failed write or sync, it stays offline until the process exits.
 
 use crate::checkpoint::{self, PartitionOffsets};
 use crate::config::LogConfig;
+use crate::directory_state::{Checkpoints, DirectoryState};
 use crate::error::LogError;
+use crate::file_names::{self, DirectoryKind};
 use crate::log::{LogSetup, PartitionLog, Shutdown};
 use crate::manifest::{self, Manifest};
 use crate::meta_properties::{self, MetaProperties};
-use crate::names::{self, DirectoryKind};
-use crate::shared::{Checkpoints, Shared};
-use crate::small_files;
+use crate::metadata_files;
 use keld_env::{DirEntry, DirectoryLock, Disk, DiskSpace, FileKind};
 use keld_types::{BrokerEpoch, Offset, TopicId, TopicPartition};
 use std::collections::BTreeSet;
@@ -20,54 +23,54 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// From this many logs to close on the volume is synced as a whole.
+/// When closing at least this many logs, sync the whole volume instead of each log.
 const VOLUME_SYNC_MIN: usize = 16;
 
-/// A partition's directory, found or made.
+/// A partition's directory within a log directory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PartitionDirectory {
-    /// The partition; for a name that was cut for length, the cut topic.
+    /// The partition. The topic name is truncated if the directory name had to be shortened.
     pub partition: TopicPartition,
-    /// What the directory is for.
+    /// The role of the directory.
     pub kind: DirectoryKind,
-    /// Where it is.
+    /// The path of the directory.
     pub path: PathBuf,
 }
 
-/// How to open a partition's log.
+/// Parameters of [`LogDirectory::open_log`].
 #[derive(Clone, Debug)]
 pub struct OpenLog {
     /// The partition.
     pub partition: TopicPartition,
-    /// Whether the served directory is meant, or one that is copied to.
+    /// Which of the partition's directories to open, such as the current or the future replica.
     pub kind: DirectoryKind,
     /// The topic's id, if it is known.
     pub topic_id: Option<TopicId>,
-    /// What the log obeys.
+    /// The log's configuration.
     pub config: LogConfig,
-    /// The wall clock.
+    /// Wall-clock time in milliseconds.
     pub now_ms: i64,
 }
 
 /// One directory of `log.dirs`.
 #[derive(Debug)]
 pub struct LogDirectory {
-    shared: Arc<Shared>,
+    shared: Arc<DirectoryState>,
     meta: MetaProperties,
     shutdown: Shutdown,
     previous_broker_epoch: Option<BrokerEpoch>,
-    /// The logs that the last clean stop left, as far as they were not opened yet.
+    /// Manifest entries from the last clean shutdown whose logs have not been opened yet.
     manifest: Mutex<Manifest>,
-    /// The logs that this stop has closed.
+    /// Manifest entries of the logs closed during this shutdown.
     closed: Mutex<Manifest>,
-    /// Held for the kernel's sake until this is dropped or released.
+    /// The file lock, held until drop or `release`.
     lock: Mutex<Option<Box<dyn DirectoryLock>>>,
 }
 
 impl LogDirectory {
     /// Reads `meta.properties` of a directory that need not be formatted, or even exist.
     pub fn read_meta(disk: &dyn Disk, path: &Path) -> Result<Option<MetaProperties>, LogError> {
-        let file = path.join(names::META_PROPERTIES);
+        let file = path.join(file_names::META_PROPERTIES);
         let content = match disk.read_file(&file, meta_properties::BYTES_MAX) {
             Ok(content) => content,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -83,17 +86,17 @@ impl LogDirectory {
         let new = missing_ancestors(disk, path)?;
         disk.create_dir_all(path).map_err(LogError::io("create", path))?;
         for dir in new.iter().filter_map(|dir| dir.parent()) {
-            // A name is durable only with the directory that it stands in.
+            // A new directory entry is durable only after its parent is synced.
             disk.sync_dir(dir).map_err(LogError::io("sync", dir))?;
         }
-        let file = path.join(names::META_PROPERTIES);
+        let file = path.join(file_names::META_PROPERTIES);
         disk.replace_file(&file, meta.encode().as_bytes()).map_err(LogError::io("write", &file))
     }
 
-    /// Takes a formatted directory into use: locks it, reads what the last stop left, and removes
-    /// the mark of a clean one.
+    /// Locks a formatted directory, loads its checkpoints and manifest, and removes the clean
+    /// shutdown marker.
     pub fn open(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Self, LogError> {
-        let lock = match disk.lock(&path.join(names::LOCK)) {
+        let lock = match disk.lock(&path.join(file_names::LOCK)) {
             Ok(lock) => lock,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 return Err(LogError::Locked { path });
@@ -101,14 +104,14 @@ impl LogDirectory {
             Err(error) => return Err(LogError::io("lock", &path)(error)),
         };
         let meta = Self::read_meta(disk.as_ref(), &path)?.ok_or_else(|| LogError::InvalidFile {
-            path: path.join(names::META_PROPERTIES),
+            path: path.join(file_names::META_PROPERTIES),
             reason: "no such file: the directory is not formatted".to_owned(),
         })?;
-        let shared = Shared::new(disk, path);
-        let mark = shared.path.join(names::CLEAN_SHUTDOWN);
-        let clean = shared.read_small(&mark, small_files::BYTES_MAX)?;
+        let shared = DirectoryState::new(disk, path);
+        let mark = shared.path.join(file_names::CLEAN_SHUTDOWN);
+        let clean = shared.read_small(&mark, metadata_files::BYTES_MAX)?;
         let (shutdown, previous_broker_epoch) = match &clean {
-            Some(content) => (Shutdown::Clean, small_files::decode_clean_shutdown(content)),
+            Some(content) => (Shutdown::Clean, metadata_files::decode_clean_shutdown(content)),
             None => (Shutdown::Unclean, None),
         };
         let manifest = match &clean {
@@ -119,11 +122,11 @@ impl LogDirectory {
             shared.remove_if_there(&mark)?;
             shared.sync_dir(&shared.path)?;
         }
-        shared.cleaned.load(read_offsets(&shared, names::CLEANER_OFFSETS)?);
+        shared.cleaned.load(read_offsets(&shared, file_names::CLEANER_OFFSETS)?);
         shared.set_checkpoints(Checkpoints {
-            recovery_points: read_offsets(&shared, names::RECOVERY_POINTS)?,
-            log_starts: read_offsets(&shared, names::LOG_STARTS)?,
-            high_watermarks: read_offsets(&shared, names::HIGH_WATERMARKS)?,
+            recovery_points: read_offsets(&shared, file_names::RECOVERY_POINTS)?,
+            log_starts: read_offsets(&shared, file_names::LOG_STARTS)?,
+            high_watermarks: read_offsets(&shared, file_names::HIGH_WATERMARKS)?,
             changed: [false; 3],
         });
         let shared = Arc::new(shared);
@@ -132,22 +135,22 @@ impl LogDirectory {
         Ok(Self { shared, meta, shutdown, previous_broker_epoch, manifest, closed, lock })
     }
 
-    /// The directory.
+    /// The path of the log directory.
     pub fn path(&self) -> &Path {
         &self.shared.path
     }
 
-    /// Whose it is.
+    /// The content of `meta.properties`.
     pub fn meta(&self) -> &MetaProperties {
         &self.meta
     }
 
-    /// How the last stop was.
+    /// Whether the previous shutdown was clean.
     pub fn shutdown(&self) -> Shutdown {
         self.shutdown
     }
 
-    /// The broker epoch of the last clean stop, for the next registration.
+    /// The broker epoch at the last clean shutdown, sent with the next broker registration.
     pub fn previous_broker_epoch(&self) -> Option<BrokerEpoch> {
         self.previous_broker_epoch
     }
@@ -168,7 +171,7 @@ impl LogDirectory {
         self.shared.disk.space(path).map_err(LogError::io("stat", path))
     }
 
-    /// The partitions' directories, by name. Nothing in them is opened.
+    /// Lists the partition directories in name order, without opening their files.
     pub fn partitions(&self) -> Result<Vec<PartitionDirectory>, LogError> {
         self.shared.check()?;
         let path = &self.shared.path;
@@ -178,30 +181,30 @@ impl LogDirectory {
             .into_iter()
             .filter(|entry| entry.kind == FileKind::Directory)
             .filter_map(|entry| {
-                let (partition, kind) = names::parse_directory_name(&entry.name)?;
+                let (partition, kind) = file_names::parse_directory_name(&entry.name)?;
                 Some(PartitionDirectory { partition, kind, path: path.join(entry.name) })
             })
             .collect())
     }
 
-    /// The topic id that a partition's directory names, if it names one.
+    /// Returns the topic ID recorded for a partition directory, if any.
     pub fn topic_id(&self, directory: &PartitionDirectory) -> Result<Option<TopicId>, LogError> {
         if directory.kind == DirectoryKind::Current
             && let Some(entry) = locked(&self.manifest).get(&directory.partition)
         {
             return Ok(Some(entry.topic_id));
         }
-        let path = directory.path.join(names::PARTITION_METADATA);
-        match self.shared.read_small(&path, small_files::BYTES_MAX)? {
+        let path = directory.path.join(file_names::PARTITION_METADATA);
+        match self.shared.read_small(&path, metadata_files::BYTES_MAX)? {
             None => Ok(None),
-            Some(content) => small_files::decode_partition_metadata(&content)
+            Some(content) => metadata_files::decode_partition_metadata(&content)
                 .map(Some)
                 .map_err(|reason| LogError::InvalidFile { path, reason }),
         }
     }
 
-    /// Opens a partition's log, recovering it if the last stop was not clean; creates the
-    /// directory if it is missing.
+    /// Opens a partition's log, creating its directory if needed. Runs recovery after an unclean
+    /// shutdown.
     pub fn open_log(&self, open: OpenLog) -> Result<PartitionLog, LogError> {
         let found = match open.kind {
             DirectoryKind::Current => None,
@@ -212,7 +215,7 @@ impl LogDirectory {
         };
         let path = match found {
             Some(found) => found.path,
-            None => self.path().join(names::directory_name(
+            None => self.path().join(file_names::directory_name(
                 &open.partition,
                 open.kind,
                 &unique_of(open.topic_id, open.now_ms),
@@ -224,7 +227,7 @@ impl LogDirectory {
                 (Offset::ZERO, Offset::ZERO, Offset::ZERO)
             }
         };
-        // Other directories than the served one have no checkpoints of their own.
+        // Only the current replica has checkpoints, so other directories are always recovered.
         let shutdown = match open.kind {
             DirectoryKind::Current => self.shutdown,
             DirectoryKind::Future | DirectoryKind::Delete | DirectoryKind::Stray => {
@@ -249,15 +252,14 @@ impl LogDirectory {
         PartitionLog::open(&self.shared, path, setup)
     }
 
-    /// Notes a log's offsets for the next [`write_checkpoints`](Self::write_checkpoints), if they
-    /// changed.
+    /// Stages a log's changed offsets for the next [`write_checkpoints`](Self::write_checkpoints).
     pub fn note_offsets(&self, log: &PartitionLog) {
         let offsets = (log.recovery_point(), log.log_start_offset(), log.high_watermark());
         if log.noted_offsets().replace(offsets) == offsets {
             return;
         }
         let first = log.segment_base_offsets().next().unwrap_or(Offset::ZERO);
-        // A start that the first file's name tells needs no entry, as in Kafka.
+        // As in Kafka, a log start offset equal to the first base offset needs no entry.
         let log_start = Some(log.log_start_offset()).filter(|start| *start > first);
         self.shared.note_offsets(
             log.partition(),
@@ -267,14 +269,14 @@ impl LogDirectory {
         );
     }
 
-    /// Writes the three checkpoints as they were noted, those that changed.
+    /// Writes the recovery point, log start offset and high watermark checkpoints, if changed.
     pub fn write_checkpoints(&self) -> Result<(), LogError> {
         self.shared.check()?;
         self.shared.write_checkpoints()
     }
 
-    /// Renames a partition's directory for another purpose (to be deleted, stray, or from future to
-    /// current) and closes the log. `unique` tells directories of one partition apart.
+    /// Closes the log and renames its directory to `kind`: delete, stray, or future to current.
+    /// `unique` distinguishes directories of the same partition.
     pub fn retire(
         &self,
         log: PartitionLog,
@@ -285,7 +287,7 @@ impl LogDirectory {
         retired.into_iter().next().ok_or_else(|| LogError::Offline { path: self.path().to_owned() })
     }
 
-    /// The same for many logs, each with what tells its directory apart.
+    /// Like [`retire`](Self::retire), for several logs, each with its unique suffix.
     pub fn retire_all(
         &self,
         logs: Vec<(PartitionLog, String)>,
@@ -296,17 +298,17 @@ impl LogDirectory {
                 self.shared.forget_offsets(log.partition());
             }
         }
-        // First, so that a crash in between leaves nothing that a new partition of this name would
-        // be measured by.
+        // Write the checkpoints first. Otherwise a crash could leave stale offsets that would apply
+        // to a new partition of the same name.
         self.shared.write_checkpoints()?;
         let mut retired = Vec::with_capacity(logs.len());
         for (log, unique) in logs {
             let partition = log.partition().clone();
-            let path = self.path().join(names::directory_name(&partition, kind, &unique));
+            let path = self.path().join(file_names::directory_name(&partition, kind, &unique));
             let from = log.dir().to_owned();
             drop(log);
             match self.shared.rename(&from, &path) {
-                // Told already, and nothing to keep the others waiting for.
+                // Already logged. Continue with the other partitions.
                 Err(error) if error.is_unusable() => continue,
                 renamed => renamed?,
             }
@@ -316,7 +318,7 @@ impl LogDirectory {
         Ok(retired)
     }
 
-    /// Removes a directory that waits for its deletion, and all in it.
+    /// Recursively removes a partition directory that is marked for deletion.
     pub fn remove(&self, directory: &PartitionDirectory) -> Result<(), LogError> {
         self.shared.check()?;
         let path = &directory.path;
@@ -327,22 +329,22 @@ impl LogDirectory {
         }
     }
 
-    /// Gives the lock back, at the very end of a stop: others may take the directory although this
-    /// is still held somewhere. Nothing may be written any more.
+    /// Releases the file lock at the end of shutdown, even if this value is still referenced. The
+    /// directory goes offline, so no further writes happen.
     pub fn release(&self) {
         self.shared.go_offline();
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
     }
 
-    /// Closes logs as a clean stop leaves them, a few one by one, many with one sync of the volume,
-    /// and notes their offsets. Returns the logs that could not be closed, each with its error.
+    /// Closes logs for a clean shutdown and stages their offsets. A few logs are synced one by one,
+    /// many with a single volume sync. Returns the logs that failed, each with its error.
     pub fn close_logs(
         &self,
         logs: Vec<PartitionLog>,
         now_ms: i64,
     ) -> Vec<(TopicPartition, LogError)> {
         let (same, mut changed): (Vec<_>, Vec<_>) =
-            logs.into_iter().partition(PartitionLog::is_as_closed);
+            logs.into_iter().partition(PartitionLog::is_clean);
         same.iter().for_each(|log| self.note_closed(log));
         drop(same);
         let mut failed = Vec::new();
@@ -389,16 +391,16 @@ impl LogDirectory {
         }
     }
 
-    /// Writes the manifest of the logs that were closed by [`close_logs`](Self::close_logs).
-    /// Returns its seal; `None` when there is none, or no space for it.
+    /// Writes the manifest of the logs closed by [`close_logs`](Self::close_logs) and returns its
+    /// fingerprint. Returns `None` if there are no entries or the disk is full.
     fn write_manifest(&self) -> Result<Option<String>, LogError> {
         let closed = std::mem::take(&mut *locked(&self.closed));
         if closed.is_empty() {
             return Ok(None);
         }
         let bytes = manifest::encode(&closed);
-        match self.shared.replace_file(&self.path().join(names::MANIFEST), &bytes) {
-            Ok(()) => Ok(Some(manifest::seal(&bytes))),
+        match self.shared.replace_file(&self.path().join(file_names::MANIFEST), &bytes) {
+            Ok(()) => Ok(Some(manifest::fingerprint(&bytes))),
             Err(LogError::NoSpace { path }) => {
                 tracing::warn!(path = %path.display(), "disk full: no manifest");
                 Ok(None)
@@ -407,13 +409,13 @@ impl LogDirectory {
         }
     }
 
-    /// Writes the checkpoints, the manifest and the mark of a clean stop: after every log was
-    /// closed.
+    /// Writes the checkpoints, the manifest and the clean shutdown marker. Call it after closing
+    /// every log.
     pub fn close_cleanly(&self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         self.write_checkpoints()?;
-        let seal = self.write_manifest()?;
-        let text = small_files::encode_clean_shutdown(broker_epoch, seal.as_deref());
-        self.shared.replace_file(&self.path().join(names::CLEAN_SHUTDOWN), text.as_bytes())
+        let fingerprint = self.write_manifest()?;
+        let text = metadata_files::encode_clean_shutdown(broker_epoch, fingerprint.as_deref());
+        self.shared.replace_file(&self.path().join(file_names::CLEAN_SHUTDOWN), text.as_bytes())
     }
 }
 
@@ -421,17 +423,19 @@ fn locked(manifest: &Mutex<Manifest>) -> MutexGuard<'_, Manifest> {
     manifest.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The manifest that the mark of the last clean stop names, without logs whose directory is gone;
-/// empty where it names none or another.
-fn trusted_manifest(shared: &Shared, mark: &[u8]) -> Result<Manifest, LogError> {
-    let Some(seal) = small_files::decode_manifest_seal(mark) else { return Ok(Manifest::new()) };
-    let path = shared.path.join(names::MANIFEST);
+/// Loads the manifest if its fingerprint matches the clean shutdown marker, dropping logs whose
+/// directory is missing. Otherwise returns an empty manifest.
+fn trusted_manifest(shared: &DirectoryState, mark: &[u8]) -> Result<Manifest, LogError> {
+    let Some(fingerprint) = metadata_files::decode_manifest_fingerprint(mark) else {
+        return Ok(Manifest::new());
+    };
+    let path = shared.path.join(file_names::MANIFEST);
     let found = match shared.read_small(&path, manifest::BYTES_MAX) {
         Ok(found) => found,
         Err(LogError::InvalidFile { .. }) => None,
         Err(error) => return Err(error),
     };
-    let sealed = found.filter(|bytes| manifest::seal(bytes) == seal);
+    let sealed = found.filter(|bytes| manifest::fingerprint(bytes) == fingerprint);
     let Some(mut manifest) = sealed.and_then(|bytes| manifest::decode(&bytes)) else {
         tracing::warn!(path = %path.display(), "not the manifest of the last stop: not believed");
         return Ok(Manifest::new());
@@ -447,7 +451,7 @@ fn trusted_manifest(shared: &Shared, mark: &[u8]) -> Result<Manifest, LogError> 
     Ok(manifest)
 }
 
-/// The directory and those above it that are not there yet, the innermost first.
+/// Returns `path` and its ancestors that do not exist yet, innermost first.
 fn missing_ancestors(disk: &dyn Disk, path: &Path) -> Result<Vec<PathBuf>, LogError> {
     let mut missing = Vec::new();
     for dir in path.ancestors().take_while(|dir| !dir.as_os_str().is_empty()) {
@@ -459,15 +463,15 @@ fn missing_ancestors(disk: &dyn Disk, path: &Path) -> Result<Vec<PathBuf>, LogEr
     Ok(missing)
 }
 
-/// Tells directories of one partition apart where the caller gives nothing to do so.
+/// Derives a unique directory suffix from the topic ID and the time.
 fn unique_of(topic_id: Option<TopicId>, now_ms: i64) -> String {
     let id = topic_id.unwrap_or_default().uuid();
     format!("{:016x}{:016x}", id.most_significant() ^ id.least_significant(), now_ms)
 }
 
-/// Reads a checkpoint; a broken one counts as empty, which is safe: recovery then starts further
-/// back, the high watermark is learned again.
-fn read_offsets(shared: &Shared, name: &str) -> Result<PartitionOffsets, LogError> {
+/// Reads a checkpoint. Treating a corrupt one as empty is safe: recovery starts earlier, and the
+/// high watermark is learned again.
+fn read_offsets(shared: &DirectoryState, name: &str) -> Result<PartitionOffsets, LogError> {
     let path = shared.path.join(name);
     let Some(content) = shared.read_small(&path, checkpoint::BYTES_MAX)? else {
         return Ok(PartitionOffsets::new());

@@ -1,15 +1,15 @@
-//! The leader epoch cache: at which offset each leader epoch began.
+//! The leader epoch cache: the start offset of each leader epoch.
 //!
-//! Invariant: strictly increasing in epoch and in start offset. It answers where an epoch ended,
-//! which is the only ground on which a log is ever truncated to match another (KIP-101, KIP-279).
+//! Invariant: both epochs and start offsets strictly increase. An epoch's end offset is the only
+//! basis for truncating a log to match the leader's (KIP-101, KIP-279).
 
 use keld_types::{LeaderEpoch, Offset};
 
-/// The epoch found for a question, and the offset at which it ended.
+/// Result of looking up the end offset of a leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEndOffset {
-    /// The largest epoch not above the one asked for (or the one asked for, when it is older than
-    /// all that is known).
+    /// The largest known epoch not above the requested one, or the requested epoch if it is older
+    /// than every known epoch.
     pub leader_epoch: LeaderEpoch,
     /// The offset after its last record.
     pub end_offset: Offset,
@@ -22,7 +22,7 @@ pub(crate) struct LeaderEpochCache {
 }
 
 impl LeaderEpochCache {
-    /// Takes entries as a checkpoint had them; conflicts are settled as `assign` settles them.
+    /// Builds the cache from checkpoint entries, resolving conflicts as `assign` does.
     pub(crate) fn from_entries(entries: &[(LeaderEpoch, Offset)]) -> Self {
         let mut cache = Self::default();
         for (epoch, start) in entries {
@@ -55,8 +55,8 @@ impl LeaderEpochCache {
         valid && self.latest().is_none_or(|(latest, at)| epoch != latest || start < at)
     }
 
-    /// `epoch` begins at `start`. Entries at or above either are dropped: they were for records
-    /// that do not exist. Returns whether the cache changed.
+    /// Records that `epoch` starts at `start`. Drops entries with an equal or higher epoch or
+    /// offset, because their records do not exist. Returns whether the cache changed.
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if !self.needs(epoch, start) {
             return false;
@@ -68,7 +68,7 @@ impl LeaderEpochCache {
         true
     }
 
-    /// Forgets epochs that begin at or after `end`.
+    /// Removes epochs that start at or after `end`.
     pub(crate) fn truncate_from_end(&mut self, end: Offset) -> bool {
         let kept = self.entries.partition_point(|(_, start)| *start < end);
         let changed = kept < self.entries.len();
@@ -76,7 +76,7 @@ impl LeaderEpochCache {
         changed
     }
 
-    /// Forgets epochs that ended at or before `start`; the one that contains it begins there now.
+    /// Removes epochs that end at or before `start`, and makes the containing epoch start there.
     pub(crate) fn truncate_from_start(&mut self, start: Offset) -> bool {
         let gone = self.entries.partition_point(|(_, at)| *at <= start);
         let Some(last) = gone.checked_sub(1) else { return false };
@@ -94,7 +94,7 @@ impl LeaderEpochCache {
         changed
     }
 
-    /// Where `epoch` ended, for a log that ends at `log_end`; `None` when that cannot be told.
+    /// Returns the end offset of `epoch` in a log ending at `log_end`, or `None` if unknown.
     pub(crate) fn end_offset_for(
         &self,
         epoch: LeaderEpoch,
@@ -119,7 +119,7 @@ impl LeaderEpochCache {
         }
     }
 
-    /// The epoch in which the record at `offset` was written, as far as is known.
+    /// Returns the leader epoch of the record at `offset`, if known.
     pub(crate) fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let above = self.entries.partition_point(|(_, start)| *start <= offset);
         above.checked_sub(1).and_then(|index| self.entries.get(index)).map(|(epoch, _)| *epoch)

@@ -1,44 +1,43 @@
-//! What can go wrong with a log or its directory, by what the caller does next.
+//! Errors of logs and log directories, grouped by how the caller should react.
 
-use crate::cold::ColdSpot;
+use crate::nonblocking_read::ColdSpot;
 use keld_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A log or log directory cannot do what was asked.
+/// A failed operation on a log or log directory.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// A read, write or sync failed. The log directory is offline from now on: take its partitions
-    /// away; nothing is retried, because a failed sync says nothing of what is on the disk.
+    /// A read, write or sync failed. The log directory is now offline, and the caller must take its
+    /// partitions offline. There is no retry: the disk's content is unknown after a failed sync.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file or directory.
+        /// The affected file or directory.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system error.
         source: io::Error,
     },
-    /// A file of one partition is gone, or this process's user may not use it, while its log
-    /// directory is well: somebody changed it. Only that partition suffers, and what needs no such
-    /// file goes on.
+    /// A partition's file was removed or made inaccessible externally, but the log directory is
+    /// healthy. Only this partition is affected, and operations that do not need the file continue.
     #[error("cannot {action} {}: {source}", path.display())]
     Unusable {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file or directory.
+        /// The affected file or directory.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system error.
         source: io::Error,
     },
-    /// The volume is full. Nothing was changed, and the log goes on when there is space again.
+    /// The volume is full. The log is unchanged and works again once space is available.
     #[error("no space left to write {}", path.display())]
     NoSpace {
         /// The file that could not grow.
         path: PathBuf,
     },
-    /// The volume is so full that records are refused, to leave space for metadata. Nothing was
-    /// changed, and the log goes on when there is space again.
+    /// The append was rejected to reserve the remaining disk space for metadata. The log is
+    /// unchanged and works again once space is available.
     #[error(
         "log directory {} has {usable_bytes} bytes left: {missing_bytes} more are needed before \
          records are taken", path.display()
@@ -46,18 +45,18 @@ pub enum LogError {
     Full {
         /// The log directory.
         path: PathBuf,
-        /// Bytes that could still be filled.
+        /// Usable bytes left on the volume.
         usable_bytes: u64,
-        /// How many more it takes.
+        /// Bytes that must be freed before appends resume.
         missing_bytes: u64,
     },
-    /// The process has no descriptor left. Nothing was changed, and the log goes on when there is
-    /// one again.
+    /// The process is out of file descriptors. The log is unchanged and works again once one is
+    /// available.
     #[error("no descriptor left to {action} {}", path.display())]
     NoDescriptor {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file or directory.
+        /// The affected file or directory.
         path: PathBuf,
     },
     /// The directory went offline earlier.
@@ -66,7 +65,7 @@ pub enum LogError {
         /// The log directory.
         path: PathBuf,
     },
-    /// Another process (or this one) holds the directory.
+    /// The directory is already locked, by this process or another.
     #[error(
         "log directory {} is locked: another process or thread is using it", path.display()
     )]
@@ -74,37 +73,37 @@ pub enum LogError {
         /// The log directory.
         path: PathBuf,
     },
-    /// A file of the directory does not say what it must.
+    /// A file in the log directory has invalid content.
     #[error("{}: {reason}", path.display())]
     InvalidFile {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// Why the content is invalid.
         reason: String,
     },
-    /// What is looked for is not in memory, and the caller does not wait for the disk
-    /// ([`PartitionLog::read_now`](crate::PartitionLog::read_now)).
+    /// A non-blocking read ([`PartitionLog::read_now`](crate::PartitionLog::read_now)) missed the
+    /// page cache.
     #[error("cannot {action} {} without waiting: {spot}", path.display())]
     Cold {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file.
+        /// The affected file.
         path: PathBuf,
-        /// What to read before trying again.
+        /// The range to load before retrying.
         spot: ColdSpot,
     },
-    /// The bytes at a position of a segment are no batch.
+    /// A segment has no valid batch at the expected position.
     #[error("{} at byte {position}: {reason}", path.display())]
     Corrupt {
         /// The segment.
         path: PathBuf,
-        /// Where in it.
+        /// The byte position in the segment.
         position: u64,
-        /// What is wrong.
+        /// Why the bytes are invalid.
         reason: String,
     },
-    /// Part of the log was found damaged below what had been made durable. The bytes are kept; the
-    /// range is not served, and nothing is appended, until an operator or a replica heals it.
+    /// Durable data in the log is corrupt. The bytes are kept, but the range is not served and
+    /// appends are rejected until an operator or replication repairs it.
     #[error("{partition} is damaged from offset {from} to {to}: the records there are not served")]
     Damaged {
         /// The partition.
@@ -119,15 +118,14 @@ pub enum LogError {
     OffsetOutOfRange {
         /// The partition.
         partition: TopicPartition,
-        /// The offset asked for.
+        /// The requested offset.
         offset: Offset,
         /// The log start offset.
         start: Offset,
-        /// The log end offset (or the bound that holds for the caller).
+        /// The log end offset, or the upper bound that applies to the caller.
         end: Offset,
     },
-    /// An epoch would begin after records of a later one: whoever leads in it does not know of what
-    /// this log has.
+    /// A leader epoch would start after records of a newer epoch, so its leader is stale.
     #[error(
         "leader epoch {epoch} of {partition} cannot begin at {start}: the log has records of epoch \
          {newest}"
@@ -135,11 +133,11 @@ pub enum LogError {
     StaleEpoch {
         /// The partition.
         partition: TopicPartition,
-        /// The epoch.
+        /// The rejected epoch.
         epoch: LeaderEpoch,
-        /// Where it would begin.
+        /// The offset at which the epoch would start.
         start: Offset,
-        /// The newest epoch with records before that.
+        /// The newest epoch with records before `start`.
         newest: LeaderEpoch,
     },
     /// The directory holds another topic of this name.
@@ -147,7 +145,7 @@ pub enum LogError {
     InconsistentTopicId {
         /// The partition.
         partition: TopicPartition,
-        /// The id of the metadata.
+        /// The topic ID in the cluster metadata.
         expected: TopicId,
         /// The id in `partition.metadata`.
         found: TopicId,
@@ -155,7 +153,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// Wraps an I/O error with what was being done to which path.
+    /// Returns a closure that classifies an I/O error and adds the action and path.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| {
             if let Some(spot) = ColdSpot::of(&source) {
@@ -172,7 +170,7 @@ impl LogError {
         }
     }
 
-    /// The code a client is told.
+    /// The Kafka error code returned to clients.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Io { .. }
@@ -192,19 +190,19 @@ impl LogError {
         }
     }
 
-    /// Whether it is about one file that was changed from outside.
+    /// Whether a single file was removed or made inaccessible externally.
     pub(crate) fn is_unusable(&self) -> bool {
         matches!(self, Self::Unusable { .. })
     }
 
-    /// Whether a file is not there, or something else in its place.
+    /// Whether a file is missing or was replaced by a directory.
     pub(crate) fn is_missing(&self) -> bool {
         let missing = [io::ErrorKind::NotFound, io::ErrorKind::IsADirectory];
         matches!(self, Self::Unusable { source, .. } if missing.contains(&source.kind()))
     }
 
-    /// Whether a change of the log's files stopped half way: the log does nothing more, though its
-    /// directory is well.
+    /// Whether a modification of the log's files failed halfway. The log is then unusable, although
+    /// its log directory stays online.
     pub(crate) fn breaks_log(&self) -> bool {
         let harmless = ["open", "read", "stat", "list"];
         matches!(self, Self::Unusable { action, .. } if !harmless.contains(action))
@@ -216,7 +214,7 @@ impl LogError {
     }
 }
 
-/// An append was refused; nothing was written.
+/// A rejected append. Nothing was written.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// The batch breaks a rule of `keld_record::validate`.
@@ -230,7 +228,7 @@ pub enum AppendError {
     LargerThanSegment {
         /// The partition.
         partition: TopicPartition,
-        /// Bytes of the append.
+        /// Size of the append in bytes.
         size: usize,
         /// `segment.bytes`.
         segment_bytes: u64,
@@ -272,10 +270,10 @@ pub enum AppendError {
         partition: TopicPartition,
         /// The producer.
         producer_id: keld_types::ProducerId,
-        /// What was expected.
+        /// The rule that was violated.
         reason: &'static str,
     },
-    /// A marker of a deposed transaction coordinator.
+    /// The transaction marker comes from a fenced coordinator.
     #[error(
         "invalid coordinator epoch for producer {producer_id} in {partition}: {found} (zombie), \
          {current} (current)"
@@ -290,14 +288,14 @@ pub enum AppendError {
         /// The newest one seen.
         current: i32,
     },
-    /// A replicated batch starts below the log end offset, or offsets fall within the append.
+    /// A replicated batch starts below the log end offset, or offsets decrease within the append.
     #[error("unexpected offset {first} in append to {partition}: the next offset is {next}")]
     UnexpectedOffset {
         /// The partition.
         partition: TopicPartition,
         /// First offset of the append.
         first: Offset,
-        /// What it must be at least.
+        /// The lowest acceptable offset.
         next: Offset,
     },
     /// A replicated batch has a bad frame, checksum or epoch.
@@ -305,7 +303,7 @@ pub enum AppendError {
     Corrupt {
         /// The partition.
         partition: TopicPartition,
-        /// What is wrong.
+        /// Why the batch is invalid.
         reason: String,
     },
     /// The leader epoch is older than the log's latest.

@@ -1,25 +1,24 @@
-//! The sparse indexes of a segment: offset to position (8 bytes an entry) and largest timestamp to
-//! offset (12 bytes an entry).
+//! A segment's sparse indexes: offset to position (8-byte entries) and largest timestamp to offset
+//! (12-byte entries).
 //!
 //! | `.index` | | `.timeindex` | |
 //! |---|---|---|---|
-//! | 0–3 | last offset of the batch, less the base offset | 0–7 | largest timestamp so far |
-//! | 4–7 | position of the batch in `.log` | 8–11 | its offset, less the base offset |
+//! | 0–3 | last offset of the batch, minus the base offset | 0–7 | largest timestamp so far |
+//! | 4–7 | position of the batch in `.log` | 8–11 | its offset, minus the base offset |
 //!
-//! The active segment's indexes live in memory and are written when the segment is sealed or the
-//! log is closed; older ones are searched in their files. They carry no checksum, so nothing an
-//! index says is believed: whoever uses an entry checks it against the batch it points to, and an
-//! index that is wrong is built anew from the log.
+//! The active segment's indexes are in memory and are written when the segment is sealed or the log
+//! is closed. Older indexes are searched on disk. Indexes have no checksum, so every lookup
+//! verifies the entry against the batch it points to, and a wrong index is rebuilt from the log.
 
 use keld_env::File;
 use std::io;
 
-/// Bytes written at once when an index goes to its file.
+/// Chunk size for reading and writing an index file.
 const WRITE_BYTES: usize = 64 << 10;
 
 /// One entry of an index file.
 pub(crate) trait IndexEntry: Copy {
-    /// Bytes in the file.
+    /// Encoded size in bytes.
     const SIZE: usize;
     /// Reads the entry from exactly `SIZE` bytes; shorter input reads as zero.
     fn decode(bytes: &[u8]) -> Self;
@@ -27,10 +26,10 @@ pub(crate) trait IndexEntry: Copy {
     fn encode(&self, out: &mut Vec<u8>);
 }
 
-/// `.index`: where a batch lies.
+/// An `.index` entry: the file position of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct OffsetEntry {
-    /// Last offset of the batch, less the segment's base offset.
+    /// Last offset of the batch, minus the segment's base offset.
     pub(crate) relative_offset: u32,
     /// Where the batch starts in `.log`.
     pub(crate) position: u32,
@@ -40,7 +39,7 @@ pub(crate) struct OffsetEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TimeEntry {
     pub(crate) timestamp: i64,
-    /// Last offset of the batch with that timestamp, less the segment's base offset.
+    /// Last offset of the batch with that timestamp, minus the segment's base offset.
     pub(crate) relative_offset: u32,
 }
 
@@ -80,21 +79,21 @@ impl IndexEntry for TimeEntry {
     }
 }
 
-/// Where an index is.
+/// Storage location of an index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Index<E> {
     /// In memory, oldest entry first.
     Memory(Vec<E>),
-    /// In its file, not yet looked at or with this many whole entries.
+    /// On disk only.
     File,
 }
 
-/// The last entry for which `below` holds; `below` holds for a prefix of a good index.
+/// Returns the last entry that satisfies `below`, which must hold for a prefix of a valid index.
 pub(crate) fn last_where<E: IndexEntry>(entries: &[E], below: impl Fn(&E) -> bool) -> Option<E> {
     entries.partition_point(below).checked_sub(1).and_then(|index| entries.get(index)).copied()
 }
 
-/// The same in a file, by binary search; a file that is cut inside an entry loses that entry.
+/// Like `last_where`, by binary search in a file. Ignores a trailing partial entry.
 pub(crate) fn last_where_in_file<E: IndexEntry>(
     file: &dyn File,
     below: impl Fn(&E) -> bool,
@@ -135,7 +134,7 @@ pub(crate) fn first_not_where_in_file<E: IndexEntry>(
     Ok(found)
 }
 
-/// The last whole entry of a file.
+/// Returns the last complete entry of an index file.
 pub(crate) fn last_in_file<E: IndexEntry>(file: &dyn File) -> io::Result<Option<E>> {
     match (file.len()? / E::SIZE as u64).checked_sub(1) {
         Some(last) => entry_at(file, last).map(Some),
@@ -215,7 +214,7 @@ mod tests {
                 .collect();
             let mut bytes = Vec::new();
             entries.iter().for_each(|entry| entry.encode(&mut bytes));
-            // Half an entry at the end is as if it was not there.
+            // A trailing partial entry is ignored.
             bytes.resize(bytes.len() + cut, 0xff);
             let file = file_of(&bytes);
             let below = |entry: &OffsetEntry| entry.relative_offset <= target;

@@ -1,50 +1,54 @@
-//! The log of one partition: segments, epochs, producers, and the offsets that bound them.
+//! The log of one partition: its segments, leader epochs, producer state and offsets.
 //!
-//! Invariants: `log start ≤ high watermark ≤ log end`; `durable ≤ log end`; the last segment is the
-//! active one, and the only one that is written; segments do not overlap; a log that failed a write
-//! or a sync does nothing more. All methods are called under the partition's lock; only
-//! [`FlushJob::run`](crate::FlushJob::run) is made to run outside of it.
+//! Invariants:
+//!
+//! - `log start ≤ high watermark ≤ log end` and `durable ≤ log end`.
+//! - Segments do not overlap. Only the last one, the active segment, is written.
+//! - After a failed write or sync, the log rejects all further operations.
+//!
+//! All methods are called under the partition lock. [`FlushJob::run`](crate::FlushJob::run) is
+//! designed to run outside it.
 
-mod ahead;
 mod append;
-mod closed;
 mod compact;
-mod due;
+mod deadlines;
 mod flush;
 mod load;
 mod lookup;
-mod missing;
+mod manifest_entry;
+mod metadata;
+mod missing_segments;
+mod preallocate;
+mod producer_replay;
 mod promote;
 mod read;
 mod recovery;
-mod replay;
 mod retention;
 mod roll;
-mod state;
 mod timestamps;
 mod truncate;
 mod unsynced;
-mod zeros;
+mod zero_fill;
 
 pub use append::{AppendInfo, LeaderAppend};
-use closed::Origin;
 pub use compact::Compactable;
 pub use flush::{FlushJob, FlushOutcome};
 pub(crate) use load::LogSetup;
 pub use load::Shutdown;
+use manifest_entry::LoadOrigin;
 pub use read::{EndMark, FetchData, FileRange, ReadBounds};
+use retention::PendingDeletions;
 pub use retention::Removal;
-use retention::Removed;
 pub use timestamps::TimestampOffset;
-use unsynced::{Names, SmallFiles, Unsynced};
+use unsynced::{DirEntrySync, MetadataFiles, Unsynced};
 
 use crate::config::LogConfig;
+use crate::directory_state::DirectoryState;
 use crate::epochs::{EpochEndOffset, LeaderEpochCache};
 use crate::error::LogError;
 use crate::open_files::ActiveFile;
 use crate::producers::{ProducerInfo, Producers};
 use crate::segment::Segment;
-use crate::shared::Shared;
 use keld_env::File;
 use keld_types::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 use std::cell::Cell;
@@ -61,67 +65,67 @@ pub struct DamagedRange {
     pub to: Offset,
 }
 
-/// Bytes of a segment that hold a damaged range.
+/// The location of a damaged offset range within a segment file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct DamageSpot {
-    /// The segment.
+struct DamageLocation {
+    /// Base offset of the segment.
     base: Offset,
     range: DamagedRange,
-    /// Where the bad bytes begin.
+    /// Position of the first corrupt byte.
     start: u64,
-    /// Where good ones follow in the segment.
+    /// Position of the next valid batch in the segment, if any.
     end: Option<u64>,
 }
 
-/// The log of one partition. See the module's documentation for what always holds.
+/// The on-disk log of one partition. All methods must be called under the partition lock.
 #[derive(Debug)]
 pub struct PartitionLog {
-    shared: Arc<Shared>,
-    /// This log's number among those of the directory: the key of its cached files.
+    shared: Arc<DirectoryState>,
+    /// ID of this log within its log directory, used as the key of its cached files.
     number: u64,
     partition: TopicPartition,
     dir: Arc<Path>,
     topic_id: Option<TopicId>,
-    origin: Origin,
-    /// What was last noted for the checkpoints: recovery point, log start, high watermark.
+    origin: LoadOrigin,
+    /// The offsets last staged for checkpointing: recovery point, log start, high watermark.
     noted: Cell<(Offset, Offset, Offset)>,
     config: LogConfig,
     segments: BTreeMap<Offset, Segment>,
-    /// The active segment's `.log`, once it was needed, unless it was closed to spare descriptors.
+    /// The active segment's `.log` file. Opened lazily, and may be closed to free a descriptor.
     active_file: ActiveFile,
-    /// Nothing was appended since somebody last looked.
+    /// Whether nothing has been appended since the last idle check.
     is_idle: bool,
     log_start: Offset,
     high_watermark: Offset,
     log_end: Offset,
-    /// Everything below is on the disk.
+    /// All records below this offset are synced to disk.
     durable: Offset,
     unsynced: Unsynced,
-    names: Names,
-    small_files: SmallFiles,
+    names: DirEntrySync,
+    metadata_files: MetadataFiles,
     epochs: LeaderEpochCache,
     producers: Producers,
     snapshots: BTreeSet<Offset>,
     damaged: Vec<DamagedRange>,
-    /// Where the damaged ranges lie in the segments.
-    damage_spots: Vec<DamageSpot>,
-    /// Segments that are no longer the log's, and files that wait for their removal.
-    removed: Arc<Mutex<Removed>>,
-    /// Counts truncations: a flush that began before one proves nothing after it.
+    /// File positions of the ranges in `damaged`.
+    damage_locations: Vec<DamageLocation>,
+    /// Removed segments and files that are pending deletion.
+    removed: Arc<Mutex<PendingDeletions>>,
+    /// Number of truncations. A flush that started before a truncation is invalid after it.
     truncations: u64,
-    ahead: ahead::Ahead,
-    compacting: compact::Compacting,
+    preallocation: preallocate::Preallocation,
+    compacting: compact::CompactionState,
     failed: bool,
-    /// Look-ups fail rather than to wait for the disk.
+    /// Whether lookups fail on a page cache miss instead of blocking.
     no_wait: bool,
-    /// The active segment's transaction index, while a marker is appended that goes there.
+    /// The active segment's transaction index, held open while appending an abort marker.
     txn_index: Option<Arc<dyn File>>,
-    /// The last file that could not be used.
-    unusable: Option<missing::Unusable>,
+    /// The most recent file that was missing or inaccessible.
+    unusable: Option<missing_segments::UnusableFile>,
 }
 
 impl PartitionLog {
-    /// What was last noted of it for the checkpoints.
+    /// The offsets last staged for checkpointing.
     pub(crate) fn noted_offsets(&self) -> &Cell<(Offset, Offset, Offset)> {
         &self.noted
     }
@@ -136,7 +140,7 @@ impl PartitionLog {
         &self.dir
     }
 
-    /// The log directory that it lies in.
+    /// The log directory that contains this log.
     pub fn log_dir(&self) -> &Path {
         &self.shared.path
     }
@@ -146,12 +150,12 @@ impl PartitionLog {
         self.topic_id
     }
 
-    /// What the log obeys.
+    /// The log's configuration.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// Changes what the log obeys, from the next operation on.
+    /// Replaces the configuration. It applies from the next operation.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }
@@ -171,34 +175,34 @@ impl PartitionLog {
         self.high_watermark
     }
 
-    /// The offset below which every record is on the disk: it survives a power loss.
+    /// The offset below which every record is synced to disk and survives a power loss.
     pub fn durable_offset(&self) -> Offset {
         self.durable
     }
 
-    /// Sets the high watermark, held within the log. Returns what it became.
+    /// Sets the high watermark, clamped to the log's range, and returns the new value.
     pub fn set_high_watermark(&mut self, offset: Offset) -> Offset {
         self.high_watermark = offset.max(self.log_start).min(self.log_end);
         self.producers.forget_completed_below(self.high_watermark);
         self.high_watermark
     }
 
-    /// The first offset whose transaction is not decided below the high watermark.
+    /// The first offset of the oldest transaction that has no marker below the high watermark.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.producers.first_unstable_offset().map(|first| first.max(self.log_start))
     }
 
-    /// The offset below which every transaction is decided: what read_committed readers see.
+    /// The last stable offset (LSO): the read limit for `read_committed` consumers.
     pub fn last_stable_offset(&self) -> Offset {
         self.first_unstable_offset().map_or(self.high_watermark, |o| o.min(self.high_watermark))
     }
 
-    /// Bytes of all segments.
+    /// Total size of all segments in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.segments.values().map(|segment| segment.size).sum()
     }
 
-    /// How many segments there are.
+    /// The number of segments.
     pub fn segment_count(&self) -> usize {
         self.segments.len()
     }
@@ -208,12 +212,12 @@ impl PartitionLog {
         self.segments.keys().copied()
     }
 
-    /// The ranges that recovery found damaged. While there is one, nothing is appended.
+    /// The corrupt ranges found by recovery. Appends are rejected while any exist.
     pub fn damaged(&self) -> &[DamagedRange] {
         &self.damaged
     }
 
-    /// Whether the log may still be used.
+    /// Whether the log has failed or its log directory is offline.
     pub fn is_failed(&self) -> bool {
         self.failed || self.shared.is_offline()
     }
@@ -228,7 +232,7 @@ impl PartitionLog {
         self.epochs.entries()
     }
 
-    /// The epoch in which the record at `offset` was written, as far as is known.
+    /// Returns the leader epoch of the record at `offset`, if known.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.epoch_for_offset(offset)
     }
@@ -239,27 +243,27 @@ impl PartitionLog {
         (start <= self.log_start).then_some(epoch)
     }
 
-    /// Where `epoch` ended in this log; `None` when that cannot be told.
+    /// Returns the end offset of leader epoch `epoch`, or `None` if unknown.
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         self.epochs.end_offset_for(epoch, self.log_end)
     }
 
-    /// The producers that are known, by id.
+    /// The state of all known producers, ordered by producer ID.
     pub fn producers(&self) -> Vec<ProducerInfo> {
         self.producers.infos().collect()
     }
 
-    /// What is known of one producer.
+    /// The state of one producer, if known.
     pub fn producer(&self, id: ProducerId) -> Option<ProducerInfo> {
         self.producers.info(id)
     }
 
-    /// Forgets producers that were idle for `producer.id.expiration.ms`.
+    /// Expires producers that have been idle for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now_ms: i64) {
         self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
     }
 
-    /// Refuses when the log failed or its directory is offline.
+    /// Returns an error if the log has failed or its directory is offline.
     fn check_usable(&self) -> Result<(), LogError> {
         if self.failed {
             return Err(LogError::Offline { path: self.shared.path.clone() });
@@ -267,8 +271,8 @@ impl PartitionLog {
         self.shared.check()
     }
 
-    /// Refuses when part of the log is damaged.
-    fn check_whole(&self) -> Result<(), LogError> {
+    /// Returns an error if the log has a damaged range.
+    fn check_undamaged(&self) -> Result<(), LogError> {
         match self.damaged.first() {
             Some(range) => Err(self.damaged_error(*range)),
             None => Ok(()),
@@ -289,7 +293,7 @@ impl PartitionLog {
         self.segments.last_key_value().map_or(self.log_end, |(base, _)| *base)
     }
 
-    /// Marks the log failed when the error is one that must not be survived.
+    /// Passes `result` through, marking the log as failed on an unrecoverable error.
     #[inline]
     fn note<T>(&mut self, result: Result<T, LogError>) -> Result<T, LogError> {
         result.map_err(|error| self.note_error(error))
@@ -301,7 +305,7 @@ impl PartitionLog {
             self.failed = true;
         }
         if let LogError::Unusable { action, path, source } = &error {
-            self.unusable = Some(missing::Unusable::new(action, path, source));
+            self.unusable = Some(missing_segments::UnusableFile::new(action, path, source));
         }
         error
     }

@@ -1,5 +1,5 @@
-//! `.keld-manifest`: what a clean stop left of every partition of a log directory, so that the next
-//! start visits none of them.
+//! `.keld-manifest`: the state of every log at a clean shutdown, which lets the next startup skip
+//! the partition directories.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -7,20 +7,23 @@
 //! | 8–11 | CRC-32C of all that follows |
 //! | 12–15 | number of entries |
 //!
-//! All numbers are big-endian. An entry: topic (u16 length, bytes), partition i32, topic id (16
-//! bytes), log start i64, high watermark i64, log end i64; leader epochs (u32 count; i32 epoch, i64
-//! start offset); segments (u32 count; i64 base offset, u64 size, i64 first batch's timestamp, i64
-//! largest timestamp, i64 offset that carries it, where i64::MIN stands for a timestamp that is not
-//! known, u8 whether an offset index lies beside it); snapshots (u32 count; i64 offset); producers
-//! (u32 count; i64 id, i16 epoch, i32 coordinator epoch, i64 last timestamp, i64 first offset of the
-//! open transaction or −1, u8 count of batches of i32 last sequence, i64 last offset, i32 offset
-//! delta, i64 timestamp).
+//! All numbers are big-endian. Each entry holds:
 //!
-//! It is believed only where `.kafka_cleanshutdown` names it by its [`seal`]: whoever else stopped
-//! cleanly in the directory since, Apache Kafka included, wrote another mark, and whoever did not
-//! left none.
+//! - topic (u16 length, bytes), partition i32, topic ID (16 bytes)
+//! - log start i64, high watermark i64, log end i64
+//! - leader epochs: u32 count, then i32 epoch, i64 start offset
+//! - segments: u32 count, then i64 base offset, u64 size, i64 timestamp of the first batch, i64
+//!   largest timestamp, i64 offset of that timestamp, u8 whether an offset index exists. An unknown
+//!   timestamp is `i64::MIN`.
+//! - snapshots: u32 count, then i64 offset
+//! - producers: u32 count, then i64 ID, i16 epoch, i32 coordinator epoch, i64 last timestamp, i64
+//!   first offset of the open transaction or −1, u8 batch count, and per batch i32 last sequence,
+//!   i64 last offset, i32 offset delta, i64 timestamp
+//!
+//! The manifest is trusted only if `.kafka_cleanshutdown` contains its [`fingerprint`]. Any later clean
+//! shutdown, including Apache Kafka's, writes a different marker, and an unclean one leaves none.
 
-use crate::producers::{BatchMetadata, ProducerEntry, Window};
+use crate::producers::{BatchMetadata, ProducerEntry, RecentBatches};
 use keld_types::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName,
     TopicPartition, Uuid,
@@ -29,14 +32,14 @@ use std::collections::BTreeMap;
 
 const MAGIC: &[u8; 8] = b"KELDMAN1";
 const CRC_END: usize = 12;
-/// Largest manifest that is read.
+/// Size limit for reading a manifest.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
-/// A log with more producers than this is left out: it is loaded from its files.
+/// A log with more producers is omitted from the manifest and loaded from its files.
 pub(crate) const PRODUCERS_MAX: usize = 1024;
-/// Stands for a timestamp that is not known.
+/// Encoding of an unknown timestamp.
 const UNKNOWN: i64 = i64::MIN;
 
-/// A segment as a clean stop left it.
+/// The state of a segment at a clean shutdown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SegmentEntry {
     pub(crate) base_offset: Offset,
@@ -44,11 +47,11 @@ pub(crate) struct SegmentEntry {
     pub(crate) first_timestamp: Option<i64>,
     /// The largest timestamp and the offset that carries it.
     pub(crate) max_timestamp: Option<(i64, Offset)>,
-    /// Without an index the segment is so short that none is needed.
+    /// Whether an offset index exists. Very small segments have none.
     pub(crate) has_index: bool,
 }
 
-/// A partition's log as a clean stop left it.
+/// The state of a partition's log at a clean shutdown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LogEntry {
     pub(crate) topic_id: TopicId,
@@ -61,15 +64,15 @@ pub(crate) struct LogEntry {
     pub(crate) producers: Vec<(ProducerId, ProducerEntry)>,
 }
 
-/// The logs of a directory.
+/// The state of a log directory's logs, by partition.
 pub(crate) type Manifest = BTreeMap<TopicPartition, LogEntry>;
 
-/// What names a manifest: its length and checksum.
-pub(crate) fn seal(bytes: &[u8]) -> String {
+/// Returns the manifest's fingerprint: its length and checksum.
+pub(crate) fn fingerprint(bytes: &[u8]) -> String {
     format!("{:x}-{:08x}", bytes.len(), keld_record::crc32c(bytes))
 }
 
-/// The file's bytes.
+/// Encodes a manifest.
 pub(crate) fn encode(manifest: &Manifest) -> Vec<u8> {
     let mut writer = Writer(Vec::with_capacity(16 + manifest.len() * 192));
     writer.0.extend_from_slice(MAGIC);
@@ -86,7 +89,7 @@ pub(crate) fn encode(manifest: &Manifest) -> Vec<u8> {
     bytes
 }
 
-/// Reads a file's bytes; `None` when they are not a whole manifest.
+/// Decodes a manifest. Returns `None` if it is incomplete or corrupt.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Manifest> {
     let mut reader = Reader(bytes);
     if reader.take::<8>()? != *MAGIC {
@@ -111,7 +114,7 @@ impl Writer {
         self.0.extend_from_slice(bytes);
     }
 
-    /// No list of a log comes near the bound.
+    /// Writes a list length. No list comes close to `u32::MAX`.
     fn count(&mut self, count: usize) {
         self.put(&u32::try_from(count).unwrap_or(u32::MAX).to_be_bytes());
     }
@@ -204,8 +207,8 @@ impl<'a> Reader<'a> {
         self.long().map(|timestamp| Some(timestamp).filter(|timestamp| *timestamp != UNKNOWN))
     }
 
-    /// As many as the count before them says; each is longer than nothing, so that a wrong count
-    /// ends with the bytes.
+    /// Reads a count-prefixed list. Every element consumes input, so a corrupt count stops at the
+    /// end of the buffer.
     fn list<T>(&mut self, mut one: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = u32::from_be_bytes(self.take()?);
         (0..count).map(|_| one(self)).collect()
@@ -249,7 +252,7 @@ impl<'a> Reader<'a> {
         let first = self.offset()?;
         let current_txn_first_offset = Some(first).filter(|first| *first >= Offset::ZERO);
         let [count] = self.take()?;
-        let mut window = Window::EMPTY;
+        let mut window = RecentBatches::EMPTY;
         for _ in 0..count {
             window.push(BatchMetadata {
                 last_sequence: self.int()?,

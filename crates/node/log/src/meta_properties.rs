@@ -1,4 +1,5 @@
-//! `meta.properties`: whose directory this is. A Java properties file, version 1 (KRaft).
+//! `meta.properties`: the identity of a log directory, as a Java properties file of version 1
+//! (KRaft).
 //!
 //! ```text
 //! version=1
@@ -9,22 +10,22 @@
 
 use keld_types::{BrokerId, ClusterId, DirectoryId, Uuid};
 
-/// Largest file that is read.
+/// Size limit for reading `meta.properties`.
 pub(crate) const BYTES_MAX: u64 = 1 << 20;
 
-/// Who owns a log directory.
+/// The cluster and node that a log directory belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetaProperties {
     /// The cluster the directory was formatted for.
     pub cluster_id: ClusterId,
-    /// The node it was formatted for.
+    /// The node the directory was formatted for.
     pub node_id: BrokerId,
     /// The directory's own id; files of clusters from before KIP-858 have none.
     pub directory_id: Option<DirectoryId>,
 }
 
 impl MetaProperties {
-    /// The file's text.
+    /// Encodes `meta.properties`.
     pub(crate) fn encode(&self) -> String {
         let mut text = String::from("#\n");
         let mut put = |key: &str, value: &str| {
@@ -42,7 +43,7 @@ impl MetaProperties {
         text
     }
 
-    /// Reads the file.
+    /// Parses `meta.properties`.
     pub(crate) fn decode(content: &[u8]) -> Result<Self, String> {
         let text = std::str::from_utf8(content).map_err(|_| "not UTF-8".to_owned())?;
         let (mut version, mut cluster, mut node, mut broker, mut directory) = Default::default();
@@ -78,7 +79,7 @@ impl MetaProperties {
     }
 }
 
-/// Java escapes separators and comment signs in values.
+/// Escapes separators and comment characters as Java does.
 fn escape(value: &str, out: &mut String) {
     for c in value.chars() {
         if matches!(c, '=' | ':' | '#' | '!' | '\\') {
@@ -88,7 +89,7 @@ fn escape(value: &str, out: &mut String) {
     }
 }
 
-/// Splits at the first separator that is not escaped, and takes the escapes away.
+/// Splits a line at the first unescaped separator and unescapes the key and value.
 fn split(line: &str) -> (String, String) {
     let mut key = String::new();
     let mut chars = line.chars();

@@ -1,9 +1,8 @@
-//! The files of active segments: at most one a partition is held open, and in all no more than the
-//! process can spare; those that were used longest ago are closed first. While three quarters of the
-//! process's descriptors are in use, by whomever, a file that is opened takes another's place.
+//! A bounded cache of open active segment files, at most one per partition, evicted in approximate
+//! LRU order. Once three quarters of the process's file descriptors are in use for any purpose,
+//! each newly opened file evicts another.
 //!
-//! Lock order: the queue, then a slot. A slot's lock is never held while something else is waited
-//! for.
+//! Lock order: the queue, then a slot. Nothing blocks while holding a slot's lock.
 
 use keld_env::File;
 use std::collections::VecDeque;
@@ -11,28 +10,28 @@ use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// Fewer than this many are never asked for, whatever the process may open.
+/// Minimum cache capacity, regardless of the file descriptor limit.
 const OPEN_MIN: usize = 16;
 
 /// The open files of active segments of one directory.
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
     max: usize,
-    /// From this descriptor on few are left: the system gives the lowest number that is free.
+    /// A descriptor number at or above this means few are left, because the OS assigns the lowest
+    /// free number.
     scarce_from: usize,
-    /// Slots that may hold a file. Those that were used since they were last looked at get a second
-    /// chance.
+    /// The slots that may hold a file, in second-chance (CLOCK) eviction order.
     queue: Mutex<VecDeque<Weak<Slot>>>,
 }
 
-/// Where a log keeps the file of its active segment.
+/// A log's evictable handle to its active segment file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActiveFile(Arc<Slot>);
 
 #[derive(Debug, Default)]
 struct Slot {
     file: Mutex<Option<Arc<dyn File>>>,
-    /// Used since the queue last came by.
+    /// Whether the file was used since the last eviction sweep.
     is_used: AtomicBool,
     is_queued: AtomicBool,
 }
@@ -51,7 +50,7 @@ impl ActiveFile {
         file
     }
 
-    /// Keeps a file, and closes another log's where there are too many.
+    /// Stores the file, evicting another log's file if the cache is full.
     pub(crate) fn set(&self, open: &OpenFiles, file: Arc<dyn File>) {
         let is_scarce = open.is_scarce(file.as_ref());
         *self.0.file() = Some(file);
@@ -61,19 +60,19 @@ impl ActiveFile {
         }
     }
 
-    /// Keeps a file that is never closed for others' sake.
-    pub(crate) fn set_for_good(&self, file: Arc<dyn File>) {
+    /// Stores a file that is never evicted.
+    pub(crate) fn set_pinned(&self, file: Arc<dyn File>) {
         *self.0.file() = Some(file);
     }
 
-    /// Lets go of the file.
+    /// Drops the file handle.
     pub(crate) fn close(&self) {
         self.0.file().take();
     }
 }
 
 impl OpenFiles {
-    /// A process that may open `files_max` spares half of them.
+    /// Creates a cache that uses up to half of the descriptor limit `files_max`.
     pub(crate) fn new(files_max: usize) -> Self {
         let scarce_from = files_max - files_max / 4;
         Self { max: (files_max / 2).max(OPEN_MIN), scarce_from, queue: Mutex::default() }
@@ -83,7 +82,7 @@ impl OpenFiles {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the number of a file that was just opened says that few descriptors are left.
+    /// Whether the descriptor number of a newly opened file shows that few descriptors are left.
     pub(crate) fn is_scarce(&self, file: &dyn File) -> bool {
         let number = file.descriptor().map(|descriptor| usize::try_from(descriptor.as_raw_fd()));
         number.is_some_and(|number| number.is_ok_and(|number| number >= self.scarce_from))
@@ -96,8 +95,8 @@ impl OpenFiles {
         close_oldest(&mut queue, max);
     }
 
-    /// Closes half of the files. Returns whether there was one.
-    pub(crate) fn relieve(&self) -> bool {
+    /// Closes half of the files. Returns whether there were any.
+    pub(crate) fn release_descriptors(&self) -> bool {
         let mut queue = self.queue();
         let before = queue.len();
         close_oldest(&mut queue, before / 2);
@@ -110,7 +109,7 @@ impl OpenFiles {
     }
 }
 
-/// Takes slots out of the queue until `max` are left.
+/// Evicts slots until at most `max` remain.
 fn close_oldest(queue: &mut VecDeque<Weak<Slot>>, max: usize) {
     let mut chances = queue.len();
     while queue.len() > max {
@@ -146,7 +145,7 @@ mod tests {
         let (last, first) = slots.split_last().unwrap();
         first.iter().for_each(|slot| slot.set(&open, file(&disk)));
         assert!(first.iter().all(|slot| slot.0.file().is_some()));
-        // One round of second chances, then all but the first are used again.
+        // Use up the second chances, then touch all but the first file.
         first.iter().for_each(|slot| slot.0.is_used.store(false, Ordering::Relaxed));
         first.iter().skip(1).for_each(|slot| drop(slot.get()));
         last.set(&open, file(&disk));
@@ -161,14 +160,14 @@ mod tests {
         let slots: Vec<_> = (0..8).map(|_| ActiveFile::default()).collect();
         slots.iter().for_each(|slot| slot.set(&open, file(&disk)));
         let count = || slots.iter().filter(|slot| slot.0.file().is_some()).count();
-        assert!(open.relieve());
+        assert!(open.release_descriptors());
         assert_eq!(count(), 4);
-        while open.relieve() {}
+        while open.release_descriptors() {}
         assert_eq!(count(), 0);
-        // A slot that was closed is taken up again.
+        // An evicted slot can be reused.
         slots[0].set(&open, file(&disk));
         assert_eq!(count(), 1);
         slots[0].close();
-        assert!(open.relieve());
+        assert!(open.release_descriptors());
     }
 }

@@ -1,38 +1,38 @@
-//! What the log knows of its idempotent and transactional producers.
+//! The state of a partition's idempotent and transactional producers.
 //!
-//! Invariant: the state is a function of the batches from the last snapshot to the log's end, so
-//! that a replay gives the same. Open transactions bound the last stable offset; completed ones do
-//! so until the high watermark has passed their marker.
+//! Invariant: the state depends only on the last snapshot and the batches after it, so a replay
+//! reproduces it. Open transactions hold back the last stable offset, and so do completed ones
+//! until the high watermark passes their marker.
 
 mod append;
 mod entry;
 mod snapshot;
 
-pub(crate) use append::{CompletedTxn, Marker, ProducerAppend, Rules};
-pub(crate) use entry::{BatchMetadata, ProducerEntry, Window};
+pub(crate) use append::{CompletedTxn, Marker, ProducerAppend, ProducerChecks};
+pub(crate) use entry::{BatchMetadata, ProducerEntry, RecentBatches};
 pub(crate) use snapshot::{BYTES_MAX, decode, encode};
 
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 
-/// A producer as DescribeProducers shows it.
+/// The state of a producer, as returned by DescribeProducers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerInfo {
     /// The producer.
     pub producer_id: ProducerId,
-    /// Its newest epoch.
+    /// The producer's latest epoch.
     pub producer_epoch: ProducerEpoch,
-    /// The last sequence it wrote, −1 for none.
+    /// The producer's last sequence number, or −1.
     pub last_sequence: i32,
-    /// The timestamp of its last batch.
+    /// The timestamp of the producer's last batch.
     pub last_timestamp: i64,
-    /// The epoch of the transaction coordinator that sent its last marker, −1 for none.
+    /// The coordinator epoch of the producer's last transaction marker, or −1.
     pub coordinator_epoch: i32,
-    /// The first offset of its open transaction.
+    /// The first offset of the producer's open transaction, if any.
     pub current_txn_start_offset: Option<Offset>,
 }
 
-/// A transaction, open or completed, by its first offset.
+/// An open or completed transaction, keyed by its first offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Txn {
     producer_id: ProducerId,
@@ -40,7 +40,7 @@ struct Txn {
     last_offset: Option<Offset>,
 }
 
-/// The producers of one partition.
+/// The producer state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
     entries: BTreeMap<ProducerId, ProducerEntry>,
@@ -49,7 +49,7 @@ pub(crate) struct Producers {
 }
 
 impl Producers {
-    /// The state a snapshot holds, without producers that have expired by `now_ms`.
+    /// Builds the state from snapshot entries, skipping producers that have expired by `now_ms`.
     pub(crate) fn from_entries(
         entries: Vec<(ProducerId, ProducerEntry)>,
         now_ms: i64,
@@ -80,8 +80,13 @@ impl Producers {
         self.entries.is_empty()
     }
 
-    /// Takes a fuller window for a producer, if it ends with the batch that is known of it.
-    pub(crate) fn set_window(&mut self, id: ProducerId, epoch: ProducerEpoch, window: Window) {
+    /// Replaces a producer's recent batches with a longer history that ends with the same batch.
+    pub(crate) fn set_window(
+        &mut self,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        window: RecentBatches,
+    ) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let same = |known: &BatchMetadata, found: &BatchMetadata| {
             (known.last_offset, known.last_sequence) == (found.last_offset, found.last_sequence)
@@ -94,7 +99,7 @@ impl Producers {
         }
     }
 
-    /// Applies what an append did to one producer.
+    /// Applies an append's changes to one producer.
     pub(crate) fn update(&mut self, append: &ProducerAppend) {
         let entry = self.entries.entry(append.producer_id()).or_insert_with(ProducerEntry::empty);
         entry.apply(append.updated());
@@ -104,8 +109,8 @@ impl Producers {
         }
     }
 
-    /// The last stable offset that goes with a completed transaction: the first offset of the
-    /// oldest transaction of another producer that is open still, or the offset after the marker.
+    /// The last stable offset once `completed` ends: the first offset of the oldest open
+    /// transaction of another producer, or else the offset after the marker.
     pub(crate) fn last_stable_offset(&self, completed: &CompletedTxn) -> Offset {
         self.ongoing
             .iter()
@@ -113,16 +118,16 @@ impl Producers {
             .map_or(completed.last_offset.next(), |(first, _)| *first)
     }
 
-    /// A marker closed a transaction.
+    /// Records that a marker ended a transaction.
     pub(crate) fn complete(&mut self, completed: &CompletedTxn) {
-        // A log whose start was removed may close what it never saw open.
+        // The transaction may be unknown if its start was deleted from the log.
         if let Some(mut txn) = self.ongoing.remove(&completed.first_offset) {
             txn.last_offset = Some(completed.last_offset);
             self.unreplicated.insert(completed.first_offset, txn);
         }
     }
 
-    /// The first offset that is not yet decided, or decided above the high watermark.
+    /// The first offset of a transaction that is open or whose marker is not yet committed.
     pub(crate) fn first_unstable_offset(&self) -> Option<Offset> {
         let first = |txns: &BTreeMap<Offset, Txn>| txns.first_key_value().map(|(first, _)| *first);
         match (first(&self.ongoing), first(&self.unreplicated)) {
@@ -138,28 +143,28 @@ impl Producers {
         }
     }
 
-    /// Forgets producers that were idle for `expiration_ms` and have no transaction open.
+    /// Expires producers that have been idle for `expiration_ms` and have no open transaction.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.entries.retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
     }
 
-    /// When the first of them expires; `None` while none does.
+    /// The earliest time at which a producer expires, if any.
     pub(crate) fn next_expiry_ms(&self, expiration_ms: i64) -> Option<i64> {
         let due = |entry: &ProducerEntry| entry.expires_ms(expiration_ms);
         self.entries.values().filter_map(due).min()
     }
 
-    /// Whether no completed transaction waits for the high watermark.
+    /// Whether the high watermark has passed the markers of all completed transactions.
     pub(crate) fn is_decided(&self) -> bool {
         self.unreplicated.is_empty()
     }
 
-    /// For DescribeProducers.
+    /// The state of all producers, for DescribeProducers.
     pub(crate) fn infos(&self) -> impl Iterator<Item = ProducerInfo> + '_ {
         self.entries.iter().map(|(id, entry)| entry.info(*id))
     }
 
-    /// One producer as DescribeProducers shows it.
+    /// The state of one producer, for DescribeProducers.
     pub(crate) fn info(&self, id: ProducerId) -> Option<ProducerInfo> {
         self.entries.get(&id).map(|entry| entry.info(id))
     }

@@ -1,31 +1,31 @@
-//! Walking over the batches of a segment by their headers, and checking their checksums, without
-//! holding a batch in memory. Messages of old formats pass as batches of one record.
+//! Scans a segment's batch headers and verifies checksums without buffering whole batches. Legacy
+//! messages (magic 0 and 1) appear as single-record batches.
 
 use keld_env::File;
 use keld_record::{BatchError, BatchHeader, HEADER_LENGTH, StoredCrc};
 use std::io;
 
-/// Bytes of the window a scan reads at once when it goes over many batches.
+/// Buffer size in bytes for long scans.
 pub(crate) const SCAN_WINDOW: usize = 64 << 10;
 
-/// A buffer to scan a file of `size` bytes with: no larger than the file, but for a header.
+/// Allocates a scan buffer for a file of `size` bytes: at least one header, at most `SCAN_WINDOW`.
 pub(crate) fn scan_window(size: u64) -> Vec<u8> {
     let size = usize::try_from(size).unwrap_or(SCAN_WINDOW);
     vec![0; size.clamp(keld_record::HEADER_LENGTH, SCAN_WINDOW)]
 }
-/// Bytes of the window of a look-up: an index interval.
+/// Buffer size in bytes for offset lookups: one default index interval.
 pub(crate) const LOOKUP_WINDOW: usize = 4 << 10;
 
-/// Why a scan cannot go on.
+/// An error that stops a segment scan.
 #[derive(Debug)]
 pub(crate) enum ScanError {
     /// The file cannot be read.
     Io(io::Error),
-    /// What stands at the position is no whole batch.
+    /// There is no complete batch at the current position.
     Batch(BatchError),
 }
 
-/// Goes from batch to batch in `[position, end)` of a file.
+/// An iterator over the batch headers in `[position, end)` of a file.
 #[derive(Debug)]
 pub(crate) struct HeaderScan<'a> {
     file: &'a dyn File,
@@ -67,13 +67,13 @@ impl<'a> HeaderScan<'a> {
         Ok(Some((position, header)))
     }
 
-    /// Goes on at another batch's start.
+    /// Moves the scan to `position`, which must be the start of a batch.
     pub(crate) fn seek(&mut self, position: u64) {
         self.position = position;
     }
 
-    /// Whether the bytes of the batch that was found at `position` match its checksum. What fits
-    /// into the window is read once, with the headers; larger batches go through it in pieces.
+    /// Whether the batch at `position` matches its checksum. A batch that fits the buffer is read
+    /// together with the headers, and a larger one in chunks.
     pub(crate) fn crc_matches(&mut self, position: u64, header: &BatchHeader) -> io::Result<bool> {
         let size = header.size();
         if size > self.window.len() {
@@ -97,7 +97,8 @@ impl<'a> HeaderScan<'a> {
         Ok(())
     }
 
-    /// The bytes of the header at the position, fewer at the end.
+    /// Returns the header bytes at the current position, which are truncated at the end of the
+    /// range.
     fn header(&mut self) -> io::Result<&[u8]> {
         let wanted = (self.end - self.position).min(HEADER_LENGTH as u64);
         if self.position < self.held.start || self.position + wanted > self.held.end {
@@ -110,8 +111,8 @@ impl<'a> HeaderScan<'a> {
     }
 }
 
-/// Whether the bytes of the batch at `position` match its checksum, reading `window` at a time, which
-/// has at least the bytes of a header.
+/// Whether the batch at `position` matches its checksum. Reads in chunks through `window`, which
+/// must hold at least a batch header.
 pub(crate) fn crc_matches(
     file: &dyn File,
     position: u64,

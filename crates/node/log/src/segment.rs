@@ -1,11 +1,11 @@
-//! One segment as the log keeps it in memory: where it begins, how long it is, and its indexes.
+//! The in-memory state of a segment: base offset, size and indexes.
 
 use crate::config::LogConfig;
 use crate::index::{Index, IndexEntry, OffsetEntry, TimeEntry};
 use keld_record::BatchHeader;
 use keld_types::Offset;
 
-/// A timestamp and an offset that carries it.
+/// A segment's largest timestamp and its offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MaxTimestamp {
     pub(crate) timestamp: i64,
@@ -13,45 +13,45 @@ pub(crate) struct MaxTimestamp {
     pub(crate) offset: Offset,
 }
 
-/// A segment.
+/// The in-memory state of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: Offset,
-    /// Bytes of `.log` that count.
+    /// Valid bytes in the `.log` file.
     pub(crate) size: u64,
     pub(crate) offsets: Index<OffsetEntry>,
     pub(crate) times: Index<TimeEntry>,
-    /// The indexes were made here from the batches, not read from files: they need no checking.
+    /// Whether this process built the indexes from the batches, so they need no verification.
     pub(crate) is_index_built: bool,
-    /// The largest timestamp; `None` while it was not asked for.
+    /// The largest timestamp, loaded lazily.
     pub(crate) max_timestamp: Option<MaxTimestamp>,
-    /// The first batch's largest timestamp: what rolling by time counts from.
+    /// The first batch's largest timestamp, from which `segment.ms` is measured.
     pub(crate) first_timestamp: Option<i64>,
-    /// When the segment was created or found.
+    /// When the segment was created or loaded.
     pub(crate) created_ms: i64,
-    /// What is taken off `segment.ms` for this segment.
+    /// The jitter subtracted from `segment.ms` for this segment.
     pub(crate) jitter_ms: i64,
-    /// There is no `.txnindex`: it was looked for. False where nobody looked.
+    /// Whether `.txnindex` is known not to exist. False if not checked yet.
     pub(crate) has_no_txn_index: bool,
-    /// There is neither `.index` nor `.timeindex`: they were removed when the segment began, or the
-    /// manifest knows of none. False where nobody looked.
+    /// Whether `.index` and `.timeindex` are known not to exist, because they were removed when the
+    /// segment was created or the manifest lists none. False if not checked yet.
     pub(crate) has_no_index_files: bool,
     /// Bytes since the last index entry.
     pub(crate) bytes_since_entry: u64,
-    /// What a sequential reader asks for next.
+    /// Cached position for the next sequential read.
     pub(crate) next_read: Option<NextRead>,
 }
 
-/// The offset behind a batch that was read, and where the next batch begins.
+/// The offset after the last batch read, and the file position of the next batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NextRead {
     pub(crate) offset: Offset,
     pub(crate) position: u64,
 }
 
-/// What an append asks of the active segment.
+/// The size, last offset and timestamp of an append, used to decide whether to roll.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Growth {
+pub(crate) struct PendingAppend {
     pub(crate) bytes: u64,
     pub(crate) last_offset: Offset,
     pub(crate) max_timestamp: i64,
@@ -78,13 +78,13 @@ impl Segment {
         }
     }
 
-    /// An empty segment beside whose file there are no others.
+    /// An empty segment that is known to have no index files.
     pub(crate) fn alone(base_offset: Offset, now_ms: i64, jitter_ms: i64) -> Self {
         let empty = Self::empty(base_offset, now_ms, jitter_ms);
         Self { has_no_txn_index: true, has_no_index_files: true, ..empty }
     }
 
-    /// A segment that lies on the disk, not looked into.
+    /// An existing segment whose content has not been read yet.
     pub(crate) fn on_disk(base_offset: Offset, size: u64, now_ms: i64, jitter_ms: i64) -> Self {
         Self {
             size,
@@ -96,18 +96,18 @@ impl Segment {
         }
     }
 
-    /// The offset as the indexes store it; `None` when it is too far from the base.
+    /// Converts to an index-relative offset. Returns `None` if it does not fit in 31 bits.
     pub(crate) fn relative(&self, offset: Offset) -> Option<u32> {
         i32::try_from(offset - self.base_offset).ok().and_then(|delta| u32::try_from(delta).ok())
     }
 
-    /// The offset an index entry stands for.
+    /// Converts an index-relative offset to an absolute one.
     pub(crate) fn absolute(&self, relative: u32) -> Offset {
         self.base_offset + i64::from(relative)
     }
 
     /// Whether the append must go to a new segment.
-    pub(crate) fn must_roll(&self, growth: &Growth, config: &LogConfig) -> bool {
+    pub(crate) fn must_roll(&self, growth: &PendingAppend, config: &LogConfig) -> bool {
         let waited = match self.first_timestamp {
             Some(first) if first >= 0 => growth.max_timestamp.saturating_sub(first),
             Some(_) | None => growth.now_ms.saturating_sub(self.created_ms),
@@ -119,7 +119,7 @@ impl Segment {
             || self.relative(growth.last_offset).is_none()
     }
 
-    /// Whether the indexes are in memory and every one of so many batches may be indexed.
+    /// Whether the indexes are in memory and have room for `batches` more entries.
     pub(crate) fn has_index_room(&self, batches: usize, config: &LogConfig) -> bool {
         let (offsets_max, times_max) = Self::index_bounds(config);
         let fits = |held: usize, max: u64| (held + batches) as u64 <= max;
@@ -127,7 +127,7 @@ impl Segment {
             && matches!(&self.times, Index::Memory(entries) if fits(entries.len(), times_max))
     }
 
-    /// How many entries the indexes may have.
+    /// The maximum number of entries in the offset index and the time index.
     fn index_bounds(config: &LogConfig) -> (u64, u64) {
         // The last slot of the time index is kept for the entry made when the segment is sealed.
         let offsets_max = config.segment_index_bytes / OffsetEntry::SIZE as u64;
@@ -142,7 +142,7 @@ impl Segment {
             || matches!(&self.times, Index::Memory(entries) if full(entries.len(), times_max))
     }
 
-    /// Counts a batch that now stands at the end, and indexes it if it is time.
+    /// Accounts for an appended batch, adding index entries when the index interval has passed.
     pub(crate) fn push(&mut self, header: &BatchHeader, config: &LogConfig) {
         if self.size == 0 {
             self.first_timestamp = Some(header.max_timestamp);

@@ -18,7 +18,7 @@ const ENTRY_LENGTH: usize = 34;
 /// Entries read at once.
 const CHUNK: usize = 64;
 
-/// A transaction that was aborted, as a Fetch response names it.
+/// An aborted transaction, as listed in a Fetch response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AbortedTransaction {
     /// The producer.
@@ -27,7 +27,7 @@ pub struct AbortedTransaction {
     pub first_offset: Offset,
 }
 
-/// One entry of the index.
+/// An entry of `.txnindex`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AbortedTxn {
     pub(crate) producer_id: ProducerId,
@@ -51,7 +51,7 @@ impl AbortedTxn {
         bytes
     }
 
-    /// `None` for a version that is not known.
+    /// Decodes an entry. Returns `None` for an unknown version.
     pub(crate) fn decode(bytes: &[u8; ENTRY_LENGTH]) -> Option<Self> {
         let (version, rest) = bytes.split_at(2);
         let mut fields = rest.chunks_exact(8).map(|field| {
@@ -101,8 +101,8 @@ pub(crate) fn for_each(
     }
 }
 
-/// Adds the transactions that touch `[fetch, upper)`. Returns whether later segments need not be
-/// asked: everything below `upper` was decided by then.
+/// Adds the aborted transactions that overlap `[fetch, upper)` to `out`. Returns true if all
+/// transactions below `upper` had ended by then, so later segments can be skipped.
 pub(crate) fn collect(
     file: &dyn File,
     fetch: Offset,
@@ -121,7 +121,7 @@ pub(crate) fn collect(
     Ok(complete)
 }
 
-/// The length to which the file must be cut so that no marker at or above `end` is left.
+/// Returns the file length that keeps only the entries whose marker is below `end`.
 pub(crate) fn length_below(file: &dyn File, end: Offset) -> io::Result<u64> {
     let mut length = 0;
     for_each(file, |position, entry| {

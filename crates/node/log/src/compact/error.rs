@@ -1,23 +1,23 @@
-//! Why a compaction ended before it was done.
+//! Compaction errors.
 
 use crate::error::LogError;
 use keld_types::TopicPartition;
 
-/// A compaction ended early. What was compacted until then stands, and nothing is lost.
+/// A compaction ended early. Completed work is kept and no data is lost.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
-    /// The log was cut, deleted, moved or closed meanwhile, or is compacted no more.
+    /// The log was truncated, deleted, moved or closed, or compaction was disabled for it.
     #[error("the compaction of {partition} was given up")]
     Aborted {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The log cannot be compacted as it is: leave it alone and tell somebody.
+    /// The log is uncleanable in its current state. The caller should skip it and report the error.
     #[error("{partition} cannot be compacted: {reason}")]
     Uncleanable {
         /// The partition.
         partition: TopicPartition,
-        /// What is wrong.
+        /// Why the log is uncleanable.
         reason: String,
     },
     /// The disk is full, or failed.

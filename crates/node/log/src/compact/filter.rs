@@ -1,125 +1,125 @@
-//! What becomes of a batch: it goes, stays as it is, stays empty, or is written anew.
+//! Decides whether compaction drops, copies, empties or rewrites a batch.
 //!
-//! Kafka's rules (`Cleaner.cleanInto`, `MemoryRecords.filterTo`): offsets, sequences, order and
-//! timestamps never change. A batch is kept empty when its producer's last sequence or epoch is
-//! only to be found there, or when it ends what is compacted. A batch that keeps a tombstone, or a
-//! marker of an empty transaction, gets a delete horizon: attribute bit 6 is set, the base
-//! timestamp becomes the horizon, and the records' deltas count from it.
+//! The rules are Kafka's (`Cleaner.cleanInto`, `MemoryRecords.filterTo`): offsets, sequence
+//! numbers, order and timestamps never change. An empty batch is retained if it holds its
+//! producer's last sequence or epoch, or if it ends the compacted range. A batch that retains a
+//! tombstone, or the marker of an empty transaction, gets a delete horizon: attribute bit 6 is set,
+//! the base timestamp becomes the horizon, and the timestamp deltas are rebased on it.
 //!
-//! Unlike Kafka, a batch that loses records keeps its base timestamp, so that the records that
-//! stay are copied as bytes.
+//! Unlike in Kafka, a batch that loses records keeps its base timestamp, so the retained records
+//! can be copied without re-encoding.
 
-use super::map::KeyMap;
-use super::outline::{Islands, Outline};
+use super::block_index::{BlockIndex, SelectedRanges};
+use super::key_map::KeyMap;
 use super::records::{BadRecord, RecordView, take_record};
-use super::winners::Winners;
+use super::retained::RetainedOffsets;
 use keld_record::{BatchHeader, CompressionWithLevel, HEADER_LENGTH, TimestampType};
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-/// Where the last state of a producer stands in the log.
+/// A producer's last batch and epoch, which compaction must preserve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LastOfProducer {
-    /// The last offset of its last batch of records, if it is known.
+    /// The last offset of the producer's last data batch, if known.
     pub(crate) data: Option<Offset>,
     pub(crate) epoch: ProducerEpoch,
 }
 
-/// What a pass goes by.
+/// The inputs that decide which records a compaction retains.
 #[derive(Debug)]
-pub(crate) struct Rules {
+pub(crate) struct FilterRules {
     pub(crate) map: KeyMap,
-    pub(crate) winners: Option<Winners>,
-    /// The keys of everything below, and nothing above, are in the map.
+    pub(crate) retained: Option<RetainedOffsets>,
+    /// The map contains the keys of the dirty records below this offset.
     pub(crate) mapped_end: Offset,
-    /// The end of the compacted part: a batch that ends there stays.
+    /// The end of the compacted range. A batch that ends here is retained.
     pub(crate) end: Offset,
     pub(crate) last: BTreeMap<ProducerId, LastOfProducer>,
     pub(crate) now_ms: i64,
     pub(crate) delete_retention_ms: i64,
 }
 
-/// What the header of a batch and the transactions say about it.
+/// The action for a batch, decided from its header and the transaction state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {
-    /// It goes.
+    /// Drop the batch.
     Drop,
-    /// It stays as it is.
+    /// Copy the batch unchanged.
     Copy,
-    /// Its header stays.
+    /// Retain only the header.
     Empty,
-    /// Its records must be looked at.
-    Look(Look),
+    /// Filter the batch record by record.
+    RecordFilter(RecordFilter),
 }
 
-/// How to look at the records of a batch.
+/// How to filter the records of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Look {
-    which: Which,
-    /// What to do when no record stays.
-    nothing: Nothing,
-    /// It gets a delete horizon whatever it holds.
+pub(crate) struct RecordFilter {
+    which: Selection,
+    /// The action if no record is retained.
+    nothing: IfEmpty,
+    /// Whether this is the marker of an empty transaction, which always gets a delete horizon.
     is_empty_txn: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Which {
+enum Selection {
     All,
-    Winners,
+    RetainedOffsets,
     ByKey,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Nothing {
+enum IfEmpty {
     Drop,
     Empty,
 }
 
-impl From<Nothing> for Decision {
-    fn from(nothing: Nothing) -> Self {
+impl From<IfEmpty> for Decision {
+    fn from(nothing: IfEmpty) -> Self {
         match nothing {
-            Nothing::Drop => Self::Drop,
-            Nothing::Empty => Self::Empty,
+            IfEmpty::Drop => Self::Drop,
+            IfEmpty::Empty => Self::Empty,
         }
     }
 }
 
-/// Room that is used again from batch to batch.
+/// Buffers reused across batches.
 #[derive(Debug, Default)]
-pub(crate) struct Scratch {
-    /// Runs of records that stay, as ranges of the records' bytes.
+pub(crate) struct FilterBuffers {
+    /// Byte ranges of consecutive retained records.
     runs: Vec<Range<usize>>,
     records: Vec<u8>,
-    pub(crate) counts: Counts,
+    pub(crate) counts: RecordCounts,
 }
 
-/// The records of a batch, as far as they were decompressed.
+/// The fully or partially decompressed records of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Payload<'a> {
     pub(crate) bytes: &'a [u8],
-    /// Where there are records; what lies between means nothing.
-    pub(crate) islands: &'a [Range<usize>],
-    /// Whether those are all.
+    /// The ranges of `bytes` that hold records. The remaining bytes are unspecified.
+    pub(crate) ranges: &'a [Range<usize>],
+    /// Whether the ranges cover every record of the batch.
     pub(crate) is_whole: bool,
 }
 
-/// What came of a look.
+/// The result of filtering a batch's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Looked {
-    /// As if the header had said so.
+pub(crate) enum FilterOutcome {
+    /// The batch needs no rewrite, so this action applies.
     Decided(Decision),
-    /// The new batch is at the end of the output; this is its header.
+    /// The rewritten batch, with this header, was appended to the output.
     Written(BatchHeader),
 }
 
-/// Why a batch cannot be filtered.
+/// An error while filtering a batch.
 #[derive(Debug)]
 pub(crate) enum FilterError {
-    /// Its records cannot be read.
+    /// The records are malformed.
     Records,
-    /// It cannot be compressed, or grows too large.
+    /// The rewritten batch could not be compressed or is too large.
     Build(String),
 }
 
@@ -135,58 +135,63 @@ impl From<io::Error> for FilterError {
     }
 }
 
-/// How many records were read, and how many stay.
+/// Record counters of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct RecordCounts {
     pub(crate) read: u64,
     pub(crate) kept: u64,
-    /// Without a key: they can never be replaced, so they go.
+    /// Records without a key. They are dropped because nothing can ever replace them.
     pub(crate) keyless: u64,
 }
 
-impl Rules {
-    /// Decides by the header. `is_dispensable`: the transactions need neither its records nor its
-    /// marker. `ends_group`: nothing follows it in what becomes one segment.
+impl FilterRules {
+    /// Decides from the header alone. `is_discardable` means that the batch is aborted data or an
+    /// obsolete marker. `ends_group` means that it is the last batch of the output segment.
     pub(crate) fn decide(
         &self,
         header: &BatchHeader,
-        is_dispensable: bool,
+        is_discardable: bool,
         ends_group: bool,
     ) -> Decision {
         let horizon = header.delete_horizon_ms();
         let is_kept =
             self.is_last_of_producer(header) || header.next_offset() == self.end || ends_group;
-        let nothing = if is_kept { Nothing::Empty } else { Nothing::Drop };
+        let nothing = if is_kept { IfEmpty::Empty } else { IfEmpty::Drop };
         let may_go = !header.is_control() || horizon.is_some_and(|at| at <= self.now_ms);
-        if is_dispensable && may_go {
+        if is_discardable && may_go {
             return nothing.into();
         }
         if header.record_count == 0 {
             return match nothing {
-                Nothing::Drop => Decision::Drop,
-                Nothing::Empty if header.size() == HEADER_LENGTH => Decision::Copy,
-                Nothing::Empty => Decision::Empty,
+                IfEmpty::Drop => Decision::Drop,
+                IfEmpty::Empty if header.size() == HEADER_LENGTH => Decision::Copy,
+                IfEmpty::Empty => Decision::Empty,
             };
         }
-        let look = |which| Decision::Look(Look { which, nothing, is_empty_txn: false });
+        let filter =
+            |which| Decision::RecordFilter(RecordFilter { which, nothing, is_empty_txn: false });
         if header.is_control() {
-            if is_dispensable && horizon.is_none() {
-                return Decision::Look(Look { which: Which::All, nothing, is_empty_txn: true });
+            if is_discardable && horizon.is_none() {
+                return Decision::RecordFilter(RecordFilter {
+                    which: Selection::All,
+                    nothing,
+                    is_empty_txn: true,
+                });
             }
             return Decision::Copy;
         }
         let (first, last) = (header.base_offset, header.last_offset());
-        match self.winners.as_ref().filter(|winners| winners.covers(first, last)) {
-            Some(winners) if horizon.is_none() => {
-                let staying = winners.staying(first, last);
-                let is_whole = u64::try_from(header.record_count) == Ok(staying.records);
-                match staying.records {
+        match self.retained.as_ref().filter(|retained| retained.covers(first, last)) {
+            Some(retained) if horizon.is_none() => {
+                let summary = retained.summary(first, last);
+                let is_whole = u64::try_from(header.record_count) == Ok(summary.records);
+                match summary.records {
                     0 => nothing.into(),
-                    _ if is_whole && !staying.has_tombstone => Decision::Copy,
-                    _ => look(Which::Winners),
+                    _ if is_whole && !summary.has_tombstone => Decision::Copy,
+                    _ => filter(Selection::RetainedOffsets),
                 }
             }
-            Some(_) | None => look(Which::ByKey),
+            Some(_) | None => filter(Selection::ByKey),
         }
     }
 
@@ -198,40 +203,40 @@ impl Rules {
         })
     }
 
-    /// Where the records that may stay lie, if that is known.
-    pub(crate) fn islands(
+    /// Returns the byte ranges that may hold retained records, if the batch has a block index.
+    pub(crate) fn ranges(
         &self,
         header: &BatchHeader,
-        look: Look,
-        outline: Option<&Outline>,
-    ) -> Option<Islands> {
-        let outline = outline.filter(|_| look.which == Which::Winners)?;
-        self.winners.as_ref().map(|winners| outline.islands(header, winners))
+        filter: RecordFilter,
+        block_index: Option<&BlockIndex>,
+    ) -> Option<SelectedRanges> {
+        let block_index = block_index.filter(|_| filter.which == Selection::RetainedOffsets)?;
+        self.retained.as_ref().map(|retained| block_index.ranges(header, retained))
     }
 
-    /// Looks at the records, which are in `payload` decompressed, and writes the batch anew to the
-    /// end of `out` if it must be.
-    pub(crate) fn look(
+    /// Filters the decompressed records in `payload`, appending a rewritten batch to `out` if
+    /// needed.
+    pub(crate) fn filter_records(
         &self,
         header: &BatchHeader,
         payload: Payload<'_>,
-        look: Look,
-        scratch: &mut Scratch,
+        filter: RecordFilter,
+        scratch: &mut FilterBuffers,
         out: &mut Vec<u8>,
-    ) -> Result<Looked, FilterError> {
+    ) -> Result<FilterOutcome, FilterError> {
         let horizon = header.delete_horizon_ms();
         let is_log_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
         scratch.runs.clear();
         let (mut read, mut kept) = (0, 0);
         let (mut has_tombstone, mut max_timestamp) = (false, i64::MIN);
-        for island in payload.islands {
-            let mut rest = payload.bytes.get(island.clone()).ok_or(FilterError::Records)?;
+        for range in payload.ranges {
+            let mut rest = payload.bytes.get(range.clone()).ok_or(FilterError::Records)?;
             while !rest.is_empty() {
-                let start = island.end - rest.len();
+                let start = range.end - rest.len();
                 let record = take_record(&mut rest)?;
                 read += 1;
                 let offset = header.base_offset + i64::from(record.offset_delta);
-                if !self.stays(look.which, offset, &record, horizon, &mut scratch.counts) {
+                if !self.stays(filter.which, offset, &record, horizon, &mut scratch.counts) {
                     continue;
                 }
                 kept += 1;
@@ -251,11 +256,11 @@ impl Rules {
         scratch.counts.read += u64::try_from(read).unwrap_or(0);
         scratch.counts.kept += u64::try_from(kept).unwrap_or(0);
         if kept == 0 {
-            return Ok(Looked::Decided(look.nothing.into()));
+            return Ok(FilterOutcome::Decided(filter.nothing.into()));
         }
-        let needs_horizon = (has_tombstone || look.is_empty_txn) && horizon.is_none();
+        let needs_horizon = (has_tombstone || filter.is_empty_txn) && horizon.is_none();
         if kept == header.record_count && !needs_horizon {
-            return Ok(Looked::Decided(Decision::Copy));
+            return Ok(FilterOutcome::Decided(Decision::Copy));
         }
         let mut new = BatchHeader { record_count: kept, ..*header };
         if !is_log_append_time {
@@ -267,23 +272,25 @@ impl Rules {
         }
         scratch.collect(header, &new, payload.bytes)?;
         write(&mut new, &scratch.records, out)?;
-        Ok(Looked::Written(new))
+        Ok(FilterOutcome::Written(new))
     }
 
     #[inline]
     fn stays(
         &self,
-        which: Which,
+        which: Selection,
         offset: Offset,
         record: &RecordView<'_>,
         horizon: Option<i64>,
-        counts: &mut Counts,
+        counts: &mut RecordCounts,
     ) -> bool {
         match which {
-            Which::All => true,
-            Which::Winners => self.winners.as_ref().is_some_and(|winners| winners.has(offset)),
-            Which::ByKey if offset >= self.mapped_end => true,
-            Which::ByKey => match record.key {
+            Selection::All => true,
+            Selection::RetainedOffsets => {
+                self.retained.as_ref().is_some_and(|retained| retained.has(offset))
+            }
+            Selection::ByKey if offset >= self.mapped_end => true,
+            Selection::ByKey => match record.key {
                 Some(key) => {
                     let is_newest = self.map.get(key).is_none_or(|newest| offset >= newest.offset);
                     let is_visible =
@@ -299,8 +306,8 @@ impl Rules {
     }
 }
 
-impl Scratch {
-    /// Brings the records that stay together, counting from the new base timestamp.
+impl FilterBuffers {
+    /// Concatenates the retained records, rebasing their timestamps if the base timestamp changed.
     fn collect(
         &mut self,
         old: &BatchHeader,
@@ -343,7 +350,7 @@ fn write(header: &mut BatchHeader, records: &[u8], out: &mut Vec<u8>) -> Result<
     seal(header, batch)
 }
 
-/// The batch without records that stands for `header`.
+/// Builds the empty batch that replaces the batch with `header`.
 pub(crate) fn empty(header: &BatchHeader) -> ([u8; HEADER_LENGTH], BatchHeader) {
     let attributes = header
         .attributes
@@ -351,7 +358,7 @@ pub(crate) fn empty(header: &BatchHeader) -> ([u8; HEADER_LENGTH], BatchHeader) 
         .with_delete_horizon(false);
     let mut new = BatchHeader { attributes, base_timestamp: -1, record_count: 0, ..*header };
     let mut bytes = [0; HEADER_LENGTH];
-    // A header's length fits.
+    // Cannot fail: the batch is only a header.
     seal(&mut new, &mut bytes).ok();
     (bytes, new)
 }

@@ -1,20 +1,21 @@
-//! Which segments become one: neighbours that together are no larger than a segment may be.
+//! Groups adjacent segments that compaction merges into one, up to the segment size limit.
 
 use keld_types::Offset;
 use std::ops::Range;
 
-/// A segment, as far as grouping asks.
+/// The base offset and file sizes of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Sizes {
+pub(crate) struct SegmentSizes {
     pub(crate) base: Offset,
     pub(crate) log: u64,
     pub(crate) offset_index: u64,
     pub(crate) time_index: u64,
 }
 
-/// Kafka's grouping: greedy, from the oldest on. `end` is the offset behind the last segment.
+/// Groups segments greedily from the oldest, as Kafka does. `end` is the offset after the last
+/// segment.
 pub(crate) fn group(
-    segments: &[Sizes],
+    segments: &[SegmentSizes],
     segment_bytes: u64,
     index_bytes: u64,
     end: Offset,
@@ -26,7 +27,7 @@ pub(crate) fn group(
         let mut count = 1;
         while let Some((index, next)) = rest.peek() {
             let behind = segments.get(index + 1).map_or(end, |after| after.base);
-            // The indexes count from the first base with 31 bits.
+            // Index entries store 31-bit offsets relative to the group's base offset.
             let is_near = next.log == 0 || behind - first.base <= i64::from(i32::MAX) + 1;
             let fits = sum.log.saturating_add(next.log) <= segment_bytes
                 && sum.offset_index.saturating_add(next.offset_index) <= index_bytes
@@ -49,11 +50,15 @@ pub(crate) fn group(
 mod tests {
     use super::*;
 
-    fn sizes(base: i64, log: u64) -> Sizes {
-        Sizes { base: Offset::new(base), log, offset_index: 8, time_index: 12 }
+    fn sizes(base: i64, log: u64) -> SegmentSizes {
+        SegmentSizes { base: Offset::new(base), log, offset_index: 8, time_index: 12 }
     }
 
-    fn grouped(segments: &[Sizes], segment_bytes: u64, index_bytes: u64) -> Vec<Range<usize>> {
+    fn grouped(
+        segments: &[SegmentSizes],
+        segment_bytes: u64,
+        index_bytes: u64,
+    ) -> Vec<Range<usize>> {
         group(segments, segment_bytes, index_bytes, Offset::new(i64::MAX / 2))
     }
 

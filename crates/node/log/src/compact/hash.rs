@@ -1,23 +1,22 @@
-//! Keys of records as two words that tell them apart, and where those belong in a table.
+//! Maps record keys to 128-bit IDs and hash table positions.
 //!
-//! A key of up to fifteen bytes is its words: to compare them is to compare the keys. A longer one
-//! is known by 120 bits of SipHash under a secret that is drawn for each compaction, so that a
-//! producer cannot choose two keys with one hash. By chance, among 2³² keys, two have the same with
-//! a probability of 2⁻⁵⁷.
+//! A key of up to 15 bytes is stored inline in its ID, so comparing IDs is exact. A longer key is
+//! identified by 120 bits of SipHash with a random secret per compaction, so a producer cannot
+//! construct collisions. Among 2³² keys, a collision has a probability of 2⁻⁵⁷.
 
-/// The secret of one map.
+/// The SipHash key of one key map.
 pub(crate) type Secret = [u8; 16];
 
-/// A key in a table: the same for the same key, and for no other.
+/// A 128-bit identifier of a record key: the key itself if short, otherwise its hash.
 pub(crate) type KeyId = [u64; 2];
 
-/// The most bytes of a key that is its own id; the sixteenth is its length.
+/// Longest key stored inline. The sixteenth byte holds the length.
 const WHOLE_BYTES_MAX: usize = 15;
 
-/// Stands in the place of the length where the rest is a hash.
+/// Value of the length byte that marks a hashed key.
 const HASHED: u64 = 0xff << 56;
 
-/// Rounds a word, and at the end. The fewer rounds of SipHash-1-3 are enough for hash tables.
+/// SipHash compression and finalization rounds. SipHash-1-3 is sufficient for hash tables.
 const ROUNDS: (u32, u32) = (1, 3);
 
 /// The id of a key.
@@ -31,9 +30,9 @@ pub(crate) fn id_of(secret: &Secret, key: &[u8]) -> KeyId {
     [word_of(low), word_of(high) | (key.len() as u64) << 56]
 }
 
-/// Where a key belongs: evenly spread over all numbers, and not to be foreseen.
+/// Returns a uniformly distributed, unpredictable hash that selects the key's shard and slot.
 #[inline]
-pub(crate) fn place_of(secret: &Secret, id: KeyId) -> u64 {
+pub(crate) fn slot_hash(secret: &Secret, id: KeyId) -> u64 {
     if id[1] & HASHED == HASHED {
         return id[0];
     }
@@ -95,7 +94,7 @@ fn sip128(secret: &Secret, key: &[u8], (each, last): (u32, u32)) -> [u64; 2] {
     for word in &mut words {
         state.word(word_of(word), each);
     }
-    // The top byte of the last word is the length's lowest.
+    // The top byte of the last word is the low byte of the length.
     let length = (key.len() as u64) << 56;
     state.word(length | word_of(words.remainder()), each);
     state.0[2] ^= 0xee;
@@ -178,12 +177,12 @@ mod tests {
     fn places_follow_the_secret() {
         let (one, two) = ([1; 16], [2; 16]);
         for key in [&b"key"[..], b"a key of more than fifteen bytes"] {
-            let of = |secret| place_of(secret, id_of(secret, key));
+            let of = |secret| slot_hash(secret, id_of(secret, key));
             assert_eq!(of(&one), of(&one));
             assert_ne!(of(&one), of(&two));
         }
         let few: u64 =
-            (0..64u64).fold(0, |seen, n| seen | 1 << (place_of(&one, [n, 8 << 56]) >> 58));
+            (0..64u64).fold(0, |seen, n| seen | 1 << (slot_hash(&one, [n, 8 << 56]) >> 58));
         assert!(few.count_ones() > 32, "64 keys fall into few of 64 places: {few:b}");
     }
 }

@@ -1,27 +1,29 @@
-//! A compaction under way.
+//! The state machine of a running compaction.
 //!
-//! It runs in steps beside the log, without the partition's lock: first the keys of the dirty part
-//! are read, then each group of segments is written anew beside the old ones. Between steps the
-//! log is asked to change names ([`PartitionLog::commit_compaction`](crate::PartitionLog)), each
-//! time under its lock and only for that: see `naming`. The caller decides when the next step
-//! runs, so that it can hold the work back, or end it.
+//! It runs in steps without the partition lock. The first pass reads the keys of the dirty range,
+//! and the second rewrites each group of segments into new files. Between steps the log renames
+//! files ([`PartitionLog::commit_compaction`](crate::PartitionLog)), holding the lock only for the
+//! renames (see `swap`). The caller schedules the steps, so it can throttle or cancel the work.
 
+use super::block_index::BlockIndexes;
 use super::error::CompactError;
-use super::filter::{Counts, Decision, FilterError, Look, Looked, Payload, Rules, Scratch, empty};
-use super::group::{Sizes, group};
-use super::map::{KeyMap, Newest};
-use super::naming::{Cleaned, Naming};
+use super::filter::{
+    Decision, FilterBuffers, FilterError, FilterOutcome, FilterRules, Payload, RecordCounts,
+    RecordFilter, empty,
+};
+use super::group::{SegmentSizes, group};
+use super::key_map::{KeyMap, NewestRecord};
 use super::options::{CompactOptions, CompactStats, Step};
-use super::outline::Outlines;
-use super::output::{Output, marked, open};
-use super::plan::{Plan, Source};
-use super::reader::Reader;
+use super::output::{SegmentWriter, open, suffixed_path};
+use super::plan::{CompactionPlan, SourceSegment};
+use super::reader::BatchReader;
 use super::records::take_record;
+use super::retained::RetainedOffsets;
+use super::swap::{CleanedSegment, SwapStep};
 use super::transactions::Transactions;
-use super::winners::Winners;
 use crate::config::LogConfig;
 use crate::error::LogError;
-use crate::names::{self, FileMark, SegmentFile};
+use crate::file_names::{self, FileMark, SegmentFile};
 use crate::txn_index;
 use keld_env::OpenMode;
 use keld_record::BatchHeader;
@@ -32,66 +34,66 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-/// The least that is read at once.
+/// Minimum read size.
 const CHUNK_BYTES_MIN: usize = 64 << 10;
-/// The part of the memory for keys that is taken, beside it, for the outlines of large batches:
-/// with 128 MiB of keys it is enough for 12 GB of records in pieces of 64 KiB.
-const OUTLINES_PART: u64 = 32;
+/// Block indexes may use the key map's budget divided by this, in addition to it. With a 128 MiB
+/// key map, that covers 12 GB of records in 64 KiB blocks.
+const BLOCK_INDEX_DIVISOR: u64 = 32;
 
 #[derive(Debug)]
 enum Stage {
     Begin,
-    /// The reader goes over the dirty part.
+    /// First pass: building the key map from the dirty range.
     Map,
-    /// The reader goes over a group.
+    /// Second pass: filtering a group of segments.
     Filter(Box<Filtering>),
-    /// The log does this next.
+    /// Waiting for the log to perform the next rename step.
     Commit {
         group: usize,
-        cleaned: Box<Cleaned>,
-        naming: Naming,
+        cleaned: Box<CleanedSegment>,
+        swap_step: SwapStep,
     },
-    /// The log has done it: the directory is to be synced.
+    /// The rename step is done and the directory must be synced.
     Sync {
         group: usize,
-        cleaned: Box<Cleaned>,
-        naming: Naming,
+        cleaned: Box<CleanedSegment>,
+        swap_step: SwapStep,
     },
     Done,
 }
 
-/// A group that is written anew.
+/// A group of segments being rewritten.
 #[derive(Debug)]
 struct Filtering {
     group: usize,
-    output: Output,
-    /// The last of its sources that holds batches.
+    output: SegmentWriter,
+    /// Index of the group's last non-empty source segment.
     last: Option<usize>,
 }
 
-/// See the module's documentation.
+/// A running compaction of one log, advanced by calling [`step`](Self::step).
 #[derive(Debug)]
 pub struct Compaction {
-    plan: Plan,
+    plan: CompactionPlan,
     stage: Stage,
-    rules: Rules,
+    rules: FilterRules,
     transactions: Transactions,
-    /// As they were before the first batch, for the second pass.
+    /// The initial transaction state, restored for the second pass.
     fresh_transactions: Transactions,
     groups: Vec<Range<usize>>,
-    reader: Reader,
-    outlines: Outlines,
-    scratch: Scratch,
+    reader: BatchReader,
+    block_indexes: BlockIndexes,
+    scratch: FilterBuffers,
     stats: CompactStats,
     map_bytes_max: u64,
     step_bytes: u64,
 }
 
 impl Compaction {
-    pub(crate) fn new(plan: Plan, options: &CompactOptions) -> Self {
-        let rules = Rules {
+    pub(crate) fn new(plan: CompactionPlan, options: &CompactOptions) -> Self {
+        let rules = FilterRules {
             map: KeyMap::new(options.map_bytes_max, options.load_factor, options.secret),
-            winners: None,
+            retained: None,
             mapped_end: plan.first_dirty,
             end: plan.end,
             last: plan.last.clone(),
@@ -104,9 +106,9 @@ impl Compaction {
             transactions: Transactions::default(),
             fresh_transactions: Transactions::default(),
             groups: Vec::new(),
-            reader: Reader::new(options.buffer_bytes.max(CHUNK_BYTES_MIN)),
-            outlines: Outlines::new(options.map_bytes_max / OUTLINES_PART),
-            scratch: Scratch::default(),
+            reader: BatchReader::new(options.buffer_bytes.max(CHUNK_BYTES_MIN)),
+            block_indexes: BlockIndexes::new(options.map_bytes_max / BLOCK_INDEX_DIVISOR),
+            scratch: FilterBuffers::default(),
             stats: CompactStats::default(),
             map_bytes_max: options.map_bytes_max,
             step_bytes: options.step_bytes.max(1),
@@ -119,9 +121,9 @@ impl Compaction {
         &self.plan.partition
     }
 
-    /// What was done so far.
+    /// Statistics of the work done so far.
     pub fn stats(&self) -> CompactStats {
-        let Counts { read, kept, keyless } = self.scratch.counts;
+        let RecordCounts { read, kept, keyless } = self.scratch.counts;
         CompactStats {
             records_read: read,
             records_kept: kept,
@@ -130,7 +132,7 @@ impl Compaction {
         }
     }
 
-    /// The dirty part that this compaction covers: from, and up to.
+    /// The start and exclusive end offset of the dirty range that this compaction covers.
     pub fn dirty_range(&self) -> (Offset, Offset) {
         (self.plan.first_dirty, self.rules.mapped_end)
     }
@@ -139,18 +141,20 @@ impl Compaction {
         Arc::ptr_eq(&self.plan.is_cancelled, token)
     }
 
-    /// What the log is asked to do, if it is.
-    pub(crate) fn naming(&self) -> Option<(Naming, &Cleaned)> {
+    /// The pending rename step, if any.
+    pub(crate) fn swap_step(&self) -> Option<(SwapStep, &CleanedSegment)> {
         match &self.stage {
-            Stage::Commit { cleaned, naming, .. } => Some((*naming, cleaned)),
+            Stage::Commit { cleaned, swap_step, .. } => Some((*swap_step, cleaned)),
             Stage::Begin | Stage::Map | Stage::Filter(_) | Stage::Sync { .. } | Stage::Done => None,
         }
     }
 
-    /// The log has done it.
-    pub(crate) fn named(&mut self) {
+    /// Records that the log performed the pending rename step.
+    pub(crate) fn complete_swap_step(&mut self) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Done) {
-            Stage::Commit { group, cleaned, naming } => Stage::Sync { group, cleaned, naming },
+            Stage::Commit { group, cleaned, swap_step } => {
+                Stage::Sync { group, cleaned, swap_step }
+            }
             other => other,
         };
     }
@@ -159,8 +163,8 @@ impl Compaction {
         self.plan.aborted()
     }
 
-    /// Goes on. Blocks, for as long as some megabytes take. After an error the compaction is over:
-    /// [`abandon`](Self::abandon) it.
+    /// Performs one step, blocking for a few megabytes of I/O. After an error the compaction is
+    /// over and the caller must [`abandon`](Self::abandon) it.
     pub fn step(&mut self) -> Result<Step, CompactError> {
         self.plan.check()?;
         self.plan.shared.check()?;
@@ -172,17 +176,19 @@ impl Compaction {
                 self.stage = stage;
                 Ok(Step::Commit)
             }
-            Stage::Sync { group, cleaned, naming } => self.sync(group, cleaned, naming),
+            Stage::Sync { group, cleaned, swap_step } => self.sync(group, cleaned, swap_step),
             Stage::Done => Ok(Step::Done),
         }
     }
 
-    /// Removes what was begun and does not count yet. Blocks.
+    /// Removes the uncommitted `.cleaned` files. Blocks on I/O.
     pub fn abandon(self) {
         let base = match &self.stage {
             Stage::Filter(filtering) => filtering.output.base(),
-            Stage::Commit { cleaned, naming: Naming::ToSwap, .. } => cleaned.segment.base_offset,
-            // A step that failed has removed them itself.
+            Stage::Commit { cleaned, swap_step: SwapStep::ToSwap, .. } => {
+                cleaned.segment.base_offset
+            }
+            // A failed step has already removed its files.
             Stage::Begin | Stage::Map | Stage::Commit { .. } | Stage::Sync { .. } | Stage::Done => {
                 return;
             }
@@ -192,7 +198,7 @@ impl Compaction {
 
     fn remove_cleaned(&self, base: Offset) {
         for kind in SegmentFile::OF_SEGMENT {
-            let path = marked(&self.plan.dir, kind, base, FileMark::Cleaned);
+            let path = suffixed_path(&self.plan.dir, kind, base, FileMark::Cleaned);
             if let Err(error) = self.plan.shared.remove_if_there(&path) {
                 tracing::warn!(path = %path.display(), %error, "a compaction's file stays behind");
             }
@@ -229,17 +235,17 @@ impl Compaction {
         Ok(Step::Worked { bytes: 0 })
     }
 
-    /// Removes what a compaction that died has left: a start would take a `.cleaned` for a sign that
-    /// no `.swap` counts.
+    /// Removes `.cleaned` files left by an interrupted compaction. Startup would treat them as a
+    /// sign that the `.swap` files are incomplete.
     fn remove_leftovers(&self) -> Result<(), CompactError> {
-        let Plan { shared, dir, .. } = &self.plan;
+        let CompactionPlan { shared, dir, .. } = &self.plan;
         let entries = match shared.disk.list(dir) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(self.aborted()),
             Err(error) => return Err(shared.failure("list", dir, error).into()),
         };
         for entry in entries {
-            let is_left = names::parse_file_name(&entry.name)
+            let is_left = file_names::parse_file_name(&entry.name)
                 .is_some_and(|(_, _, mark)| mark == FileMark::Cleaned);
             if is_left {
                 shared.remove_if_there(&dir.join(&entry.name))?;
@@ -248,7 +254,7 @@ impl Compaction {
         Ok(())
     }
 
-    /// Reads keys until the step is over, everything is read, or no more keys fit.
+    /// Reads keys until the step's byte budget is spent, the dirty range ends or the map is full.
     fn map(&mut self) -> Result<Step, CompactError> {
         let mut bytes = 0;
         while bytes < self.step_bytes {
@@ -257,7 +263,7 @@ impl Compaction {
                 return self.mapped();
             };
             let Some(header) = self.reader.header(&self.plan, &source)? else {
-                // Offsets that are missing at a segment's end are as good as read.
+                // Count a gap at the end of a segment as mapped.
                 self.rules.mapped_end = self.rules.mapped_end.max(source.end);
                 self.reader.seek(self.reader.source() + 1);
                 continue;
@@ -274,8 +280,12 @@ impl Compaction {
         Ok(Step::Worked { bytes })
     }
 
-    /// Takes the keys of one batch; false when they do not all fit.
-    fn map_batch(&mut self, source: &Source, header: &BatchHeader) -> Result<bool, CompactError> {
+    /// Adds the keys of one batch to the map. Returns false if they do not all fit.
+    fn map_batch(
+        &mut self,
+        source: &SourceSegment,
+        header: &BatchHeader,
+    ) -> Result<bool, CompactError> {
         let first_dirty = self.plan.first_dirty;
         if header.is_control() {
             let kind = self.reader.control_kind(&self.plan, source, header)?;
@@ -286,25 +296,26 @@ impl Compaction {
             if !is_read && header.last_offset() >= first_dirty {
                 let spot = self.reader.spot(source);
                 let records = self.reader.records(&self.plan, source, header)?;
-                self.outlines.begin(records.ends);
+                self.block_indexes.begin(records.ends);
                 let mut rest = records.bytes;
                 for _ in 0..header.record_count {
                     let start = records.bytes.len() - rest.len();
                     let record = take_record(&mut rest).map_err(|_| self.plan.bad_records(spot))?;
-                    self.outlines.record(start..start + record.bytes.len(), record.offset_delta);
+                    self.block_indexes
+                        .record(start..start + record.bytes.len(), record.offset_delta);
                     let offset = header.base_offset + i64::from(record.offset_delta);
                     let Some(key) = record.key.filter(|_| offset >= first_dirty) else { continue };
-                    let newest = Newest { offset, is_tombstone: record.is_tombstone };
+                    let newest = NewestRecord { offset, is_tombstone: record.is_tombstone };
                     if self.rules.map.put(key, newest).is_err() {
                         return Ok(false);
                     }
                 }
-                if self.rules.map.settle().is_err() {
+                if self.rules.map.flush().is_err() {
                     return Ok(false);
                 }
-                // Bytes behind the last record are for the second pass to complain of.
+                // The second pass reports any trailing bytes after the last record.
                 if rest.is_empty() {
-                    self.outlines.end(header);
+                    self.block_indexes.end(header);
                 }
             }
         }
@@ -314,7 +325,7 @@ impl Compaction {
         Ok(true)
     }
 
-    /// The keys are known: which records win, and which segments become one.
+    /// Finishes the first pass: computes the retained offsets and groups the segments.
     fn mapped(&mut self) -> Result<Step, CompactError> {
         let (from, end) = (self.plan.first_dirty, self.rules.mapped_end);
         if end <= from {
@@ -327,7 +338,7 @@ impl Compaction {
         let map = &self.rules.map;
         self.stats.keys = map.keys();
         self.stats.map_utilization = map.utilization();
-        self.rules.winners = Winners::of(map, from, end, map.bytes_left());
+        self.rules.retained = RetainedOffsets::of(map, from, end, map.bytes_left());
         self.transactions = self.fresh_transactions.clone();
         self.plan.sources.retain(|source| source.base < end);
         let mut sizes = Vec::with_capacity(self.plan.sources.len());
@@ -336,7 +347,12 @@ impl Compaction {
                 self.index_size(SegmentFile::OffsetIndex, source.base)?,
                 self.index_size(SegmentFile::TimeIndex, source.base)?,
             );
-            sizes.push(Sizes { base: source.base, log: source.size, offset_index, time_index });
+            sizes.push(SegmentSizes {
+                base: source.base,
+                log: source.size,
+                offset_index,
+                time_index,
+            });
         }
         let LogConfig { segment_bytes, segment_index_bytes, .. } = self.plan.config;
         self.groups = group(&sizes, segment_bytes, segment_index_bytes, self.plan.end);
@@ -360,15 +376,15 @@ impl Compaction {
         let (base, created_ms) = (first.base, last.created_ms);
         let last = members.iter().rposition(|source| source.size > 0);
         let last = last.map(|index| sources.start + index);
-        let Plan { shared, dir, config, .. } = &self.plan;
-        let output = Output::create(shared, dir, (base, created_ms), config)?;
+        let CompactionPlan { shared, dir, config, .. } = &self.plan;
+        let output = SegmentWriter::create(shared, dir, (base, created_ms), config)?;
         let output = output.ok_or_else(|| self.aborted())?;
         self.reader.seek(sources.start);
         self.stage = Stage::Filter(Box::new(Filtering { group, output, last }));
         Ok(Step::Worked { bytes: 0 })
     }
 
-    /// Writes batches until the step is over or the group is.
+    /// Writes batches until the step's byte budget is spent or the group ends.
     fn filter(&mut self, mut filtering: Box<Filtering>) -> Result<Step, CompactError> {
         let result = self.filter_some(&mut filtering);
         let base = filtering.output.base();
@@ -408,7 +424,7 @@ impl Compaction {
             let ends_group = filtering.last == Some(at) && self.reader.is_last(&source, &header);
             self.filter_batch(&source, &header, ends_group, &mut filtering.output)?;
             self.reader.pass(&header);
-            let written = filtering.output.write_if_much(&self.plan.shared)?;
+            let written = filtering.output.write_if_full(&self.plan.shared)?;
             self.stats.bytes_written += written;
             let read = self.reader.take_read();
             self.stats.bytes_read += read;
@@ -419,30 +435,30 @@ impl Compaction {
 
     fn filter_batch(
         &mut self,
-        source: &Source,
+        source: &SourceSegment,
         header: &BatchHeader,
         ends_group: bool,
-        output: &mut Output,
+        output: &mut SegmentWriter,
     ) -> Result<(), CompactError> {
-        let is_dispensable = if header.is_control() {
+        let is_discardable = if header.is_control() {
             let kind = self.reader.control_kind(&self.plan, source, header)?;
             let verdict = self.transactions.on_control(header, kind);
             if let Some(txn) = verdict.aborted {
                 output.push_aborted(txn);
             }
-            verdict.is_dispensable
+            verdict.is_discardable
         } else {
             self.transactions.on_batch(header)
         };
-        let mut decision = self.rules.decide(header, is_dispensable, ends_group);
-        if let Decision::Look(look) = decision {
-            match self.look(source, header, look, output)? {
-                Looked::Decided(decided) => decision = decided,
-                Looked::Written(written) => return self.push(&written, output),
+        let mut decision = self.rules.decide(header, is_discardable, ends_group);
+        if let Decision::RecordFilter(filter) = decision {
+            match self.filter_records(source, header, filter, output)? {
+                FilterOutcome::Decided(decided) => decision = decided,
+                FilterOutcome::Written(written) => return self.push(&written, output),
             }
         }
         let kept = match decision {
-            Decision::Drop | Decision::Look(_) => return Ok(()),
+            Decision::Drop | Decision::RecordFilter(_) => return Ok(()),
             Decision::Copy => {
                 let batch = self.reader.batch(&self.plan, source, header)?;
                 output.buffer().extend_from_slice(batch);
@@ -457,37 +473,38 @@ impl Compaction {
         self.push(&kept, output)
     }
 
-    /// Looks at the records of a batch, as few of them as will do.
-    fn look(
+    /// Filters the records of a batch, decompressing as few of them as possible.
+    fn filter_records(
         &mut self,
-        source: &Source,
+        source: &SourceSegment,
         header: &BatchHeader,
-        look: Look,
-        output: &mut Output,
-    ) -> Result<Looked, CompactError> {
+        filter: RecordFilter,
+        output: &mut SegmentWriter,
+    ) -> Result<FilterOutcome, CompactError> {
         let spot = self.reader.spot(source);
-        let outline = self.outlines.take(header);
-        let islands = self.rules.islands(header, look, outline.as_ref());
+        let block_index = self.block_indexes.take(header);
+        let ranges = self.rules.ranges(header, filter, block_index.as_ref());
         let whole;
-        let payload = match &islands {
-            Some(islands) => {
-                let bytes = self.reader.islands(&self.plan, source, header, islands)?;
-                Payload { bytes, islands: &islands.records, is_whole: false }
+        let payload = match &ranges {
+            Some(ranges) => {
+                let bytes = self.reader.ranges(&self.plan, source, header, ranges)?;
+                Payload { bytes, ranges: &ranges.records, is_whole: false }
             }
             None => {
                 let bytes = self.reader.records(&self.plan, source, header)?.bytes;
                 whole = 0..bytes.len();
-                Payload { bytes, islands: std::slice::from_ref(&whole), is_whole: true }
+                Payload { bytes, ranges: std::slice::from_ref(&whole), is_whole: true }
             }
         };
-        let looked = self.rules.look(header, payload, look, &mut self.scratch, output.buffer());
-        looked.map_err(|error| match error {
+        let outcome =
+            self.rules.filter_records(header, payload, filter, &mut self.scratch, output.buffer());
+        outcome.map_err(|error| match error {
             FilterError::Records => self.plan.bad_records(spot),
             FilterError::Build(reason) => self.plan.corrupt(spot, &reason),
         })
     }
 
-    fn push(&self, header: &BatchHeader, output: &mut Output) -> Result<(), CompactError> {
+    fn push(&self, header: &BatchHeader, output: &mut SegmentWriter) -> Result<(), CompactError> {
         output.push(header, &self.plan.config).map_err(|_| {
             let base = output.base();
             self.plan
@@ -495,7 +512,11 @@ impl Compaction {
         })
     }
 
-    fn finish_group(&mut self, group: usize, mut output: Output) -> Result<(), CompactError> {
+    fn finish_group(
+        &mut self,
+        group: usize,
+        mut output: SegmentWriter,
+    ) -> Result<(), CompactError> {
         let members = self.groups.get(group).cloned().unwrap_or(0..0);
         let members = self.plan.sources.get(members).unwrap_or_default();
         let replaced: Vec<Offset> = members.iter().map(|source| source.base).collect();
@@ -505,46 +526,46 @@ impl Compaction {
             Ok(found) => found.is_some(),
             Err(error) => return Err(self.plan.shared.failure("stat", &path, error).into()),
         };
-        // Written by the end of the segment; all there is of a small one.
+        // `finish` writes the buffered remainder, which for a small segment is everything.
         let rest = output.buffer().len() as u64;
         let finished = output.finish(&self.plan.shared, has_old_txns)?;
         let (segment, kinds) = finished.ok_or_else(|| self.aborted())?;
         self.stats.bytes_before += before;
         self.stats.bytes_after += segment.size;
         self.stats.bytes_written += rest;
-        let cleaned = Box::new(Cleaned { segment, kinds, replaced, files: Vec::new() });
-        self.stage = Stage::Commit { group, cleaned, naming: Naming::ToSwap };
+        let cleaned = Box::new(CleanedSegment { segment, kinds, replaced, files: Vec::new() });
+        self.stage = Stage::Commit { group, cleaned, swap_step: SwapStep::ToSwap };
         Ok(())
     }
 
     fn sync(
         &mut self,
         group: usize,
-        mut cleaned: Box<Cleaned>,
-        naming: Naming,
+        mut cleaned: Box<CleanedSegment>,
+        swap_step: SwapStep,
     ) -> Result<Step, CompactError> {
         self.sync_dir()?;
-        let next = match naming {
-            Naming::ToSwap => {
+        let next = match swap_step {
+            SwapStep::ToSwap => {
                 let base = cleaned.segment.base_offset;
                 for kind in &cleaned.kinds {
-                    let path = marked(&self.plan.dir, *kind, base, FileMark::Swap);
+                    let path = suffixed_path(&self.plan.dir, *kind, base, FileMark::Swap);
                     let file = open(&self.plan.shared, &path, OpenMode::Read)?;
                     cleaned.files.push((*kind, file.ok_or_else(|| self.aborted())?));
                 }
-                Naming::Replace
+                SwapStep::Replace
             }
-            Naming::Replace => {
+            SwapStep::Replace => {
                 cleaned.files.clear();
-                Naming::LogToFinal
+                SwapStep::LogToFinal
             }
-            Naming::LogToFinal => Naming::RestToFinal,
-            Naming::RestToFinal => {
+            SwapStep::LogToFinal => SwapStep::RestToFinal,
+            SwapStep::RestToFinal => {
                 self.begin_group(group + 1)?;
                 return Ok(Step::Worked { bytes: 0 });
             }
         };
-        self.stage = Stage::Commit { group, cleaned, naming: next };
+        self.stage = Stage::Commit { group, cleaned, swap_step: next };
         Ok(Step::Commit)
     }
 
@@ -557,7 +578,7 @@ impl Compaction {
         }
     }
 
-    /// Everything stands: the next compaction begins where this one ended.
+    /// Checkpoints the end of the compacted range, where the next compaction starts.
     fn finish(&mut self) -> Result<Step, CompactError> {
         self.plan.check()?;
         let shared = &self.plan.shared;

@@ -1,55 +1,55 @@
-//! How a compaction works, and what it did.
+//! Compaction options, step results and statistics.
 
-/// How a compaction works.
+/// Resource limits and inputs of a compaction.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactOptions {
-    /// Memory for the keys: `log.cleaner.dedupe.buffer.size`, or this thread's part of it.
+    /// Memory for the key map: this thread's share of `log.cleaner.dedupe.buffer.size`.
     pub map_bytes_max: u64,
     /// `log.cleaner.io.buffer.load.factor`.
     pub load_factor: f64,
-    /// `log.cleaner.io.buffer.size`, or this thread's part of it.
+    /// This thread's share of `log.cleaner.io.buffer.size`.
     pub buffer_bytes: usize,
-    /// How many bytes a step reads and writes before it lets the caller look around.
+    /// Bytes that a step reads and writes before returning to the caller.
     pub step_bytes: u64,
-    /// Random bytes, so that nobody can choose keys that look alike.
+    /// A random hash key, which prevents producers from constructing key collisions.
     pub secret: [u8; 16],
-    /// The wall clock.
+    /// Wall-clock time in milliseconds.
     pub now_ms: i64,
 }
 
-/// What a step did.
+/// The result of one compaction step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// It read and wrote so many bytes; go on.
+    /// The step made progress, and more steps follow.
     Worked {
-        /// Bytes.
+        /// Bytes read and written by the step.
         bytes: u64,
     },
-    /// The log must change names now: `PartitionLog::commit_compaction`.
+    /// The caller must now call `PartitionLog::commit_compaction` to rename files.
     Commit,
-    /// All is done.
+    /// The compaction is complete.
     Done,
 }
 
-/// What a compaction did, for logs and metrics.
+/// Statistics of a compaction, for logging and metrics.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct CompactStats {
-    /// Bytes of the segments that were written anew.
+    /// Size of the rewritten segments before compaction, in bytes.
     pub bytes_before: u64,
-    /// Bytes of the segments that stand in their place.
+    /// Size of the rewritten segments after compaction, in bytes.
     pub bytes_after: u64,
-    /// Bytes read from segments, the keys' pass included.
+    /// Bytes read from segments in both passes.
     pub bytes_read: u64,
     /// Bytes written.
     pub bytes_written: u64,
-    /// Records of batches that were looked at a second time.
+    /// Records examined individually in the second pass.
     pub records_read: u64,
-    /// Of those, how many stayed.
+    /// The number of `records_read` that were retained.
     pub records_kept: u64,
     /// Records without a key, which were dropped.
     pub keyless_records: u64,
-    /// Keys in the dirty part.
+    /// Distinct keys in the dirty range.
     pub keys: u64,
-    /// How full the memory for keys was, 0 to 1.
+    /// Utilization of the key map, from 0 to 1.
     pub map_utilization: f64,
 }

@@ -1,11 +1,11 @@
-//! A segment being written: `.cleaned` files that count for nothing until they are renamed.
+//! Writes a compacted segment to `.cleaned` files, which have no effect until they are renamed.
 
 use crate::config::LogConfig;
+use crate::directory_state::DirectoryState;
 use crate::error::LogError;
+use crate::file_names::{FileMark, SegmentFile};
 use crate::index::{self, Index, IndexEntry};
-use crate::names::{FileMark, SegmentFile};
 use crate::segment::{MaxTimestamp, Segment};
-use crate::shared::Shared;
 use crate::txn_index::AbortedTxn;
 use keld_env::{File, OpenMode};
 use keld_record::BatchHeader;
@@ -14,15 +14,14 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Bytes that are collected before they are written.
+/// Size of the write buffer.
 const WRITE_BYTES: usize = 256 << 10;
-/// Bytes after which the file is synced, so that the last sync finds little to do and the device
-/// stays free for others in between.
+/// Bytes written between syncs. This keeps the final sync short and avoids monopolizing the device.
 const SYNC_BYTES: u64 = 32 << 20;
-/// Bytes after which the volume is asked how much it has left.
+/// Bytes written between free space checks.
 const ASK_BYTES: u64 = 16 << 20;
-/// The part of a volume that the reserve never exceeds, as for records.
-const VOLUME_PART: u64 = 20;
+/// As for appends, the reserve is capped at the volume's size divided by this.
+const RESERVE_DIVISOR: u64 = 20;
 /// Positions in a segment are 31 bits wide in Kafka.
 const SIZE_MAX: u64 = i32::MAX as u64;
 
@@ -30,9 +29,9 @@ const SIZE_MAX: u64 = i32::MAX as u64;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DoesNotFit;
 
-/// See the module's documentation.
+/// The writer of one compacted segment.
 #[derive(Debug)]
-pub(crate) struct Output {
+pub(crate) struct SegmentWriter {
     segment: Segment,
     file: Arc<dyn File>,
     dir: PathBuf,
@@ -40,21 +39,26 @@ pub(crate) struct Output {
     /// Bytes in the file.
     flushed: u64,
     synced: u64,
-    /// From so many bytes on the volume is asked again.
+    /// The file size at which free space is checked next.
     ask_at: u64,
-    /// A compaction leaves twice as much free as records do: those go first.
+    /// Free space to leave: twice the reserve of appends, so that appends have priority.
     reserve: u64,
     aborted: Vec<AbortedTxn>,
 }
 
-/// The path of a file of a segment while it bears a mark.
-pub(crate) fn marked(dir: &Path, kind: SegmentFile, base: Offset, mark: FileMark) -> PathBuf {
+/// Returns the path of a segment file with the suffix of `mark`.
+pub(crate) fn suffixed_path(
+    dir: &Path,
+    kind: SegmentFile,
+    base: Offset,
+    mark: FileMark,
+) -> PathBuf {
     dir.join(format!("{}{}", kind.name(base), mark.suffix()))
 }
 
 /// Opens a file for a compaction; `None` when its directory is gone.
 pub(crate) fn open(
-    shared: &Shared,
+    shared: &DirectoryState,
     path: &Path,
     mode: OpenMode,
 ) -> Result<Option<Arc<dyn File>>, LogError> {
@@ -65,15 +69,15 @@ pub(crate) fn open(
     }
 }
 
-impl Output {
-    /// Begins the segment at `base`; `None` when the log's directory is gone.
+impl SegmentWriter {
+    /// Creates the segment at `base`. Returns `None` if the partition directory no longer exists.
     pub(crate) fn create(
-        shared: &Shared,
+        shared: &DirectoryState,
         dir: &Path,
         (base, created_ms): (Offset, i64),
         config: &LogConfig,
     ) -> Result<Option<Self>, LogError> {
-        let path = marked(dir, SegmentFile::Log, base, FileMark::Cleaned);
+        let path = suffixed_path(dir, SegmentFile::Log, base, FileMark::Cleaned);
         let file = open(shared, &path, OpenMode::Truncate)?;
         Ok(file.map(|file| Self {
             segment: Segment::empty(base, created_ms, 0),
@@ -92,17 +96,17 @@ impl Output {
         self.segment.base_offset
     }
 
-    /// The end of what was collected: a batch is appended here before it is [`push`](Self::push)ed.
+    /// The write buffer. Append a batch's bytes here before calling [`push`](Self::push).
     pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
 
-    /// An aborted transaction whose marker stays.
+    /// Adds an aborted transaction whose marker is retained.
     pub(crate) fn push_aborted(&mut self, txn: AbortedTxn) {
         self.aborted.push(txn);
     }
 
-    /// Takes note of a batch whose bytes are at the end of the buffer.
+    /// Accounts for and indexes the batch at the end of the buffer.
     pub(crate) fn push(
         &mut self,
         header: &BatchHeader,
@@ -116,21 +120,21 @@ impl Output {
         Ok(())
     }
 
-    /// Writes what was collected, if that is much.
-    pub(crate) fn write_if_much(&mut self, shared: &Shared) -> Result<u64, LogError> {
+    /// Writes the buffer if it holds at least `WRITE_BYTES`. Returns the bytes written.
+    pub(crate) fn write_if_full(&mut self, shared: &DirectoryState) -> Result<u64, LogError> {
         if self.buffer.len() < WRITE_BYTES {
             return Ok(0);
         }
         self.write(shared)
     }
 
-    fn write(&mut self, shared: &Shared) -> Result<u64, LogError> {
-        let path = marked(&self.dir, SegmentFile::Log, self.base(), FileMark::Cleaned);
+    fn write(&mut self, shared: &DirectoryState) -> Result<u64, LogError> {
+        let path = suffixed_path(&self.dir, SegmentFile::Log, self.base(), FileMark::Cleaned);
         if self.flushed >= self.ask_at {
             self.ask_at = self.flushed + ASK_BYTES;
-            // A volume that does not answer says at the write what it lacks.
+            // If the free space query fails, the write reports any shortage itself.
             if let Ok(space) = shared.disk.space(&self.dir)
-                && space.usable_bytes < self.reserve.min(space.total_bytes / VOLUME_PART)
+                && space.usable_bytes < self.reserve.min(space.total_bytes / RESERVE_DIVISOR)
             {
                 return Err(LogError::NoSpace { path });
             }
@@ -141,7 +145,7 @@ impl Output {
         let written = self.buffer.len() as u64;
         self.flushed += written;
         self.buffer.clear();
-        // A large batch needs its memory only once.
+        // Release the memory that an unusually large batch needed.
         self.buffer.shrink_to(2 * WRITE_BYTES);
         if self.flushed - self.synced >= SYNC_BYTES {
             self.file.sync_data().map_err(|error| shared.failure("sync", &path, error))?;
@@ -150,12 +154,12 @@ impl Output {
         Ok(written)
     }
 
-    /// Writes and syncs all files. A transaction index is written where it has entries or
-    /// `has_old_txns`: it must stand in the place of the old one. Returns the segment as the log
-    /// will know it, and its files; `None` when the directory is gone.
+    /// Writes and syncs all files. The transaction index is written if it has entries or must
+    /// replace an old one (`has_old_txns`). Returns the new segment and its file types, or `None`
+    /// if the directory no longer exists.
     pub(crate) fn finish(
         mut self,
-        shared: &Shared,
+        shared: &DirectoryState,
         has_old_txns: bool,
     ) -> Result<Option<(Segment, Vec<SegmentFile>)>, LogError> {
         self.write(shared)?;
@@ -185,7 +189,7 @@ impl Output {
             files.push((kind, file));
         }
         for (kind, file) in &files {
-            let path = marked(&self.dir, *kind, self.base(), FileMark::Cleaned);
+            let path = suffixed_path(&self.dir, *kind, self.base(), FileMark::Cleaned);
             file.sync_data().map_err(|error| shared.failure("sync", &path, error))?;
         }
         self.segment.is_index_built = false;
@@ -196,7 +200,7 @@ impl Output {
 
     fn write_index<E: IndexEntry>(
         &self,
-        shared: &Shared,
+        shared: &DirectoryState,
         kind: SegmentFile,
         index: &Index<E>,
     ) -> Result<Option<Arc<dyn File>>, LogError> {
@@ -208,11 +212,11 @@ impl Output {
 
     fn write_file(
         &self,
-        shared: &Shared,
+        shared: &DirectoryState,
         kind: SegmentFile,
         write: impl FnOnce(&dyn File) -> io::Result<()>,
     ) -> Result<Option<Arc<dyn File>>, LogError> {
-        let path = marked(&self.dir, kind, self.base(), FileMark::Cleaned);
+        let path = suffixed_path(&self.dir, kind, self.base(), FileMark::Cleaned);
         let Some(file) = open(shared, &path, OpenMode::Truncate)? else { return Ok(None) };
         write(file.as_ref()).map_err(|error| shared.failure("write", &path, error))?;
         Ok(Some(file))

@@ -1,10 +1,10 @@
-//! What is compacted, as the log said when the compaction began.
+//! The snapshot of a log that a compaction works from.
 
 use super::error::CompactError;
 use super::filter::LastOfProducer;
 use crate::config::LogConfig;
-use crate::names::SegmentFile;
-use crate::shared::Shared;
+use crate::directory_state::DirectoryState;
+use crate::file_names::SegmentFile;
 use keld_types::{Offset, ProducerId, TopicPartition};
 use std::collections::BTreeMap;
 use std::io;
@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A segment that is compacted.
+/// An input segment of a compaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Source {
+pub(crate) struct SourceSegment {
     pub(crate) base: Offset,
     pub(crate) size: u64,
     /// The next segment's base.
@@ -22,35 +22,36 @@ pub(crate) struct Source {
     pub(crate) created_ms: i64,
 }
 
-/// Where a batch begins.
+/// The location of a batch: its segment and file position.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spot {
-    /// The segment.
+pub(crate) struct BatchLocation {
+    /// Base offset of the segment.
     pub(crate) base: Offset,
     pub(crate) position: u64,
 }
 
-/// See the module's documentation.
+/// The segments, offsets and producer state of a log at the start of a compaction.
 #[derive(Debug)]
-pub(crate) struct Plan {
-    pub(crate) shared: Arc<Shared>,
+pub(crate) struct CompactionPlan {
+    pub(crate) shared: Arc<DirectoryState>,
     pub(crate) partition: TopicPartition,
     pub(crate) dir: PathBuf,
     pub(crate) config: LogConfig,
     /// The segments below `end`, oldest first.
-    pub(crate) sources: Vec<Source>,
-    /// All segments, which may have aborted transactions of those.
+    pub(crate) sources: Vec<SourceSegment>,
+    /// Base offsets of all segments, since any of them may index an aborted transaction of
+    /// `sources`.
     pub(crate) bases: Vec<Offset>,
     pub(crate) first_dirty: Offset,
     /// The first offset that is not compacted: a segment's base.
     pub(crate) end: Offset,
     pub(crate) last: BTreeMap<ProducerId, LastOfProducer>,
-    /// Set when the log was cut, moved, deleted or closed.
+    /// Set when the log is truncated, moved, deleted or closed.
     pub(crate) is_cancelled: Arc<AtomicBool>,
 }
 
-impl Plan {
-    /// An error once the log has changed in a way that ends the compaction.
+impl CompactionPlan {
+    /// Returns an error if the compaction has been cancelled.
     pub(crate) fn check(&self) -> Result<(), CompactError> {
         if self.is_cancelled.load(Ordering::Acquire) { Err(self.aborted()) } else { Ok(()) }
     }
@@ -63,12 +64,12 @@ impl Plan {
         CompactError::Uncleanable { partition: self.partition.clone(), reason }
     }
 
-    pub(crate) fn corrupt(&self, at: Spot, reason: &str) -> CompactError {
+    pub(crate) fn corrupt(&self, at: BatchLocation, reason: &str) -> CompactError {
         let name = SegmentFile::Log.name(at.base);
         self.uncleanable(format!("batch at byte {} of {name}: {reason}", at.position))
     }
 
-    pub(crate) fn bad_records(&self, at: Spot) -> CompactError {
+    pub(crate) fn bad_records(&self, at: BatchLocation) -> CompactError {
         self.corrupt(at, "its records cannot be read")
     }
 

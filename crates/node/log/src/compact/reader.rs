@@ -1,16 +1,16 @@
-//! Reading the segments of a plan batch by batch, from front to back.
+//! Reads the input segments of a compaction sequentially, batch by batch.
 //!
-//! A batch is read as far as it is asked for: its header, its bytes, its records, decompressed once
-//! its checksum was found right, or those pieces of the records that are needed. Messages of old
-//! formats are read as batches of magic 2, so that what is written anew has no others.
+//! A batch is read only as far as needed: its header, its raw bytes, all its records or selected
+//! compression blocks. The checksum is verified before decompression. Legacy messages are converted
+//! to magic 2 batches, so the output contains only that format.
 
+use super::block_index::SelectedRanges;
 use super::error::CompactError;
-use super::outline::Islands;
 use super::output::open;
-use super::plan::{Plan, Source, Spot};
+use super::plan::{BatchLocation, CompactionPlan, SourceSegment};
+use super::read_buffer::ReadBuffer;
 use super::records::take_record;
-use super::window::Window;
-use crate::names::SegmentFile;
+use crate::file_names::SegmentFile;
 use bytes::Bytes;
 use keld_env::{File, OpenMode};
 use keld_record::{
@@ -19,125 +19,125 @@ use keld_record::{
 };
 use std::sync::Arc;
 
-/// Old messages are small and become one batch together: so much is looked at for that.
-const OLD_BYTES: usize = 64 << 10;
+/// Legacy messages are small, so up to this many bytes of them are merged into one batch.
+const LEGACY_BYTES: usize = 64 << 10;
 
-/// See the module's documentation.
+/// A sequential batch reader over the input segments of a compaction.
 #[derive(Debug)]
-pub(crate) struct Reader {
-    place: Place,
-    /// The records of the batch that was decompressed last, and what is left of longer ones.
+pub(crate) struct BatchReader {
+    cursor: Cursor,
+    /// Decompression buffer: the current batch's records, followed by stale bytes of earlier ones.
     decompressed: Vec<u8>,
-    /// Where the pieces of those records end.
+    /// End positions of the compression blocks in `decompressed`.
     ends: Vec<usize>,
 }
 
-/// The batch that is read next.
+/// The position of the current batch.
 #[derive(Debug)]
-struct Place {
-    /// Which of the sources it is in.
+struct Cursor {
+    /// Index into the plan's `sources`.
     source: usize,
     position: u64,
     file: Option<Arc<dyn File>>,
-    window: Window,
-    /// The batch here, where old messages stand in the source, and how many bytes they take.
-    of_old: Option<(RecordBatch, usize)>,
+    window: ReadBuffer,
+    /// If legacy messages are at this position: their converted batch and their size on disk.
+    legacy: Option<(RecordBatch, usize)>,
 }
 
 /// The records of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Records<'a> {
     pub(crate) bytes: &'a [u8],
-    /// Where the pieces end that could be decompressed one without the other.
+    /// End positions of the independently decompressible blocks.
     pub(crate) ends: &'a [usize],
 }
 
-impl Reader {
-    /// Reads so many bytes at once, more where a batch is larger.
+impl BatchReader {
+    /// Creates a reader that reads `chunk_bytes` at a time, or more for a larger batch.
     pub(crate) fn new(chunk_bytes: usize) -> Self {
-        let window = Window::new(chunk_bytes);
-        let place = Place { source: 0, position: 0, file: None, window, of_old: None };
-        Self { place, decompressed: Vec::new(), ends: Vec::new() }
+        let window = ReadBuffer::new(chunk_bytes);
+        let cursor = Cursor { source: 0, position: 0, file: None, window, legacy: None };
+        Self { cursor, decompressed: Vec::new(), ends: Vec::new() }
     }
 
     /// Goes to the first batch of a source.
     pub(crate) fn seek(&mut self, source: usize) {
-        let place = &mut self.place;
-        (place.source, place.position, place.file) = (source, 0, None);
-        place.of_old = None;
-        place.window.reset();
+        let cursor = &mut self.cursor;
+        (cursor.source, cursor.position, cursor.file) = (source, 0, None);
+        cursor.legacy = None;
+        cursor.window.reset();
     }
 
-    /// Which of the sources is read.
+    /// The index of the current source segment.
     pub(crate) fn source(&self) -> usize {
-        self.place.source
+        self.cursor.source
     }
 
-    /// Goes on behind the batch of `header`, which is the one here.
+    /// Advances past the current batch, whose header is `header`.
     pub(crate) fn pass(&mut self, header: &BatchHeader) {
-        self.place.position += self.place.size(header) as u64;
-        self.place.of_old = None;
+        self.cursor.position += self.cursor.size(header) as u64;
+        self.cursor.legacy = None;
     }
 
-    /// Where the batch here begins, for an error's words.
-    pub(crate) fn spot(&self, source: &Source) -> Spot {
-        self.place.spot(source)
+    /// The location of the current batch, for error messages.
+    pub(crate) fn spot(&self, source: &SourceSegment) -> BatchLocation {
+        self.cursor.spot(source)
     }
 
     /// Whether nothing follows the batch of `header` in its source.
-    pub(crate) fn is_last(&self, source: &Source, header: &BatchHeader) -> bool {
-        self.place.position + self.place.size(header) as u64 == source.size
+    pub(crate) fn is_last(&self, source: &SourceSegment, header: &BatchHeader) -> bool {
+        self.cursor.position + self.cursor.size(header) as u64 == source.size
     }
 
     /// Bytes read since the last call.
     pub(crate) fn take_read(&mut self) -> u64 {
-        self.place.window.take_read()
+        self.cursor.window.take_read()
     }
 
-    /// The header of the batch here; `None` at the end of the source.
+    /// Returns the current batch's header, or `None` at the end of the source.
     pub(crate) fn header(
         &mut self,
-        plan: &Plan,
-        source: &Source,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
     ) -> Result<Option<BatchHeader>, CompactError> {
-        let left = source.size.saturating_sub(self.place.position);
+        let left = source.size.saturating_sub(self.cursor.position);
         if left == 0 {
             return Ok(None);
         }
         let spot = self.spot(source);
-        let raw = self.place.bytes(plan, source, HEADER_LENGTH)?;
+        let raw = self.cursor.bytes(plan, source, HEADER_LENGTH)?;
         let header = match BatchHeader::parse(raw) {
-            Err(BatchError::OldMagic { .. }) => self.place.read_old(plan, source)?,
+            Err(BatchError::OldMagic { .. }) => self.cursor.read_legacy(plan, source)?,
             parsed => parsed.map_err(|error| plan.corrupt(spot, &error.to_string()))?,
         };
-        let fits = self.place.size(&header) as u64 <= left;
+        let fits = self.cursor.size(&header) as u64 <= left;
         if !fits || header.last_offset_delta < 0 || header.record_count < 0 {
             return Err(plan.corrupt(spot, "impossible batch"));
         }
         Ok(Some(header))
     }
 
-    /// The whole batch here.
+    /// Returns the raw bytes of the current batch.
     pub(crate) fn batch(
         &mut self,
-        plan: &Plan,
-        source: &Source,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
         header: &BatchHeader,
     ) -> Result<&[u8], CompactError> {
         let spot = self.spot(source);
-        let batch = self.place.bytes(plan, source, header.size())?;
+        let batch = self.cursor.bytes(plan, source, header.size())?;
         if batch.len() == header.size() { Ok(batch) } else { Err(plan.corrupt(spot, "cut off")) }
     }
 
-    /// The records of the batch here.
+    /// Returns the decompressed records of the current batch.
     pub(crate) fn records(
         &mut self,
-        plan: &Plan,
-        source: &Source,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
         header: &BatchHeader,
     ) -> Result<Records<'_>, CompactError> {
         let spot = self.spot(source);
-        let (payload, codec) = self.place.payload(plan, source, header)?;
+        let (payload, codec) = self.cursor.payload(plan, source, header)?;
         if codec == Compression::None {
             return Ok(Records { bytes: payload, ends: &[] });
         }
@@ -148,27 +148,27 @@ impl Reader {
         Ok(Records { bytes: scratch.get(..length).unwrap_or_default(), ends })
     }
 
-    /// The same where only some pieces are needed: what is beyond the islands means nothing.
-    pub(crate) fn islands(
+    /// Decompresses only the selected blocks of the current batch. All other bytes are unspecified.
+    pub(crate) fn ranges(
         &mut self,
-        plan: &Plan,
-        source: &Source,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
         header: &BatchHeader,
-        islands: &Islands,
+        ranges: &SelectedRanges,
     ) -> Result<&[u8], CompactError> {
         let spot = self.spot(source);
-        let (payload, codec) = self.place.payload(plan, source, header)?;
+        let (payload, codec) = self.cursor.payload(plan, source, header)?;
         codec
-            .decompress_pieces_over(payload, &mut self.decompressed, islands.pieces.iter().copied())
+            .decompress_pieces_over(payload, &mut self.decompressed, ranges.pieces.iter().copied())
             .map_err(|error| plan.corrupt(spot, &error.to_string()))?;
         Ok(&self.decompressed)
     }
 
-    /// What the first record of the control batch here says; `None` when it has none.
+    /// Returns the type of the current control batch's first record, or `None` if it is empty.
     pub(crate) fn control_kind(
         &mut self,
-        plan: &Plan,
-        source: &Source,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
         header: &BatchHeader,
     ) -> Result<Option<ControlRecordType>, CompactError> {
         if header.record_count == 0 {
@@ -182,41 +182,45 @@ impl Reader {
     }
 }
 
-impl Place {
-    fn spot(&self, source: &Source) -> Spot {
-        Spot { base: source.base, position: self.position }
+impl Cursor {
+    fn spot(&self, source: &SourceSegment) -> BatchLocation {
+        BatchLocation { base: source.base, position: self.position }
     }
 
-    /// How many bytes of the source the batch of `header`, which is the one here, stands for.
+    /// The size of the current batch on disk, before any legacy conversion.
     fn size(&self, header: &BatchHeader) -> usize {
-        self.of_old.as_ref().map_or_else(|| header.size(), |(_, size)| *size)
+        self.legacy.as_ref().map_or_else(|| header.size(), |(_, size)| *size)
     }
 
-    /// Makes a batch of the old messages here, the same one each time they are read.
-    fn read_old(&mut self, plan: &Plan, source: &Source) -> Result<BatchHeader, CompactError> {
+    /// Converts the legacy messages at this position to a batch. Both passes get the same batch.
+    fn read_legacy(
+        &mut self,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
+    ) -> Result<BatchHeader, CompactError> {
         let spot = self.spot(source);
         let corrupt = |error: BatchError| plan.corrupt(spot, &error.to_string());
         let raw = self.bytes(plan, source, HEADER_LENGTH)?;
         let first = BatchHeader::parse_stored(raw).map_err(corrupt)?;
         let is_alone = first.compression() != Some(Compression::None)
             || first.timestamp_type() == TimestampType::LogAppendTime;
-        let length = if is_alone { first.size() } else { first.size().max(OLD_BYTES) };
+        let length = if is_alone { first.size() } else { first.size().max(LEGACY_BYTES) };
         let raw = self.bytes(plan, source, length)?;
         let made =
             keld_record::batch_of_old(&Bytes::copy_from_slice(raw), true).map_err(corrupt)?;
         let header = *made.0.header();
-        self.of_old = Some(made);
+        self.legacy = Some(made);
         Ok(header)
     }
 
-    /// The first bytes of the batch here, fewer at the end of the source.
+    /// Returns up to `length` bytes of the current batch.
     fn bytes(
         &mut self,
-        plan: &Plan,
-        source: &Source,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
         length: usize,
     ) -> Result<&[u8], CompactError> {
-        if let Some((batch, _)) = &self.of_old {
+        if let Some((batch, _)) = &self.legacy {
             return Ok(batch.bytes().get(..length).unwrap_or(batch.bytes()));
         }
         let file = match &self.file {
@@ -225,8 +229,8 @@ impl Place {
                 let path = SegmentFile::Log.path(&plan.dir, source.base);
                 let file = open(&plan.shared, &path, OpenMode::Read)?;
                 let file = file.ok_or_else(|| plan.aborted())?;
-                // Had the directory been given to another log of this name, this would be known
-                // by now.
+                // If another log of the same name now owned the directory, the compaction would
+                // already be cancelled.
                 plan.check()?;
                 &*self.file.insert(file)
             }
@@ -236,12 +240,12 @@ impl Place {
             .map_err(|error| plan.read_failure(source.base, error))
     }
 
-    /// What follows the header of the batch here, once the checksum is right: a batch that is
-    /// written anew would give bad bytes a good checksum.
+    /// Verifies the current batch's checksum and returns its payload. Otherwise a rewrite would
+    /// give corrupt data a valid checksum.
     fn payload(
         &mut self,
-        plan: &Plan,
-        source: &Source,
+        plan: &CompactionPlan,
+        source: &SourceSegment,
         header: &BatchHeader,
     ) -> Result<(&[u8], Compression), CompactError> {
         let spot = self.spot(source);

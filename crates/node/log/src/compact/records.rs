@@ -1,7 +1,6 @@
-//! Walking over the records of a decompressed batch, by slices: where each begins and ends, and
-//! the little that compaction asks of it.
+//! Zero-copy parsing of the record fields that compaction needs from a decompressed batch.
 
-/// A record, as far as compaction looks at it.
+/// The fields of a record that compaction needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RecordView<'a> {
     /// The record's bytes, its length field included.
@@ -10,12 +9,12 @@ pub(crate) struct RecordView<'a> {
     pub(crate) offset_delta: i32,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) is_tombstone: bool,
-    /// What follows the timestamp delta.
+    /// The bytes after the timestamp delta.
     rest: &'a [u8],
     attributes: u8,
 }
 
-/// The bytes are not records.
+/// A malformed record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BadRecord;
 

@@ -1,22 +1,21 @@
-//! Transactions as a compaction goes over them: which batches were aborted, and which markers are
-//! no longer needed.
+//! Tracks transactions during compaction to identify aborted batches and obsolete markers.
 //!
-//! Nothing above the last stable offset is compacted, so every transaction that is met has been
-//! decided, and the aborted ones stand in the transaction indexes. A marker stays while a batch of
-//! its transaction was met, because a reader that began earlier still needs it.
+//! Only data below the last stable offset is compacted, so every transaction has ended and the
+//! aborted ones are in the transaction indexes. A marker is retained if this pass saw a batch of
+//! its transaction, because a consumer that has read the batch still needs the marker.
 
 use crate::txn_index::AbortedTxn;
 use keld_record::{BatchHeader, ControlRecordType};
 use keld_types::{Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module's documentation. Batches must come in the order of the log.
+/// The transaction state of one compaction pass. Batches must be passed in log order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transactions {
-    /// Aborted transactions that were not met yet, the first one last.
-    coming: Vec<AbortedTxn>,
+    /// Aborted transactions not reached yet, in reverse offset order.
+    pending: Vec<AbortedTxn>,
     ongoing_aborted: BTreeMap<ProducerId, Ongoing>,
-    /// Producers of which a batch of a committed transaction was met since their last marker.
+    /// Producers with a committed transactional batch since their last marker.
     ongoing_committed: BTreeSet<ProducerId>,
 }
 
@@ -26,11 +25,11 @@ struct Ongoing {
     was_met: bool,
 }
 
-/// What becomes of a control batch.
+/// Whether compaction still needs a control batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MarkerVerdict {
-    /// Nothing of its transaction is left.
-    pub(crate) is_dispensable: bool,
+    /// Whether no data of the marker's transaction remains.
+    pub(crate) is_discardable: bool,
     /// The aborted transaction that must stay in the index.
     pub(crate) aborted: Option<AbortedTxn>,
 }
@@ -39,10 +38,10 @@ impl Transactions {
     /// Starts before all batches; `aborted` are the aborted transactions of the whole log.
     pub(crate) fn new(mut aborted: Vec<AbortedTxn>) -> Self {
         aborted.sort_by_key(|txn| std::cmp::Reverse((txn.first_offset, txn.last_offset)));
-        Self { coming: aborted, ..Self::default() }
+        Self { pending: aborted, ..Self::default() }
     }
 
-    /// A batch of records. Returns whether it belongs to an aborted transaction.
+    /// Processes a data batch and returns whether it belongs to an aborted transaction.
     pub(crate) fn on_batch(&mut self, header: &BatchHeader) -> bool {
         if !header.is_transactional() {
             return false;
@@ -54,7 +53,7 @@ impl Transactions {
                 ongoing.was_met = true;
                 true
             }
-            // Its marker lies before: compaction took it, and the index was not told.
+            // The index entry is stale: an earlier compaction removed its marker.
             Some(_) => {
                 self.ongoing_aborted.remove(&id);
                 self.ongoing_committed.insert(id);
@@ -67,7 +66,7 @@ impl Transactions {
         }
     }
 
-    /// A control batch; `kind` is what its record says, `None` when it is empty.
+    /// Processes a control batch. `kind` is its record's type, or `None` if the batch is empty.
     pub(crate) fn on_control(
         &mut self,
         header: &BatchHeader,
@@ -79,23 +78,23 @@ impl Transactions {
             Some(ControlRecordType::Abort) => {
                 let ended = self.ongoing_aborted.remove(&id).filter(|ongoing| ongoing.was_met);
                 let aborted = ended.map(|ongoing| ongoing.txn);
-                MarkerVerdict { is_dispensable: aborted.is_none(), aborted }
+                MarkerVerdict { is_discardable: aborted.is_none(), aborted }
             }
             Some(ControlRecordType::Commit) => {
                 let was_met = self.ongoing_committed.remove(&id);
-                MarkerVerdict { is_dispensable: !was_met, aborted: None }
+                MarkerVerdict { is_discardable: !was_met, aborted: None }
             }
-            Some(_) => MarkerVerdict { is_dispensable: false, aborted: None },
-            // Compaction emptied it: its transaction is gone.
-            None => MarkerVerdict { is_dispensable: true, aborted: None },
+            Some(_) => MarkerVerdict { is_discardable: false, aborted: None },
+            // An earlier compaction emptied the batch, so its transaction is gone.
+            None => MarkerVerdict { is_discardable: true, aborted: None },
         }
     }
 
     fn meet_until(&mut self, offset: Offset) {
-        while let Some(txn) = self.coming.pop_if(|txn| txn.first_offset <= offset) {
+        while let Some(txn) = self.pending.pop_if(|txn| txn.first_offset <= offset) {
             let slot = self.ongoing_aborted.entry(txn.producer_id);
             let slot = slot.or_insert(Ongoing { txn, was_met: false });
-            // One of the same producer that ended before this one began has lost its marker.
+            // Replace an earlier transaction of this producer whose marker was removed.
             if slot.txn.last_offset < txn.first_offset {
                 *slot = Ongoing { txn, was_met: false };
             }
@@ -138,22 +137,22 @@ mod tests {
         assert!(!state.on_batch(&header(5, 5, 2, true)), "another producer");
         assert!(!state.on_batch(&header(6, 6, 1, false)), "not in a transaction");
         let verdict = state.on_control(&header(9, 9, 1, true), Some(ControlRecordType::Abort));
-        assert_eq!(verdict, MarkerVerdict { is_dispensable: false, aborted: Some(txn) });
+        assert_eq!(verdict, MarkerVerdict { is_discardable: false, aborted: Some(txn) });
         assert!(!state.on_batch(&header(10, 12, 1, true)), "the next transaction");
         let commit = Some(ControlRecordType::Commit);
-        assert!(!state.on_control(&header(13, 13, 2, true), commit).is_dispensable);
-        assert!(state.on_control(&header(14, 14, 2, true), commit).is_dispensable, "nothing met");
+        assert!(!state.on_control(&header(13, 13, 2, true), commit).is_discardable);
+        assert!(state.on_control(&header(14, 14, 2, true), commit).is_discardable, "nothing met");
     }
 
     #[test]
     fn a_marker_of_nothing_is_dispensable() {
         let mut state = Transactions::new(vec![aborted(1, 2, 9)]);
         let verdict = state.on_control(&header(9, 9, 1, true), Some(ControlRecordType::Abort));
-        assert_eq!(verdict, MarkerVerdict { is_dispensable: true, aborted: None });
-        assert!(state.on_control(&header(10, 10, 1, true), None).is_dispensable);
+        assert_eq!(verdict, MarkerVerdict { is_discardable: true, aborted: None });
+        assert!(state.on_control(&header(10, 10, 1, true), None).is_discardable);
         let other =
             state.on_control(&header(11, 11, -1, false), Some(ControlRecordType::Unknown(9)));
-        assert!(!other.is_dispensable);
+        assert!(!other.is_discardable);
     }
 
     #[test]

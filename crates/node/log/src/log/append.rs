@@ -1,12 +1,13 @@
-//! Appending: what the leader assigns, what a follower takes as it is; one write an append.
+//! Leader appends, which assign offsets, and follower appends, which keep them. Each append is a
+//! single write.
 
 use super::PartitionLog;
-use super::replay::marker_of;
+use super::producer_replay::marker_of;
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
-use crate::names::SegmentFile;
-use crate::producers::{CompletedTxn, ProducerAppend, Rules};
-use crate::segment::Growth;
+use crate::file_names::SegmentFile;
+use crate::producers::{CompletedTxn, ProducerAppend, ProducerChecks};
+use crate::segment::PendingAppend;
 use crate::txn_index::AbortedTxn;
 use bytes::Bytes;
 use keld_env::OpenMode;
@@ -18,20 +19,20 @@ use smallvec::SmallVec;
 use std::io::IoSlice;
 use std::sync::Arc;
 
-/// An append of a leader: batches that `keld_record::validate` has passed.
+/// Parameters of a leader append, with batches checked by `keld_record::validate`.
 #[derive(Debug)]
 pub struct LeaderAppend<'a> {
     /// The batches, in order. Offsets and epoch are assigned by the append.
     pub batches: &'a mut [Validated],
-    /// Who asks.
+    /// Whether the append comes from a client or a coordinator.
     pub origin: AppendOrigin,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The wall clock.
+    /// Wall-clock time in milliseconds.
     pub now_ms: i64,
 }
 
-/// What an append did.
+/// The result of a successful append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AppendInfo {
     /// The first record's offset.
@@ -40,18 +41,19 @@ pub struct AppendInfo {
     pub last_offset: Offset,
     /// The largest timestamp of the records, −1 for a duplicate.
     pub max_timestamp: i64,
-    /// The time the log gave the records, −1 when the producer's timestamps stand. For a duplicate:
-    /// the timestamp of the original.
+    /// The `LogAppendTime` timestamp, or −1 with `CreateTime`. For a duplicate, the original's
+    /// timestamp.
     pub log_append_time_ms: i64,
     /// The log start offset.
     pub log_start_offset: Offset,
     /// Bytes written, 0 for a duplicate.
     pub bytes: usize,
-    /// The batch was there already: nothing was written, and these are the original's offsets.
+    /// Whether the batch was a duplicate. If so, nothing was written and the offsets are the
+    /// original's.
     pub is_duplicate: bool,
 }
 
-/// One batch that will be written: its header as it will stand, and the bytes after it.
+/// A batch ready to be written: its final header and its remaining bytes.
 struct Batch<'a> {
     header: BatchHeader,
     /// The header's bytes; `None` when `rest` begins with them.
@@ -59,11 +61,11 @@ struct Batch<'a> {
     rest: &'a [u8],
 }
 
-/// The producers an append touches.
-type Changes = SmallVec<[ProducerAppend; 1]>;
+/// The pending state changes of the producers in an append.
+type ProducerChanges = SmallVec<[ProducerAppend; 1]>;
 
 impl LogConfig {
-    /// What `keld_record::validate` must know to judge a batch for this log.
+    /// Builds the options for `keld_record::validate` from this configuration.
     pub fn validate_options<'a>(
         &self,
         partition: &'a TopicPartition,
@@ -96,7 +98,7 @@ impl PartitionLog {
         append: LeaderAppend<'_>,
     ) -> Result<AppendInfo, AppendError> {
         self.check_usable()?;
-        self.check_whole()?;
+        self.check_undamaged()?;
         let LeaderAppend { batches, origin, leader_epoch, now_ms } = append;
         if leader_epoch < self.latest_epoch() {
             return Err(AppendError::StaleLeaderEpoch {
@@ -106,10 +108,10 @@ impl PartitionLog {
             });
         }
         let rules = match origin {
-            AppendOrigin::Client => Rules::Client,
-            AppendOrigin::Coordinator => Rules::Coordinator,
+            AppendOrigin::Client => ProducerChecks::Client,
+            AppendOrigin::Coordinator => ProducerChecks::Coordinator,
         };
-        if rules == Rules::Client
+        if rules == ProducerChecks::Client
             && let Some(duplicate) = self.find_duplicate(batches)
         {
             return Ok(duplicate);
@@ -135,15 +137,16 @@ impl PartitionLog {
         Ok(info)
     }
 
-    /// Appends several batches as [`append_as_leader`](Self::append_as_leader) would one after the
-    /// other, with one write. `None` when something is in the way (a batch that is refused or there
-    /// already, a segment that is full): then nothing was appended, and it is to be done singly.
+    /// Appends several batches with one write, with the same result as calling
+    /// [`append_as_leader`](Self::append_as_leader) for each. Returns `None` and appends nothing if
+    /// a batch is rejected or a duplicate, or if the segment is full. The caller then appends one
+    /// by one.
     pub fn append_together(&mut self, append: LeaderAppend<'_>) -> Option<Vec<AppendInfo>> {
         let LeaderAppend { batches, origin, leader_epoch, now_ms } = append;
         if !self.fits_together(batches, now_ms) || self.find_duplicate(batches).is_some() {
             return None;
         }
-        // A refusal leaves everything as it was; whose it is shows when it is done singly.
+        // A rejection changes nothing. Appending one by one will show which batch caused it.
         self.append_as_leader(LeaderAppend { batches, origin, leader_epoch, now_ms }).ok()?;
         Some(batches.iter().map(|batch| self.appended(&batch.header)).collect())
     }
@@ -153,7 +156,7 @@ impl PartitionLog {
         let Some((_, active)) = self.segments.last_key_value() else { return false };
         let records: i64 =
             batches.iter().map(|batch| i64::from(batch.header.last_offset_delta) + 1).sum();
-        let growth = Growth {
+        let growth = PendingAppend {
             bytes: batches.iter().map(|batch| batch.size() as u64).sum(),
             last_offset: self.log_end + records,
             max_timestamp: batches
@@ -168,7 +171,7 @@ impl PartitionLog {
             && !active.must_roll(&growth, &self.config)
     }
 
-    /// What is told of a batch that was just written.
+    /// Builds the result for a batch that was just written.
     fn appended(&self, header: &BatchHeader) -> AppendInfo {
         let is_log_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
         AppendInfo {
@@ -182,11 +185,11 @@ impl PartitionLog {
         }
     }
 
-    /// Appends as a follower, or as the quorum does: offsets and epochs stand in the batches.
+    /// Appends batches that already carry offsets and epochs, for a follower or the Raft log.
     ///
-    /// Takes the whole batches at the start of `records` whose epoch is at most `leader_epoch`
-    /// (KAFKA-18723); the first offset must not lie below the log's end. An answer without bytes
-    /// means that there was none.
+    /// Takes the leading complete batches of `records` whose epoch is at most `leader_epoch`
+    /// (KAFKA-18723). The first offset must not be below the log end offset. If no batch qualifies,
+    /// the result has `bytes == 0`.
     pub fn append_as_follower(
         &mut self,
         records: &Bytes,
@@ -194,7 +197,7 @@ impl PartitionLog {
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
         self.check_usable()?;
-        self.check_whole()?;
+        self.check_undamaged()?;
         let mut to_write = SmallVec::<[Batch<'_>; 1]>::new();
         let mut position = 0;
         let mut next = self.log_end;
@@ -204,7 +207,7 @@ impl PartitionLog {
                 |reason: String| AppendError::Corrupt { partition: self.partition.clone(), reason };
             let header = match BatchHeader::parse_stored(rest) {
                 Ok(header) if header.size() <= rest.len() => header,
-                // Cut off, as the last one of an answer may be.
+                // The last batch of a Fetch response may be truncated.
                 Ok(_) | Err(BatchError::Incomplete { .. }) => break,
                 Err(error) => return Err(corrupt(error.to_string())),
             };
@@ -234,10 +237,10 @@ impl PartitionLog {
             next = header.next_offset();
             position += header.size();
         }
-        self.append_batches(&to_write, Rules::Replay, now_ms)
+        self.append_batches(&to_write, ProducerChecks::Replay, now_ms)
     }
 
-    /// The answer to a batch that is in the log already: exactly its sequences are remembered.
+    /// Returns the original's result if a batch has the same sequence range as a recent one.
     fn find_duplicate(&self, batches: &[Validated]) -> Option<AppendInfo> {
         if Mistake::RetryNotRecognized.is_planted() {
             return None;
@@ -260,7 +263,7 @@ impl PartitionLog {
     fn append_batches(
         &mut self,
         batches: &[Batch<'_>],
-        rules: Rules,
+        rules: ProducerChecks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
@@ -279,13 +282,13 @@ impl PartitionLog {
         self.shared.take_space(self.config.free_bytes_min, bytes as u64)?;
         let max_timestamp =
             batches.iter().map(|batch| batch.header.max_timestamp).max().unwrap_or(-1);
-        let growth = Growth { bytes: bytes as u64, last_offset, max_timestamp, now_ms };
+        let growth = PendingAppend { bytes: bytes as u64, last_offset, max_timestamp, now_ms };
         let has_aborted = completed.iter().any(|txn| txn.is_aborted);
         let written = self.write_batches(batches, &growth, first_offset, has_aborted);
         if let Err(error) = written {
             self.txn_index = None;
             if error.is_missing() && self.forget_missing()? {
-                self.check_whole()?;
+                self.check_undamaged()?;
             }
             return Err(self.note_error(error).into());
         }
@@ -327,13 +330,13 @@ impl PartitionLog {
         }
     }
 
-    /// What the batches do to their producers; refused before anything is written.
+    /// Validates the batches against the producer state and returns the changes, before any write.
     fn check_producers(
         &self,
         batches: &[Batch<'_>],
-        rules: Rules,
-    ) -> Result<(Changes, SmallVec<[CompletedTxn; 1]>), AppendError> {
-        let mut changes = Changes::new();
+        rules: ProducerChecks,
+    ) -> Result<(ProducerChanges, SmallVec<[CompletedTxn; 1]>), AppendError> {
+        let mut changes = ProducerChanges::new();
         let mut completed = SmallVec::new();
         for batch in batches.iter().filter(|batch| batch.header.has_producer_id()) {
             let header = &batch.header;
@@ -361,11 +364,12 @@ impl PartitionLog {
         Ok((changes, completed))
     }
 
-    /// Epochs, roll, write, indexes, log end.
+    /// Updates the epoch cache, rolls if needed, writes, then updates the indexes and log end
+    /// offset.
     fn write_batches(
         &mut self,
         batches: &[Batch<'_>],
-        growth: &Growth,
+        growth: &PendingAppend,
         first_offset: Offset,
         has_aborted: bool,
     ) -> Result<(), LogError> {
@@ -380,13 +384,14 @@ impl PartitionLog {
         let base = self.active_base();
         let file = self.active_log()?;
         if has_aborted {
-            // Once the marker is written there is no way back.
+            // Open the index first: writing the marker cannot be undone.
             let path = SegmentFile::TxnIndex.path(&self.dir, base);
             self.txn_index = Some(self.shared.open(&path, OpenMode::Create)?);
         }
         let position = self.segment_size(base);
-        self.reserve_ahead(file.as_ref(), base, position, growth.bytes);
-        // From here on: the file that was just opened has missed nothing.
+        self.preallocate(file.as_ref(), base, position, growth.bytes);
+        // Set only now, so that reopening the file above does not count as having missed a write
+        // error.
         self.unsynced.has_writes = true;
         let mut slices = SmallVec::<[IoSlice<'_>; 2]>::with_capacity(batches.len() * 2);
         for batch in batches {
@@ -400,7 +405,7 @@ impl PartitionLog {
             let failure = self.shared.failure("write", &path, error);
             if !failure.is_fatal() {
                 self.shared.space.note_full(&self.shared.path, growth.bytes);
-                // Part of it may stand behind the log's end: take it back.
+                // Remove any partial write beyond the log's end.
                 file.truncate(position)
                     .map_err(|error| self.shared.failure("truncate", &path, error))?;
             }
@@ -418,7 +423,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// A transaction ended: the aborted ones go to the index.
+    /// Completes a transaction, adding it to the transaction index if it was aborted.
     pub(super) fn complete_txn(
         &mut self,
         base: Offset,
@@ -437,7 +442,7 @@ impl PartitionLog {
                 None => self.shared.open(&path, OpenMode::Create)?,
             };
             let length = file.len().map_err(|error| self.shared.failure("stat", &path, error))?;
-            // A length that is no whole number of entries has half an entry at its end.
+            // Overwrite a trailing partial entry.
             let position = length / crate::txn_index::ENTRY_BYTES * crate::txn_index::ENTRY_BYTES;
             file.write_all_at(&mut [IoSlice::new(&entry.encode())], position)
                 .map_err(|error| self.shared.failure("write", &path, error))?;
@@ -450,7 +455,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes what the transaction index says of markers at or above `end`.
+    /// Removes the transaction index entries whose marker is at or above `end`.
     pub(super) fn cut_txn_index(&mut self, base: Offset, end: Offset) -> Result<(), LogError> {
         let kind = SegmentFile::TxnIndex;
         let Some(file) = self.cached_file_if_there(kind, base)? else { return Ok(()) };
@@ -467,7 +472,7 @@ impl PartitionLog {
 }
 
 impl Batch<'_> {
-    /// The marker in a control batch.
+    /// Parses the transaction marker of a control batch.
     fn marker(&self) -> Option<crate::producers::Marker> {
         let mut bytes = Vec::with_capacity(self.header.size());
         bytes.extend(self.head.iter().flatten());

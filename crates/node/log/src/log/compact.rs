@@ -1,78 +1,79 @@
-//! What the log does for its compaction: says what is dirty, hands out a plan, and exchanges
-//! segments for cleaned ones.
+//! The log's side of compaction: finding the dirty range, creating the plan and swapping in the
+//! cleaned segments.
 //!
-//! Only what is durable, decided and sealed is compacted, so that a crash can take nothing that the
-//! compaction relied on. While a group's names change the log remembers how far that is
-//! ([`Compacting`]); whatever else wants to change segments meanwhile settles it first
-//! ([`PartitionLog::interrupt_compaction`]).
+//! Only sealed, durable data below the last stable offset is compacted, so a crash cannot lose
+//! records that the compaction relied on. [`CompactionState`] tracks a swap in progress. Any other
+//! operation that changes segments first resolves it with [`PartitionLog::interrupt_compaction`].
 
 use super::PartitionLog;
 use crate::compact::{
-    Cleaned, CompactError, CompactOptions, Compaction, LastOfProducer, Naming, Plan, Source, marked,
+    CleanedSegment, CompactError, CompactOptions, Compaction, CompactionPlan, LastOfProducer,
+    SourceSegment, SwapStep, suffixed_path,
 };
 use crate::error::LogError;
-use crate::names::{FileMark, SegmentFile};
+use crate::file_names::{FileMark, SegmentFile};
 use keld_env::File;
 use keld_types::Offset;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What of a log could be compacted.
+/// The range and size of a log's compactable data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compactable {
-    /// Below it everything was compacted before.
+    /// The first offset that has not been compacted yet.
     pub first_dirty: Offset,
-    /// From here on nothing may be compacted yet: the start of a segment.
+    /// The first offset that may not be compacted yet, always a segment's base offset.
     pub first_uncleanable: Offset,
     /// Bytes of the segments below `first_dirty`.
     pub clean_bytes: u64,
-    /// Bytes of the segments that can be compacted and were not.
+    /// Bytes of the dirty segments that can be compacted.
     pub cleanable_bytes: u64,
-    /// How long ago `max.compaction.lag.ms` demanded a compaction; 0 when it does not.
+    /// Milliseconds by which `max.compaction.lag.ms` is exceeded, or 0.
     pub delay_ms: i64,
-    /// More could be compacted if more was durable.
+    /// Whether a flush would make more data compactable.
     pub waits_for_flush: bool,
 }
 
 impl Compactable {
-    /// The dirty part of what can be compacted, 0 to 1.
+    /// The cleanable bytes as a fraction of clean plus cleanable bytes, from 0 to 1.
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes.saturating_add(self.cleanable_bytes);
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
     }
 
-    /// Whether it should be compacted now, at this `min.cleanable.dirty.ratio`.
+    /// Whether the log is due for compaction, given `min.cleanable.dirty.ratio`.
     pub fn is_due(&self, min_ratio: f64) -> bool {
         (self.delay_ms > 0 && self.cleanable_bytes > 0) || self.dirty_ratio() > min_ratio
     }
 }
 
-/// A compaction as its log sees it. Dropping it, with the log, ends the compaction.
+/// The log's state for a running compaction. Dropping it cancels the compaction.
 #[derive(Debug, Default)]
-pub(super) struct Compacting {
-    /// Set to end it.
+pub(super) struct CompactionState {
+    /// The cancellation flag of the running compaction.
     is_cancelled: Option<Arc<AtomicBool>>,
     swap: Option<Swap>,
 }
 
-/// A group whose names are changing.
+/// A compacted segment whose files are being renamed into place.
 #[derive(Debug)]
 struct Swap {
     base: Offset,
     kinds: Vec<SegmentFile>,
-    /// The new files, where the log reads them already under their old name; empty before.
+    /// Handles of the new files once the log reads from them under their `.swap` names. Empty
+    /// before.
     files: Vec<(SegmentFile, Arc<dyn File>)>,
 }
 
-impl Compacting {
+impl CompactionState {
     fn cancel(&mut self) {
         if let Some(token) = self.is_cancelled.take() {
             token.store(true, Ordering::Release);
         }
     }
 
-    /// A file of a new segment that does not bear its final name yet. The outer `None`: ask the
-    /// directory.
+    /// Looks up a file of the segment being swapped in. The outer `None` means that the caller
+    /// should open the file by name.
     pub(super) fn pinned(&self, kind: SegmentFile, base: Offset) -> Option<Option<Arc<dyn File>>> {
         let swap = self.swap.as_ref().filter(|swap| swap.base == base)?;
         if swap.files.is_empty() {
@@ -83,20 +84,20 @@ impl Compacting {
     }
 }
 
-impl Drop for Compacting {
+impl Drop for CompactionState {
     fn drop(&mut self) {
         self.cancel();
     }
 }
 
 impl PartitionLog {
-    /// What could be compacted now; `None` when nothing can be, or must not be.
+    /// Returns the currently compactable range, or `None` if the log cannot be compacted.
     pub fn compactable(&mut self, now_ms: i64) -> Result<Option<Compactable>, LogError> {
         self.check_usable()?;
         if !self.config.compact || !self.damaged.is_empty() || self.segments.len() < 2 {
             return Ok(None);
         }
-        self.with_what_is_there(|log| log.find_compactable(now_ms))
+        self.skipping_missing_segments(|log| log.find_compactable(now_ms))
     }
 
     fn find_compactable(&mut self, now_ms: i64) -> Result<Option<Compactable>, LogError> {
@@ -132,14 +133,14 @@ impl PartitionLog {
         Ok(Some(found))
     }
 
-    /// Where the last compaction ended, if that can be believed.
+    /// Returns the checkpointed end of the last compaction if valid, or else the log start offset.
     fn first_dirty(&self) -> Offset {
         let checkpointed = self.shared.cleaned.get(&self.partition);
         let start = self.log_start;
         match checkpointed {
             Some(offset) if offset >= start && offset <= self.log_end => offset,
             Some(offset) => {
-                // Below the start is what retention leaves; above the end nothing should be.
+                // Retention can leave the checkpoint below the start. Above the end is unexpected.
                 if offset > self.log_end {
                     tracing::warn!(
                         partition = %self.partition, %offset, log_end = %self.log_end,
@@ -153,7 +154,7 @@ impl PartitionLog {
         }
     }
 
-    /// The base of the segment that has, or would have, an offset.
+    /// The base offset of the segment that contains, or would contain, `offset`.
     fn segment_start(&self, offset: Offset) -> Offset {
         let below = self.segments.range(..=offset).next_back();
         below.or_else(|| self.segments.first_key_value()).map_or(offset, |(base, _)| *base)
@@ -185,7 +186,7 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// How long `max.compaction.lag.ms` has been passed by the oldest dirty segment.
+    /// Milliseconds by which the oldest dirty segment exceeds `max.compaction.lag.ms`.
     fn compaction_delay(&mut self, first_dirty: Offset, now_ms: i64) -> Result<i64, LogError> {
         let lag_ms = self.config.max_compaction_lag_ms.max(0);
         if lag_ms == i64::MAX {
@@ -201,14 +202,14 @@ impl PartitionLog {
         Ok(if oldest < until { until.saturating_sub(oldest) } else { 0 })
     }
 
-    /// Begins a compaction of everything that [`compactable`](Self::compactable) names; `None` when
-    /// there is nothing. One that was under way ends.
+    /// Starts compacting the range reported by [`compactable`](Self::compactable), cancelling any
+    /// running compaction. Returns `None` if there is nothing to compact.
     pub fn start_compaction(
         &mut self,
         options: &CompactOptions,
     ) -> Result<Option<Compaction>, LogError> {
         if self.config.compact {
-            // A compaction that met a missing file would end there each time.
+            // Otherwise every compaction would fail on the same missing file.
             self.forget_missing()?;
         }
         let Some(found) = self.compactable(options.now_ms)? else { return Ok(None) };
@@ -222,7 +223,7 @@ impl PartitionLog {
         let mut sources = Vec::new();
         for (index, base) in bases.iter().enumerate() {
             let Some(segment) = self.segments.get(base).filter(|_| *base < end) else { break };
-            sources.push(Source {
+            sources.push(SourceSegment {
                 base: *base,
                 size: segment.size,
                 end: bases.get(index + 1).copied().unwrap_or(self.log_end),
@@ -234,12 +235,12 @@ impl PartitionLog {
             (*id, LastOfProducer { data, epoch: entry.producer_epoch })
         });
         let last = last.collect();
-        // A recovery must not begin among segments with gaps: it could not tell them from losses
-        // once the topic is compacted no more.
+        // Recovery must not start in segments with gaps. If compaction were later disabled for the
+        // topic, it could not distinguish the gaps from data loss.
         self.shared.raise_recovery_point(&self.partition, self.recovery_point());
         let token = Arc::new(AtomicBool::new(false));
         self.compacting.is_cancelled = Some(Arc::clone(&token));
-        let plan = Plan {
+        let plan = CompactionPlan {
             shared: Arc::clone(&self.shared),
             partition: self.partition.clone(),
             dir: self.dir.to_path_buf(),
@@ -254,7 +255,7 @@ impl PartitionLog {
         Ok(Some(Compaction::new(plan, options)))
     }
 
-    /// Changes names for a compaction that asked for it.
+    /// Performs the rename step for which a compaction returned `Step::Commit`.
     pub fn commit_compaction(
         &mut self,
         compaction: &mut Compaction,
@@ -271,45 +272,45 @@ impl PartitionLog {
             self.note(interrupted)?;
             return Err(compaction.aborted());
         }
-        let Some((naming, cleaned)) = compaction.naming() else { return Ok(()) };
-        let result = match naming {
-            Naming::ToSwap => self.name_swap(cleaned),
-            Naming::Replace => self.replace_segments(cleaned, now_ms),
-            Naming::LogToFinal => self.name_log(),
-            Naming::RestToFinal => self.name_rest(),
+        let Some((swap_step, cleaned)) = compaction.swap_step() else { return Ok(()) };
+        let result = match swap_step {
+            SwapStep::ToSwap => self.name_swap(cleaned),
+            SwapStep::Replace => self.replace_segments(cleaned, now_ms),
+            SwapStep::LogToFinal => self.name_log(),
+            SwapStep::RestToFinal => self.name_rest(),
         };
         self.note(result)?;
-        compaction.named();
+        compaction.complete_swap_step();
         Ok(())
     }
 
-    /// Whether no segment waits for its final name.
+    /// Whether no segment swap is in progress.
     pub(super) fn is_compaction_settled(&self) -> bool {
         self.compacting.swap.is_none()
     }
 
-    fn name_swap(&mut self, cleaned: &Cleaned) -> Result<(), LogError> {
+    fn name_swap(&mut self, cleaned: &CleanedSegment) -> Result<(), LogError> {
         let base = cleaned.segment.base_offset;
         let kinds = cleaned.kinds.clone();
         self.compacting.swap = Some(Swap { base, kinds: kinds.clone(), files: Vec::new() });
         for kind in kinds {
-            let from = marked(&self.dir, kind, base, FileMark::Cleaned);
-            self.shared.rename(&from, &marked(&self.dir, kind, base, FileMark::Swap))?;
+            let from = suffixed_path(&self.dir, kind, base, FileMark::Cleaned);
+            self.shared.rename(&from, &suffixed_path(&self.dir, kind, base, FileMark::Swap))?;
         }
         self.names.inside.made += 1;
         Ok(())
     }
 
-    fn replace_segments(&mut self, cleaned: &Cleaned, now_ms: i64) -> Result<(), LogError> {
+    fn replace_segments(&mut self, cleaned: &CleanedSegment, now_ms: i64) -> Result<(), LogError> {
         let base = cleaned.segment.base_offset;
         let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms);
         for old in &cleaned.replaced {
             self.forget_segment(*old);
             for kind in SegmentFile::OF_SEGMENT {
-                self.doom_file(kind, *old, due_ms)?;
+                self.schedule_deletion(kind, *old, due_ms)?;
             }
             if *old != base && self.snapshots.remove(old) {
-                self.doom_file(SegmentFile::Snapshot, *old, due_ms)?;
+                self.schedule_deletion(SegmentFile::Snapshot, *old, due_ms)?;
             }
         }
         self.segments.insert(base, cleaned.segment.clone());
@@ -326,7 +327,7 @@ impl PartitionLog {
             return Ok(());
         };
         let (kind, base) = (swap.kinds.remove(log), swap.base);
-        let from = marked(&self.dir, kind, base, FileMark::Swap);
+        let from = suffixed_path(&self.dir, kind, base, FileMark::Swap);
         self.shared.rename(&from, &kind.path(&self.dir, base))?;
         self.names.inside.made += 1;
         Ok(())
@@ -335,24 +336,24 @@ impl PartitionLog {
     fn name_rest(&mut self) -> Result<(), LogError> {
         let Some(swap) = self.compacting.swap.take() else { return Ok(()) };
         for kind in swap.kinds {
-            let from = marked(&self.dir, kind, swap.base, FileMark::Swap);
+            let from = suffixed_path(&self.dir, kind, swap.base, FileMark::Swap);
             self.shared.rename(&from, &kind.path(&self.dir, swap.base))?;
         }
         self.names.inside.made += 1;
         Ok(())
     }
 
-    /// Ends a compaction that is under way, with names that are whole: the group whose names were
-    /// changing is either given up or finished. Durable when this returns.
+    /// Cancels any running compaction and rolls back or completes a swap in progress. The result is
+    /// durable on return.
     pub(super) fn interrupt_compaction(&mut self) -> Result<(), LogError> {
         self.compacting.cancel();
         let Some(swap) = &self.compacting.swap else { return Ok(()) };
         if swap.files.is_empty() {
             let (base, kinds) = (swap.base, swap.kinds.clone());
             for kind in kinds {
-                // One of them may not have been renamed yet.
+                // Some files may not have been renamed yet.
                 for mark in [FileMark::Swap, FileMark::Cleaned] {
-                    self.shared.remove_if_there(&marked(&self.dir, kind, base, mark))?;
+                    self.shared.remove_if_there(&suffixed_path(&self.dir, kind, base, mark))?;
                 }
             }
             self.compacting.swap = None;

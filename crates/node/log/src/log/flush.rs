@@ -1,15 +1,15 @@
-//! Making records durable: which files to sync, and when.
+//! Flushing a log to disk, and closing it for a clean shutdown.
 //!
-//! A flush has three parts, so that the sync itself runs without the partition's lock:
-//! [`PartitionLog::prepare_flush`] under the lock, [`FlushJob::run`] anywhere,
-//! [`PartitionLog::complete_flush`] under the lock again. A failed sync is final.
+//! A flush has three phases, so that the sync itself does not hold the partition lock:
+//! [`PartitionLog::prepare_flush`] under the lock, [`FlushJob::run`] on any thread, and
+//! [`PartitionLog::complete_flush`] under the lock again. A failed sync is never retried.
 
 use super::PartitionLog;
+use crate::directory_state::DirectoryState;
 use crate::error::LogError;
+use crate::file_names::SegmentFile;
 use crate::index::Index;
-use crate::names::SegmentFile;
 use crate::segment::Segment;
-use crate::shared::Shared;
 use keld_env::{File, OpenMode};
 use keld_types::{Mistake, Offset};
 use smallvec::SmallVec;
@@ -20,16 +20,17 @@ use std::sync::{Arc, Weak};
 /// Files and directories to sync.
 #[derive(Debug)]
 pub struct FlushJob {
-    shared: Arc<Shared>,
+    shared: Arc<DirectoryState>,
     files: SmallVec<[(Arc<dyn File>, PathBuf); 2]>,
-    /// The active segment's, which may be closed meanwhile to spare descriptors.
+    /// The active segment's file. Held weakly, because it may be closed to free a descriptor.
     active: Option<(Weak<dyn File>, PathBuf)>,
-    /// A file was closed before it was synced: the volume is synced in the place of all.
+    /// Whether a file was closed with unsynced writes, which requires syncing the whole volume.
     needs_volume: bool,
-    /// Opened only to be synced, so that the jobs of many partitions do not hold them.
-    small_files: SmallVec<[PathBuf; 2]>,
+    /// Held as paths and opened only for the sync, so that pending jobs use no descriptors for
+    /// them.
+    metadata_files: SmallVec<[PathBuf; 2]>,
     dirs: SmallVec<[PathBuf; 2]>,
-    /// The sealed segments that are synced by it.
+    /// Base offsets of the sealed segments that this flush covers.
     sealed: SmallVec<[Offset; 4]>,
     names: u64,
     small: u64,
@@ -38,12 +39,12 @@ pub struct FlushJob {
     log_dir: PathBuf,
 }
 
-/// What came of a flush; hand it to [`PartitionLog::complete_flush`].
+/// The result of a [`FlushJob`], to be passed to [`PartitionLog::complete_flush`].
 #[derive(Debug)]
 #[must_use = "the log learns what is durable only from this"]
 pub struct FlushOutcome {
     result: Result<(), LogError>,
-    /// The sealed segments that are synced by it.
+    /// Base offsets of the sealed segments that this flush covers.
     sealed: SmallVec<[Offset; 4]>,
     names: u64,
     small: u64,
@@ -53,14 +54,14 @@ pub struct FlushOutcome {
 }
 
 impl FlushOutcome {
-    /// The log directory whose files it is about.
+    /// The log directory that was flushed.
     pub fn log_dir(&self) -> &Path {
         &self.log_dir
     }
 }
 
 impl FlushJob {
-    /// Syncs. Blocks for as long as the disk takes.
+    /// Syncs the files and directories, blocking until the disk is done.
     pub fn run(self) -> FlushOutcome {
         if let Some(volume) = self.shared.volume.as_ref().filter(|_| self.must_sync_volume()) {
             let result = volume.sync();
@@ -71,20 +72,20 @@ impl FlushJob {
         FlushOutcome { result, sealed, names, small, end, truncations, log_dir }
     }
 
-    /// How many syncs it takes.
+    /// The number of sync calls that this job needs.
     pub fn syncs(&self) -> usize {
         let active = usize::from(self.active.is_some());
-        self.files.len() + active + self.small_files.len() + self.dirs.len()
+        self.files.len() + active + self.metadata_files.len() + self.dirs.len()
     }
 
-    /// Only a descriptor that was open all the time is told of every failed write-back: the file's
-    /// own, or the volume's.
+    /// Whether the volume must be synced instead. Only a descriptor that stayed open reports every
+    /// write-back error, so a closed file needs the volume's descriptor.
     fn must_sync_volume(&self) -> bool {
         let is_closed = self.active.as_ref().is_some_and(|(file, _)| file.strong_count() == 0);
         self.needs_volume || is_closed
     }
 
-    /// The whole volume was synced after this was prepared, or that failed.
+    /// Completes the job with the result of a volume sync that ran after the job was prepared.
     pub fn synced_with_volume(self, result: &io::Result<()>) -> FlushOutcome {
         let result = match result {
             Ok(()) => Ok(()),
@@ -109,11 +110,11 @@ impl FlushJob {
                 Some(file) => {
                     file.sync_data().map_err(|error| self.shared.failure("sync", path, error))?;
                 }
-                // Closed since `run` looked.
+                // The file was closed after `run` checked it.
                 None => self.shared.sync_volume()?,
             }
         }
-        for path in &self.small_files {
+        for path in &self.metadata_files {
             self.shared.sync_file(path)?;
         }
         for dir in &self.dirs {
@@ -129,18 +130,19 @@ impl FlushJob {
 }
 
 impl PartitionLog {
-    /// From where a recovery must begin: records below are durable, and so are the transaction
-    /// indexes of the segments that hold them.
+    /// The offset at which recovery must start. The records below it and their segments'
+    /// transaction indexes are durable.
     pub fn recovery_point(&self) -> Offset {
         let sealed = self.unsynced.sealed.iter().map(|held| held.base_offset).min();
         sealed.map_or(self.durable, |base| base.min(self.durable))
     }
 
-    /// Everything that is not durable now; `None` when all is.
+    /// Collects everything that is not durable into a job. Returns `None` if there is nothing to
+    /// sync.
     pub fn prepare_flush(&mut self) -> Result<Option<FlushJob>, LogError> {
         self.check_usable()?;
         let job = self.flush_job();
-        self.unsynced.is_flush_owed = matches!(&job, Err(error) if !error.is_fatal());
+        self.unsynced.needs_flush_retry = matches!(&job, Err(error) if !error.is_fatal());
         job
     }
 
@@ -172,7 +174,7 @@ impl PartitionLog {
             }
             self.push_active_txn_index(base, &mut files)?;
         }
-        let small_files = self.unsynced_small_files();
+        let metadata_files = self.unsynced_small_files();
         let mut dirs = SmallVec::new();
         if !self.names.inside.are_synced() {
             dirs.push(self.dir.to_path_buf());
@@ -184,20 +186,20 @@ impl PartitionLog {
             shared: Arc::clone(&self.shared),
             files,
             active,
-            needs_volume: self.unsynced.was_let_go,
-            small_files,
+            needs_volume: self.unsynced.was_closed_unsynced,
+            metadata_files,
             dirs,
             sealed: self.unsynced.sealed.iter().map(|held| held.base_offset).collect(),
             names: self.names.inside.made,
-            small: self.small_files.writes.made,
+            small: self.metadata_files.writes.made,
             end: self.log_end,
             truncations: self.truncations,
             log_dir: self.shared.path.clone(),
         }))
     }
 
-    /// The active segment's transaction index: once the segment is sealed, recovery begins behind
-    /// it and does not build it anew.
+    /// Adds the active segment's transaction index to the flush, because recovery will not rebuild
+    /// it once the segment is sealed.
     fn push_active_txn_index(
         &mut self,
         base: Offset,
@@ -217,7 +219,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Opens the files of a segment that was let go of before it was synced.
+    /// Reopens the files of a sealed segment that was closed before it was synced.
     fn reopen_sealed(
         &self,
         base: Offset,
@@ -234,36 +236,37 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Takes note of what is durable now. After an error the log is failed.
+    /// Applies the result of a flush and returns the durable offset. A fatal error fails the log.
     pub fn complete_flush(
         &mut self,
         outcome: FlushOutcome,
         now_ms: i64,
     ) -> Result<Offset, LogError> {
         if outcome.log_dir != self.shared.path {
-            // The replica moved meanwhile: this says nothing of the log it is now.
+            // The replica moved to another log directory, so the outcome does not apply to this
+            // log.
             return Ok(self.durable);
         }
         if let Err(error) = outcome.result {
             if !error.is_fatal() {
-                // For want of a descriptor: nothing is known, nothing is lost.
-                self.unsynced.is_flush_owed = true;
+                // Out of file descriptors. Nothing is lost, so retry later.
+                self.unsynced.needs_flush_retry = true;
                 return Err(error);
             }
-            // Even a full disk: what the kernel could not write back is gone from its memory.
+            // Fatal even on a full disk: the kernel drops the pages that it could not write back.
             self.failed = true;
             self.shared.go_offline();
             return Err(error);
         }
-        // What changed while the sync ran is the next flush's.
+        // Changes made during the sync are left for the next flush.
         self.names.inside.note_synced_to(outcome.names);
-        self.small_files.writes.note_synced_to(outcome.small);
+        self.metadata_files.writes.note_synced_to(outcome.small);
         self.names.is_own_unsynced = false;
         if outcome.truncations == self.truncations {
             self.durable = self.durable.max(outcome.end);
             if self.durable == self.log_end {
                 self.unsynced.has_writes = false;
-                self.unsynced.was_let_go = false;
+                self.unsynced.was_closed_unsynced = false;
             }
             self.unsynced.sealed.retain(|held| !outcome.sealed.contains(&held.base_offset));
             self.unsynced.since_ms = (self.durable < self.log_end).then_some(now_ms);
@@ -271,7 +274,7 @@ impl PartitionLog {
         Ok(self.durable)
     }
 
-    /// The three parts at once. Returns the offset below which all is durable.
+    /// Runs all three flush phases and returns the durable offset.
     pub fn flush(&mut self, now_ms: i64) -> Result<Offset, LogError> {
         match self.prepare_flush()? {
             Some(job) => self.complete_flush(job.run(), now_ms),
@@ -279,8 +282,8 @@ impl PartitionLog {
         }
     }
 
-    /// Flushes and leaves files as a clean stop leaves them: indexes and producer snapshot written
-    /// and synced. The log is not used afterwards.
+    /// Closes the log for a clean shutdown: flushes it, then writes and syncs the indexes and
+    /// producer snapshot. The log must not be used afterwards.
     pub fn close(&mut self, now_ms: i64) -> Result<(), LogError> {
         self.check_usable()?;
         let result = self.close_files(now_ms);
@@ -300,50 +303,50 @@ impl PartitionLog {
         for (file, path) in &files {
             file.sync_data().map_err(|error| self.shared.failure("sync", path, error))?;
         }
-        self.small_files.writes.note_synced();
+        self.metadata_files.writes.note_synced();
         self.sync_names()?;
-        self.let_go_of_files();
+        self.release_files();
         Ok(())
     }
 
-    /// The same without syncing anything: the caller syncs the whole volume and then calls
-    /// [`complete_close`](Self::complete_close).
+    /// Like [`close`](Self::close), but without syncing. The caller syncs the whole volume and then
+    /// calls [`complete_close`](Self::complete_close).
     pub fn prepare_close(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
         let result = self.write_closing_files().map(|_| ());
         self.note(result)
     }
 
-    /// The volume was synced after [`prepare_close`](Self::prepare_close). The log is not used
-    /// afterwards.
+    /// Marks the log as durable after [`prepare_close`](Self::prepare_close) and a volume sync. The
+    /// log must not be used afterwards.
     pub fn complete_close(&mut self) {
         if self.damaged.is_empty() {
             self.durable = self.log_end;
             self.unsynced.has_writes = false;
-            self.unsynced.was_let_go = false;
+            self.unsynced.was_closed_unsynced = false;
             self.unsynced.sealed.clear();
             self.unsynced.since_ms = None;
         }
-        self.small_files.writes.note_synced();
+        self.metadata_files.writes.note_synced();
         self.names.inside.note_synced();
         self.names.is_own_unsynced = false;
-        self.let_go_of_files();
+        self.release_files();
     }
 
-    /// Whether a clean stop has anything to write or to sync for this log.
-    pub fn is_as_closed(&self) -> bool {
-        let is_written = self.small_files.has_topic_id || self.topic_id.is_none();
+    /// Whether a clean shutdown has nothing to write or sync for this log.
+    pub fn is_clean(&self) -> bool {
+        let is_written = self.metadata_files.has_topic_id || self.topic_id.is_none();
         let is_synced = self.names.are_synced();
         is_written
             && is_synced
-            && self.small_files.writes.are_synced()
+            && self.metadata_files.writes.are_synced()
             && self.durable == self.log_end
             && super::retention::locked(&self.removed).is_empty()
             && self.unsynced.sealed.is_empty()
             && !self.is_active_loaded()
     }
 
-    /// Whether the active segment's indexes are in memory: since it was opened there was an append.
+    /// Whether an append since opening the log has loaded the active segment's indexes into memory.
     fn is_active_loaded(&self) -> bool {
         let is_loaded = |segment: &Segment| matches!(segment.offsets, Index::Memory(_));
         let active = self.segments.last_key_value().map(|(_, active)| active);
@@ -354,13 +357,13 @@ impl PartitionLog {
     fn write_closing_files(&mut self) -> Result<SmallVec<[Arc<dyn File>; 4]>, LogError> {
         if let Some(file) = self.active_file.get() {
             let base = self.active_base();
-            self.release_ahead(file.as_ref(), base, self.segment_size(base))?;
+            self.release_preallocated(file.as_ref(), base, self.segment_size(base))?;
         }
         self.interrupt_compaction()?;
         self.write_partition_metadata()?;
         self.delete_doomed(i64::MAX)?;
         let mut files: SmallVec<_> = self.remove_zeros()?.into_iter().collect();
-        // An index that is still only on the disk is as it was at the last clean stop.
+        // An index that was never loaded is unchanged since the last clean shutdown.
         if !self.damaged.is_empty() || !self.is_active_loaded() {
             return Ok(files);
         }
@@ -371,7 +374,7 @@ impl PartitionLog {
         if has_entries {
             files.extend(self.seal(base)?);
         } else {
-            // So short that a reader scans it: files of an earlier stop would say too much.
+            // The segment is small enough to scan. Remove stale index files of an earlier shutdown.
             let has_none = self.segments.get(&base).is_some_and(|active| active.has_no_index_files);
             for kind in [SegmentFile::OffsetIndex, SegmentFile::TimeIndex] {
                 if !has_none && self.shared.remove_if_there(&kind.path(&self.dir, base))? {
@@ -383,21 +386,21 @@ impl PartitionLog {
                 files.extend(self.cached_file_if_there(SegmentFile::TxnIndex, base)?);
             }
         }
-        // Without a producer and with little to replay, a snapshot would say nothing.
+        // Skip the snapshot if there are no producers and little to replay.
         if has_entries || self.segments.len() > 1 || !self.producers.is_empty() {
             files.extend(self.write_snapshot(self.log_end)?);
         }
         Ok(files)
     }
 
-    /// Closes the active segment's file if all of it is durable and nothing was appended since the
-    /// last call: an idle partition holds no descriptor. Returns whether it may be closed by a
-    /// further call, though nothing happens until then.
+    /// Closes the active segment's file if it is fully durable and nothing was appended since the
+    /// last call, so that an idle partition holds no descriptor. Returns whether the caller should
+    /// call again even if the log stays idle.
     pub fn close_idle_file(&mut self) -> bool {
         let was_idle = std::mem::replace(&mut self.is_idle, true);
         if was_idle && self.durable == self.log_end {
             if self.has_zeros() && self.check_usable().is_ok() {
-                // What fails is tried again by a roll or a stop.
+                // On failure, the next roll or shutdown retries.
                 let removed = self.remove_zeros();
                 self.note(removed).ok();
             }
@@ -406,12 +409,12 @@ impl PartitionLog {
         !was_idle
     }
 
-    fn let_go_of_files(&mut self) {
+    fn release_files(&mut self) {
         self.active_file.close();
         self.shared.forget(self.number, |_| true);
     }
 
-    /// Makes the names in the partition's directory durable, and the directory itself.
+    /// Syncs the partition directory and its parent if they have unsynced entries.
     pub(super) fn sync_names(&mut self) -> Result<(), LogError> {
         if !self.names.inside.are_synced() {
             self.shared.sync_dir(&self.dir)?;

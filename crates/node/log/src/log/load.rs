@@ -1,16 +1,17 @@
-//! Opening a log: what a compaction left half done, the segments, the end, the small state.
+//! Opens a log from its files: resolves an interrupted compaction, then loads the segments, log end
+//! offset, leader epochs and producer state.
 
 use super::{DamagedRange, PartitionLog};
 use crate::checkpoint;
 use crate::config::LogConfig;
+use crate::directory_state::DirectoryState;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
+use crate::file_names::{self, FileMark, SegmentFile};
 use crate::index::{self, OffsetEntry};
-use crate::names::{self, FileMark, SegmentFile};
+use crate::metadata_files;
 use crate::scan::{HeaderScan, scan_window};
 use crate::segment::Segment;
-use crate::shared::Shared;
-use crate::small_files;
 use keld_env::FileKind;
 use keld_record::HEADER_LENGTH;
 use keld_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -19,27 +20,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How the node stopped the last time.
+/// Whether the node's previous shutdown was clean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shutdown {
     /// Everything was flushed: the log needs no recovery.
     Clean,
-    /// Killed, or the power went: what was not synced may be torn.
+    /// The process was killed or lost power, so unsynced writes may be torn.
     Unclean,
 }
 
-/// What is needed to open a log.
+/// The parameters and checkpointed offsets for opening a log.
 #[derive(Clone, Debug)]
 pub(crate) struct LogSetup {
-    /// The partition.
     pub(crate) partition: TopicPartition,
     /// The topic's id, if the caller knows it.
     pub(crate) topic_id: Option<TopicId>,
-    /// What the log obeys.
     pub(crate) config: LogConfig,
-    /// The wall clock.
+    /// Wall-clock time in milliseconds.
     pub(crate) now_ms: i64,
-    /// How the last stop was.
     pub(crate) shutdown: Shutdown,
     /// The checkpointed offset below which all was durable.
     pub(crate) recovery_point: Offset,
@@ -52,7 +50,7 @@ pub(crate) struct LogSetup {
 impl PartitionLog {
     /// Opens the log in `dir`, which is created if it is missing.
     pub(crate) fn open(
-        shared: &Arc<Shared>,
+        shared: &Arc<DirectoryState>,
         dir: PathBuf,
         mut setup: LogSetup,
     ) -> Result<Self, LogError> {
@@ -72,7 +70,7 @@ impl PartitionLog {
                     "the partition's directory is gone, though it was checkpointed: starting empty"
                 );
             }
-            // What was checkpointed was of another directory of this name.
+            // The checkpoints refer to an earlier directory of the same name.
             shared.forget_offsets(&setup.partition);
             setup.recovery_point = Offset::ZERO;
             setup.log_start = Offset::ZERO;
@@ -92,9 +90,9 @@ impl PartitionLog {
         log.epochs.truncate_from_start(log.log_start);
         log.set_high_watermark(high_watermark);
         if shutdown == Shutdown::Unclean {
-            // Names and small files that the killed process made may never have been synced.
+            // The killed process may not have synced its directory entries and metadata files.
             log.names.inside.made += 1;
-            log.small_files.writes.made += u64::from(!is_new);
+            log.metadata_files.writes.made += u64::from(!is_new);
             log.names.is_own_unsynced = true;
         }
         if log.log_end > log.durable {
@@ -103,8 +101,8 @@ impl PartitionLog {
         Ok(log)
     }
 
-    /// A log of which nothing is known yet.
-    pub(super) fn blank(shared: &Arc<Shared>, dir: PathBuf, setup: LogSetup) -> Self {
+    /// Creates a log with no segments or state loaded.
+    pub(super) fn blank(shared: &Arc<DirectoryState>, dir: PathBuf, setup: LogSetup) -> Self {
         Self {
             shared: Arc::clone(shared),
             number: shared.next_log(),
@@ -123,15 +121,15 @@ impl PartitionLog {
             durable: setup.recovery_point.max(Offset::ZERO),
             unsynced: Default::default(),
             names: Default::default(),
-            small_files: Default::default(),
+            metadata_files: Default::default(),
             epochs: LeaderEpochCache::default(),
             producers: Default::default(),
             snapshots: BTreeSet::new(),
             damaged: Vec::new(),
-            damage_spots: Vec::new(),
+            damage_locations: Vec::new(),
             removed: Arc::default(),
             truncations: 0,
-            ahead: Default::default(),
+            preallocation: Default::default(),
             compacting: Default::default(),
             failed: false,
             no_wait: false,
@@ -141,26 +139,26 @@ impl PartitionLog {
     }
 
     fn load_topic_id(&mut self, expected: Option<TopicId>) -> Result<(), LogError> {
-        let path = self.dir.join(names::PARTITION_METADATA);
+        let path = self.dir.join(file_names::PARTITION_METADATA);
         self.topic_id = expected;
-        let Some(content) = self.shared.read_small(&path, small_files::BYTES_MAX)? else {
+        let Some(content) = self.shared.read_small(&path, metadata_files::BYTES_MAX)? else {
             return Ok(());
         };
-        if small_files::is_lost_write(&content) {
+        if metadata_files::is_lost_write(&content) {
             return Ok(());
         }
-        let found = small_files::decode_partition_metadata(&content)
+        let found = metadata_files::decode_partition_metadata(&content)
             .map_err(|reason| LogError::InvalidFile { path, reason })?;
         if let Some(expected) = expected.filter(|expected| *expected != found) {
             let partition = self.partition.clone();
             return Err(LogError::InconsistentTopicId { partition, expected, found });
         }
         self.topic_id = Some(found);
-        self.small_files.has_topic_id = true;
+        self.metadata_files.has_topic_id = true;
         Ok(())
     }
 
-    /// Finishes or undoes what a compaction left, then lists segments and snapshots.
+    /// Completes or rolls back an interrupted compaction, then lists segments and snapshots.
     fn load_segments(&mut self, now_ms: i64) -> Result<(), LogError> {
         let mut files = self.list_files()?;
         if files.iter().any(|(_, _, mark)| *mark != FileMark::None) {
@@ -219,14 +217,14 @@ impl PartitionLog {
         Ok(entries
             .iter()
             .filter(|entry| entry.kind == FileKind::File)
-            .filter_map(|entry| names::parse_file_name(&entry.name))
+            .filter_map(|entry| file_names::parse_file_name(&entry.name))
             .collect())
     }
 
-    /// `.deleted` and `.cleaned` never counted. A `.swap` counts unless a `.cleaned` at or below it
-    /// shows that not all of its files, or of its split, were finished; it replaces the segments it
-    /// covers. Between the steps the directory is synced, so that whatever a crash leaves of them
-    /// is read the same way again.
+    /// Resolves the files of an interrupted compaction. `.deleted` and `.cleaned` files are
+    /// removed. A `.swap` replaces the segments it covers, unless a `.cleaned` at or below its
+    /// offset shows that it (or its split) is incomplete. The directory is synced between the
+    /// steps, so a crash here leads to the same decision at the next startup.
     fn clear_leftovers(
         &mut self,
         files: &[(Offset, SegmentFile, FileMark)],
@@ -245,7 +243,7 @@ impl PartitionLog {
             is_discarding = true;
         }
         if is_discarding {
-            // While the `.cleaned` are there to tell why.
+            // Sync while the `.cleaned` files still mark these `.swap` files as incomplete.
             self.shared.sync_dir(&self.dir)?;
         }
         for file in of_mark(FileMark::Cleaned).chain(of_mark(FileMark::Deleted)) {
@@ -267,7 +265,8 @@ impl PartitionLog {
             }
             self.shared.sync_dir(&self.dir)?;
         }
-        // The log first: an index under its final name beside it would be taken for an old one.
+        // Rename the `.log` first. An index with its final name next to a `.log.swap` counts as
+        // stale.
         for swaps in [logs, others] {
             for swap in &swaps {
                 let target = swap.1.path(&self.dir, swap.0);
@@ -277,7 +276,7 @@ impl PartitionLog {
                 self.shared.sync_dir(&self.dir)?;
             }
         }
-        // What was replaced must not come back by a later crash: it would be believed.
+        // Replaced files must not reappear after a later crash, because they would be trusted.
         self.shared.sync_dir(&self.dir)
     }
 
@@ -294,9 +293,10 @@ impl PartitionLog {
         Ok(next)
     }
 
-    /// Reads the epoch cache. When the file is missing or broken the batches are asked.
+    /// Loads the leader epoch cache. If the file is missing or corrupt, it is later rebuilt from
+    /// the batches.
     fn load_epochs(&mut self) -> Result<(), LogError> {
-        let path = self.dir.join(names::LEADER_EPOCHS);
+        let path = self.dir.join(file_names::LEADER_EPOCHS);
         let decoded = match self.shared.read_small(&path, checkpoint::BYTES_MAX) {
             Ok(None) => return Ok(()),
             Ok(Some(content)) => checkpoint::decode_epochs(&content),
@@ -313,8 +313,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Learns the epochs of the batches below the first one known: the start of the log may have
-    /// come back after a crash, when it was cut from the cache's file but not from the log.
+    /// Rebuilds the epochs of the batches below the first cached one. After a crash, the checkpoint
+    /// may lack entries for segments whose deletion did not complete.
     fn fill_epochs(&mut self) -> Result<(), LogError> {
         let known = self.epochs.entries().to_vec();
         let end = known.first().map_or(self.log_end, |(_, start)| *start);
@@ -331,7 +331,7 @@ impl PartitionLog {
             header.next_offset() < end
         })?;
         for (epoch, start) in known {
-            // Where they disagree the batches are right: an epoch begins at its first batch.
+            // The batches take precedence: an epoch starts at its first batch.
             if epochs.latest().is_none_or(|(latest, at)| epoch > latest && start > at) {
                 epochs.assign(epoch, start);
             }
@@ -340,7 +340,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Where to look for the first epochs: what is from before there were any need not be read.
+    /// Returns the offset from which to scan for epochs, skipping segments that predate leader
+    /// epochs.
     fn first_epochs(&mut self) -> Result<Offset, LogError> {
         let mut from = self.log_start;
         let later: Vec<Offset> = self.segments.range(from..).map(|(base, _)| *base).collect();
@@ -357,7 +358,7 @@ impl PartitionLog {
         Ok(from)
     }
 
-    /// Finds the log's end; recovers what may be torn.
+    /// Determines the log end offset, running recovery if needed.
     fn load_end(&mut self, shutdown: Shutdown, now_ms: i64) -> Result<(), LogError> {
         let marked = self.load_damage_mark()?;
         if self.segments.is_empty() {
@@ -366,13 +367,14 @@ impl PartitionLog {
         let end = match (shutdown, marked) {
             (Shutdown::Clean, false) => match self.end_of_active() {
                 Ok(end) => Some(end),
-                // Not what a clean stop leaves: look closely.
+                // A clean shutdown does not leave this state, so run recovery.
                 Err(LogError::Corrupt { .. }) => None,
                 Err(error) => return Err(error),
             },
             (Shutdown::Clean | Shutdown::Unclean, _) => None,
         };
-        // A clean stop checkpoints the log's very end. Anything else was changed since.
+        // A clean shutdown checkpoints the exact log end offset. A mismatch means a later
+        // modification.
         match end {
             Some(end) if end == self.durable => {
                 self.log_end = end;
@@ -385,13 +387,14 @@ impl PartitionLog {
     fn load_empty(&mut self, now_ms: i64) -> Result<(), LogError> {
         let start = self.log_start;
         if self.durable > start {
-            // Records that were durable are gone with their files.
+            // The files of durable records are missing.
             self.damaged.push(DamagedRange { from: start, to: self.durable });
             self.write_damage_mark()?;
         }
         self.log_end = start.max(self.durable);
         self.segments.insert(start, Segment::alone(start, now_ms, self.jitter(start)));
-        // The file comes with the first record: an empty partition is a directory.
+        // The segment file is created by the first append, so an empty partition is only a
+        // directory.
         self.remove_snapshots(|_| true)?;
         Ok(())
     }
@@ -406,14 +409,14 @@ impl PartitionLog {
                 let path = SegmentFile::OffsetIndex.path(&self.dir, base);
                 self.shared.failure("read", &path, error)
             })?;
-            // The entry is checked against the batch it points to by the look-up.
+            // The lookup verifies the entry against the batch it points to.
             if let Some(last) = last {
                 let target = base + i64::from(last.relative_offset);
                 start = self.floor_position(base, target)?;
             }
         }
         let file = self.log_file(base)?;
-        // A quiet partition must not hold a descriptor: the next append opens it again.
+        // An idle partition must not hold a descriptor. The next append reopens the file.
         self.active_file.close();
         let mut window = scan_window(size);
         let mut scan = HeaderScan::new(file.as_ref(), start, size, &mut window);
@@ -428,8 +431,8 @@ impl PartitionLog {
         }
     }
 
-    /// After the end is known: the start, and the producers, replayed from a snapshot at or below
-    /// `snapshot_max`.
+    /// Sets the log start offset and replays producer state from a snapshot at or below
+    /// `snapshot_max`. The log end offset must already be known.
     pub(super) fn finish_load(
         &mut self,
         snapshot_max: Offset,
@@ -438,7 +441,7 @@ impl PartitionLog {
         let first = self.segments.first_key_value().map_or(self.log_end, |(base, _)| *base);
         self.log_start = self.log_start.max(first);
         if self.log_end < self.log_start {
-            // All that is left was deleted by DeleteRecords or retention before.
+            // All remaining records were already deleted by DeleteRecords or retention.
             let start = self.log_start;
             tracing::warn!(
                 partition = %self.partition, log_end = %self.log_end, log_start = %start,

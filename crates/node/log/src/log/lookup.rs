@@ -1,13 +1,13 @@
-//! From an offset to a position: the sparse index, checked, then headers.
+//! Translates an offset to a file position: a verified sparse index lookup, then a header scan.
 
 use super::PartitionLog;
-use crate::cold::NoWait;
+use crate::directory_state::FileKey;
 use crate::error::LogError;
+use crate::file_names::SegmentFile;
 use crate::index::{self, Index, OffsetEntry};
-use crate::names::SegmentFile;
+use crate::nonblocking_read::NonBlockingFile;
 use crate::scan::{HeaderScan, LOOKUP_WINDOW, ScanError, scan_window};
 use crate::segment::Segment;
-use crate::shared::FileKey;
 use keld_env::{File, OpenMode};
 use keld_record::{BatchHeader, HEADER_LENGTH};
 use keld_types::Offset;
@@ -15,21 +15,21 @@ use std::io;
 use std::sync::Arc;
 
 impl PartitionLog {
-    /// Does work that fails with [`LogError::Cold`] rather than to wait for the disk.
-    pub(super) fn without_waiting<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+    /// Runs `work` with reads that fail with [`LogError::Cold`] instead of blocking on the disk.
+    pub(super) fn nonblocking<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         self.no_wait = true;
         let result = work(self);
         self.no_wait = false;
         result
     }
 
-    /// A segment's `.log`, to look something up in.
+    /// Returns a segment's `.log` for lookups, non-blocking if `no_wait` is set.
     pub(super) fn log_file(&mut self, base: Offset) -> Result<Arc<dyn File>, LogError> {
         let file = self.plain_log_file(base)?;
-        Ok(if self.no_wait { Arc::new(NoWait(file)) } else { file })
+        Ok(if self.no_wait { Arc::new(NonBlockingFile(file)) } else { file })
     }
 
-    /// A segment's `.log`, to hand out.
+    /// Returns a segment's `.log` without the non-blocking wrapper.
     pub(super) fn plain_log_file(&mut self, base: Offset) -> Result<Arc<dyn File>, LogError> {
         if base == self.active_base() {
             return self.active_log();
@@ -45,14 +45,14 @@ impl PartitionLog {
         })
     }
 
-    /// The active segment's `.log`, opened once and kept.
+    /// Returns the active segment's `.log`, opening and caching it if needed.
     pub(super) fn active_log(&mut self) -> Result<Arc<dyn File>, LogError> {
         if let Some(file) = self.active_file.get() {
             return Ok(file);
         }
         let base = self.active_base();
         let path = SegmentFile::Log.path(&self.dir, base);
-        // The file of a segment without bytes comes with its first batch.
+        // An empty segment's file is created with its first batch.
         let file = if self.segment_size(base) == 0 {
             self.names.inside.made += 1;
             self.shared.open(&path, OpenMode::Create)?
@@ -60,33 +60,33 @@ impl PartitionLog {
             self.shared.open(&path, OpenMode::Write)?
         };
         self.check_segment_file(base, file.as_ref())?;
-        self.unsynced.was_let_go |= self.unsynced.has_writes;
+        self.unsynced.was_closed_unsynced |= self.unsynced.has_writes;
         self.keep_active(Arc::clone(&file));
         Ok(file)
     }
 
-    /// Keeps the file of the active segment.
+    /// Caches the active segment's file handle.
     pub(super) fn keep_active(&self, file: Arc<dyn File>) {
         if self.config.keeps_file {
-            self.active_file.set_for_good(file);
+            self.active_file.set_pinned(file);
         } else {
             self.active_file.set(&self.shared.open_files, file);
         }
     }
 
-    /// A file of an older segment that need not exist, to look something up in.
+    /// Returns a segment file for lookups if it exists, non-blocking if `no_wait` is set.
     pub(super) fn cached_file_if_there(
         &self,
         kind: SegmentFile,
         base: Offset,
     ) -> Result<Option<Arc<dyn File>>, LogError> {
         let found = self.plain_file_if_there(kind, base)?;
-        let no_wait = |file| -> Arc<dyn File> { Arc::new(NoWait(file)) };
+        let no_wait = |file| -> Arc<dyn File> { Arc::new(NonBlockingFile(file)) };
         Ok(if self.no_wait { found.map(no_wait) } else { found })
     }
 
-    /// An index of offsets or times. One that cannot be used is as good as none: the log has all that
-    /// it could say.
+    /// Opens an offset or time index. An inaccessible index counts as missing, since it can be
+    /// rebuilt.
     pub(super) fn index_file(
         &self,
         kind: SegmentFile,
@@ -98,7 +98,7 @@ impl PartitionLog {
         }
     }
 
-    /// The same through the bounded cache, as it is.
+    /// Returns a segment file from the file cache if it exists, without the non-blocking wrapper.
     fn plain_file_if_there(
         &self,
         kind: SegmentFile,
@@ -126,7 +126,7 @@ impl PartitionLog {
             match found {
                 Ok(Some((_, header))) if header.base_offset == target => return found,
                 Err(LogError::Cold { .. }) => return found,
-                // A gap, or bytes that somebody changed: the index knows better.
+                // An offset gap or an external modification. Fall back to the index.
                 Ok(_) | Err(_) => {}
             }
         }
@@ -175,7 +175,7 @@ impl PartitionLog {
         }
     }
 
-    /// A batch's position at or before the first batch that has `target`, by the index.
+    /// Uses the index to find the position of a batch at or before the one containing `target`.
     pub(super) fn floor_position(&mut self, base: Offset, target: Offset) -> Result<u64, LogError> {
         let below = |segment: &Segment, entry: &OffsetEntry| {
             segment.absolute(entry.relative_offset) <= target
@@ -196,9 +196,9 @@ impl PartitionLog {
         Ok(behind.max(entry.map_or(0, |entry| entry.position.into())))
     }
 
-    /// Where the search for `target` may begin at the earliest, if damage lies before it.
+    /// The position after the last damaged range below `target`, where a scan may start.
     fn position_behind_damage(&self, base: Offset, target: Offset) -> u64 {
-        let spots = self.damage_spots.iter().filter(|spot| spot.base == base);
+        let spots = self.damage_locations.iter().filter(|spot| spot.base == base);
         let behind = spots.filter(|spot| spot.range.to <= target).filter_map(|spot| spot.end);
         behind.max().unwrap_or(0)
     }
@@ -271,7 +271,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Opens a file for writing from its start, emptied.
+    /// Creates or truncates a segment file and opens it for writing.
     pub(super) fn open_truncated(
         &self,
         kind: SegmentFile,

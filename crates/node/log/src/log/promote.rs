@@ -1,21 +1,21 @@
-//! From a copy in another log directory to the log that is served.
+//! Promotes a future replica's log to the current one after a move between log directories.
 
 use super::PartitionLog;
 use super::retention::locked;
 use crate::error::LogError;
-use crate::names::{self, DirectoryKind};
+use crate::file_names::{self, DirectoryKind};
 use keld_types::Offset;
 use std::sync::{Arc, Mutex};
 
 impl PartitionLog {
-    /// Gives a future log the name of the one that is served, in place: files that are open stay
-    /// open. The name is durable once [`sync_name`](Self::sync_name) or a flush returned; the log
-    /// that it replaces must be kept until then.
+    /// Renames a future log's directory to the current replica's name. Open files stay open. The
+    /// rename is durable after [`sync_name`](Self::sync_name) or a flush, and the caller must keep
+    /// the replaced log until then.
     pub fn promote(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
         let interrupted = self.interrupt_compaction();
         self.note(interrupted)?;
-        let name = names::directory_name(&self.partition, DirectoryKind::Current, "");
+        let name = file_names::directory_name(&self.partition, DirectoryKind::Current, "");
         let path = self.shared.path.join(name);
         let removed = self.removal().run();
         self.note(removed)?;

@@ -1,11 +1,11 @@
-//! Reading: from an offset to a range of a file.
+//! The read path: maps a fetch offset to a byte range of a segment file.
 
-use super::{DamageSpot, PartitionLog};
-use crate::cold::ColdSpot;
+use super::{DamageLocation, PartitionLog};
 use crate::error::LogError;
+use crate::error_reporting_file::{ErrorReportingFile, FileLocation};
+use crate::file_names::SegmentFile;
 use crate::index::{Index, OffsetEntry, first_not_where_in_file};
-use crate::names::SegmentFile;
-use crate::reported::{Place, Reported};
+use crate::nonblocking_read::ColdSpot;
 use crate::segment::NextRead;
 use crate::txn_index::{self, AbortedTransaction};
 use keld_env::File;
@@ -14,59 +14,59 @@ use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// What is left out of an answer to end it with a whole batch is at most this part of it.
-const PIECE_PART: usize = 8;
+/// Trimming a trailing partial batch may remove at most the read's length divided by this.
+const TRIM_DIVISOR: usize = 8;
 
-/// What bounds a read.
+/// The offset and size limits of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadBounds {
     /// Records at and above this offset are not returned: the high watermark, the last stable
     /// offset, or the log's end.
     pub offset_max: Offset,
-    /// How many bytes, at most.
+    /// Maximum number of bytes to return.
     pub bytes_max: usize,
-    /// Whether the first batch is returned whole even if it is larger than that.
+    /// Whether to return the whole first batch even if it exceeds `bytes_max`.
     pub min_one_batch: bool,
-    /// Whether aborted transactions are listed (read_committed).
+    /// Whether to list aborted transactions, for `read_committed`.
     pub with_aborted: bool,
 }
 
-/// Bytes of a file.
+/// A byte range of a segment file.
 #[derive(Clone, Debug)]
 pub struct FileRange {
     /// The segment's file, which stays open while this is held.
     pub file: Arc<dyn File>,
-    /// Where the bytes start.
+    /// Start of the range.
     pub position: u64,
-    /// How many.
+    /// Length of the range in bytes.
     pub length: usize,
 }
 
-/// What a read found.
+/// The result of a log read.
 #[derive(Clone, Debug)]
 pub struct FetchData {
-    /// The offset that was asked for.
+    /// The requested offset.
     pub fetch_offset: Offset,
-    /// The bytes, in order: whole batches but for the last, which may be cut off where it is not
-    /// known where it begins. The first batch contains the offset, and may begin below it.
+    /// The file ranges to send, in order. The first batch contains the fetch offset and may start
+    /// below it. The last batch may be truncated if its start position is unknown.
     pub ranges: SmallVec<[FileRange; 1]>,
-    /// The bytes themselves where they were in memory; then there are no ranges.
+    /// The data itself if it was served from memory, in which case `ranges` is empty.
     pub bytes: Option<bytes::Bytes>,
-    /// Bytes in all.
+    /// Total length in bytes.
     pub length: usize,
-    /// So many more would have fitted, a piece of a batch, and are left out.
+    /// Bytes of a trailing partial batch that would have fit but were trimmed.
     pub left_out: usize,
-    /// More that may be read stands behind it, in this segment or the next: asking again brings it
-    /// at once, waiting does not.
+    /// Whether more readable data follows in this or the next segment, so that the caller should
+    /// read again instead of waiting.
     pub has_more: bool,
-    /// The first batch did not fit and is cut off.
+    /// Whether the first batch exceeded the size limit and was truncated.
     pub is_first_batch_incomplete: bool,
-    /// Transactions whose records must be skipped; `None` unless asked for.
+    /// Aborted transactions whose records the consumer must skip. `None` unless requested.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
 }
 
 impl FetchData {
-    /// Nothing at an offset.
+    /// An empty result for `fetch_offset`.
     pub fn empty(fetch_offset: Offset, bounds: &ReadBounds) -> Self {
         Self {
             fetch_offset,
@@ -80,7 +80,7 @@ impl FetchData {
         }
     }
 
-    /// Copies the bytes out of the files: for readers that are not a socket.
+    /// Reads the data into memory, for callers that do not send it to a socket.
     pub fn read_all(&self) -> std::io::Result<bytes::Bytes> {
         if let Some(bytes) = &self.bytes {
             return Ok(bytes.clone());
@@ -101,21 +101,21 @@ impl FetchData {
     }
 }
 
-/// The state of a log's end: as long as it is the same, so are the bytes before it.
+/// Identifies the end of a log. Equal marks imply identical bytes before them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMark {
-    /// The log's number and how often it was cut.
+    /// The log's ID and its number of truncations.
     identity: (u64, u64),
-    /// The active segment.
+    /// Base offset of the active segment.
     pub base_offset: Offset,
-    /// Where the active segment ends.
+    /// Size of the active segment in bytes.
     pub position: u64,
-    /// The log's end.
+    /// The log end offset.
     pub log_end: Offset,
 }
 
 impl EndMark {
-    /// Whether this mark is `bytes` behind the other one, in the same segment.
+    /// Whether this mark is exactly `bytes` after `earlier` in the same segment.
     pub fn follows(&self, earlier: &Self, bytes: usize) -> bool {
         self.identity == earlier.identity
             && self.base_offset == earlier.base_offset
@@ -124,7 +124,7 @@ impl EndMark {
 }
 
 impl PartitionLog {
-    /// The state of the end.
+    /// Returns a mark for the current end of the log.
     pub fn end_mark(&self) -> EndMark {
         let base_offset = self.active_base();
         EndMark {
@@ -135,14 +135,14 @@ impl PartitionLog {
         }
     }
 
-    /// The active segment's file, to be read.
+    /// Returns the active segment's file for reading.
     pub fn active_segment_file(&mut self) -> Result<Arc<dyn File>, LogError> {
         let file = self.active_log()?;
         Ok(self.reported_segment(file, self.active_base()))
     }
 
-    /// Refuses what [`Self::read`] refuses before it looks for the offset; the offset up to which
-    /// may be read.
+    /// Runs the health, range and damage checks of [`Self::read`], and returns the effective upper
+    /// offset bound.
     pub fn check_read(&self, offset: Offset, offset_max: Offset) -> Result<Offset, LogError> {
         self.check_usable()?;
         if offset < self.log_start || offset > self.log_end {
@@ -160,19 +160,26 @@ impl PartitionLog {
         Ok(offset_max)
     }
 
-    /// [`Self::read`], but [`LogError::Cold`] where it would have to wait for the disk.
+    /// Like [`Self::read`], but fails with [`LogError::Cold`] instead of blocking on the disk.
     pub fn read_now(&mut self, offset: Offset, bounds: &ReadBounds) -> Result<FetchData, LogError> {
-        let found = self.without_waiting(|log| log.read(offset, bounds));
-        self.report_cold(found)
+        let found = self.nonblocking(|log| log.read(offset, bounds));
+        self.report_cache_miss_errors(found)
     }
 
-    /// Has failures to read what is cold reported, though it is read elsewhere.
-    pub(super) fn report_cold<T>(&self, found: Result<T, LogError>) -> Result<T, LogError> {
+    /// Wraps the file in a `Cold` error, so that a failure to load it takes the directory offline.
+    pub(super) fn report_cache_miss_errors<T>(
+        &self,
+        found: Result<T, LogError>,
+    ) -> Result<T, LogError> {
         found.map_err(|error| match error {
             LogError::Cold { action, path, spot } => {
                 let ColdSpot { file, position, length } = spot;
                 let shared = Arc::clone(&self.shared);
-                let file = Arc::new(Reported { file, shared, place: Place::File(path.clone()) });
+                let file = Arc::new(ErrorReportingFile {
+                    file,
+                    shared,
+                    location: FileLocation::File(path.clone()),
+                });
                 LogError::Cold { action, path, spot: ColdSpot { file, position, length } }
             }
             error => error,
@@ -180,13 +187,13 @@ impl PartitionLog {
     }
 
     fn reported_segment(&self, file: Arc<dyn File>, base: Offset) -> Arc<dyn File> {
-        let place = Place::Segment(Arc::clone(&self.dir), base);
-        Arc::new(Reported { file, shared: Arc::clone(&self.shared), place })
+        let location = FileLocation::Segment(Arc::clone(&self.dir), base);
+        Arc::new(ErrorReportingFile { file, shared: Arc::clone(&self.shared), location })
     }
 
-    /// The batches from `offset` on, within `bounds`, of one segment.
+    /// Reads the batches from `offset` on, within `bounds` and a single segment.
     pub fn read(&mut self, offset: Offset, bounds: &ReadBounds) -> Result<FetchData, LogError> {
-        self.with_what_is_there(|log| {
+        self.skipping_missing_segments(|log| {
             let offset_max = log.check_read(offset, bounds.offset_max)?;
             if offset >= offset_max {
                 return Ok(FetchData::empty(offset, bounds));
@@ -202,7 +209,7 @@ impl PartitionLog {
         bounds: &ReadBounds,
     ) -> Result<FetchData, LogError> {
         let mut base = self.segments.range(..=offset).next_back().map(|(base, _)| *base);
-        // A segment may have nothing at or above the offset: compaction leaves such ends.
+        // After compaction, a segment may have no records at or above the offset.
         while let Some(segment) = base.filter(|base| *base < offset_max) {
             if let Some((position, header)) = self.translate(segment, offset)? {
                 let (end, goes_on) = self.end_position(segment, offset_max)?;
@@ -225,7 +232,7 @@ impl PartitionLog {
                 let file = self.reported_segment(file, segment);
                 let length = self.check_range(segment, file.as_ref(), position, (first, length))?;
                 if length < available && length > first {
-                    let whole = self.without_piece(segment, position, (first, length));
+                    let whole = self.trim_partial_batch(segment, position, (first, length));
                     data.left_out = length - whole;
                 }
                 let length = length - data.left_out;
@@ -242,12 +249,18 @@ impl PartitionLog {
         Ok(FetchData::empty(offset, bounds))
     }
 
-    /// What is left of a read when the piece of a batch at its end is left out, as far as it is known
-    /// where one begins: a reader throws the piece away, and it can cost a segment of TCP with a
-    /// wake-up and an acknowledgement of its own (answers of 64 KiB on loopback, batches of 63 KiB: two
-    /// segments a request instead of four, and a tenth more requests a second). Whole batches that
-    /// begin behind the last place that is known go with it, so that place may not lie far back.
-    fn without_piece(&self, base: Offset, position: u64, (first, length): (usize, usize)) -> usize {
+    /// Returns the read's length without its trailing partial batch, if a batch boundary is known
+    /// near the end. Consumers discard a partial batch, and it can cost an extra TCP segment,
+    /// wakeup and ACK. With 64 KiB responses and 63 KiB batches on loopback, trimming takes two TCP
+    /// segments per request instead of four and gives 10 % more requests per second. Complete
+    /// batches after the last known boundary are trimmed too, so the boundary must be close to the
+    /// end.
+    fn trim_partial_batch(
+        &self,
+        base: Offset,
+        position: u64,
+        (first, length): (usize, usize),
+    ) -> usize {
         let end = position + length as u64;
         let mut whole = position + first as u64;
         if let Some(segment) = self.segments.get(&base)
@@ -259,10 +272,10 @@ impl PartitionLog {
             whole = whole.max(last.map_or(0, |entry| entry.position.into()));
         }
         let whole = usize::try_from(whole - position).unwrap_or(length);
-        if length - whole <= length / PIECE_PART { whole } else { length }
+        if length - whole <= length / TRIM_DIVISOR { whole } else { length }
     }
 
-    /// Notes where the next batch begins: who reads one after the other needs no index.
+    /// Caches the position of the next batch, so that sequential reads skip the index.
     fn expect_read_behind(&mut self, base: Offset, position: u64, header: &BatchHeader) {
         if let Some(segment) = self.segments.get_mut(&base) {
             let position = position + header.size() as u64;
@@ -270,8 +283,8 @@ impl PartitionLog {
         }
     }
 
-    /// How many of `length` bytes at a position the file has: all of them, unless somebody cut it
-    /// under the running node. An error when not even the first batch is there.
+    /// Clamps `length` to the file's size, which is smaller only after an external truncation.
+    /// Fails if even the first batch is incomplete.
     fn check_range(
         &self,
         base: Offset,
@@ -289,25 +302,25 @@ impl PartitionLog {
         Ok(length.min(there))
     }
 
-    /// The position in a segment where records at and above `offset_max` begin, and whether the next
-    /// segment has some below it.
+    /// Returns the position of `offset_max` in the segment, and whether the next segment also has
+    /// records below it.
     fn end_position(&mut self, base: Offset, offset_max: Offset) -> Result<(u64, bool), LogError> {
         let size = self.segment_size(base);
         let next = self.segments.range(base.next()..).next().map(|(next, _)| *next);
         if offset_max >= next.unwrap_or(self.log_end) {
             return Ok((size, next.is_some_and(|next| next < offset_max)));
         }
-        let spot = |spot: &&DamageSpot| spot.base == base && spot.range.from == offset_max;
-        if let Some(spot) = self.damage_spots.iter().find(spot) {
+        let spot = |spot: &&DamageLocation| spot.base == base && spot.range.from == offset_max;
+        if let Some(spot) = self.damage_locations.iter().find(spot) {
             return Ok((spot.start, false));
         }
         let end = self.translate(base, offset_max)?.map_or(size, |(position, _)| position);
         Ok((end, false))
     }
 
-    /// Aborted transactions that touch the batches from `offset` to a position of the segment. As
-    /// in Kafka the upper bound is the next index entry's offset, so that the list may name a
-    /// transaction that begins a little behind the bytes.
+    /// Returns the aborted transactions that overlap the batches from `offset` to file position
+    /// `end`. As in Kafka, the upper bound is the next index entry's offset, so the list may
+    /// include a transaction that starts slightly later.
     pub fn aborted_in(
         &mut self,
         base: Offset,
@@ -336,7 +349,7 @@ impl PartitionLog {
         Ok(entry.map_or(fallback, |entry| segment.absolute(entry.relative_offset)))
     }
 
-    /// Aborted transactions that touch `[from, upper)`.
+    /// Returns the aborted transactions that overlap `[from, upper)`.
     pub fn aborted_transactions(
         &mut self,
         from: Offset,

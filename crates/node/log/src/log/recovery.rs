@@ -1,15 +1,15 @@
-//! Recovery after an unclean stop: every batch from the recovery point on is read and its checksum
-//! compared.
+//! Recovery after an unclean shutdown: verifies the checksum of every batch from the recovery point
+//! on.
 //!
-//! What is wrong is either a torn tail, or damage. A torn tail was never durable: it lies at or
-//! above the recovery point, and looks like what a power loss leaves (bytes that end too early,
-//! sectors of zeros, or nothing good after it); it is cut, with all that follows. Anything else is
-//! damage: the bytes are kept, the range is remembered, not served, and the log takes no appends.
+//! Invalid bytes are either a torn tail or damage. A torn tail lies at or above the recovery point
+//! and looks like a power loss: a short file, zeroed sectors, or no valid batch after it. It was
+//! never durable, so the log is truncated there. Anything else is damage: the bytes are kept, the
+//! range is recorded and not served, and the log rejects appends.
 
-use super::{DamageSpot, DamagedRange, PartitionLog};
+use super::{DamageLocation, DamagedRange, PartitionLog};
 use crate::checkpoint;
 use crate::error::LogError;
-use crate::names::SegmentFile;
+use crate::file_names::SegmentFile;
 use crate::scan::{HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError, crc_matches, scan_window};
 use crate::segment::Segment;
 use keld_env::File;
@@ -17,45 +17,45 @@ use keld_record::{BatchError, BatchHeader, HEADER_LENGTH};
 use keld_types::{LeaderEpoch, Offset};
 use std::io;
 
-/// What a power loss keeps or drops as a whole.
+/// Sector size in bytes: the unit that a power loss keeps or drops atomically.
 const SECTOR: u64 = 512;
-/// Fewer zeros than this at the start of a batch may be its own: base offset and length.
+/// Fewer zeros than this at the start of a batch may be legitimate (base offset and length).
 const HOLE_HEAD_MIN: usize = 12;
-/// Fewer zeros than this at the end of a batch may be its own: the count of headers.
+/// Fewer zeros than this at the end of a batch may be legitimate (the record's header count).
 const HOLE_TAIL_MIN: usize = 2;
-/// Bytes at a batch's start that are never all zero: up to the magic.
+/// Length of the batch prefix up to the magic byte, which is never all zeros.
 const ZERO_HEAD: usize = 17;
-/// Names the file that remembers damage over restarts.
+/// Name of the marker file that records damage across restarts.
 const DAMAGE_MARK: &str = ".keld-damaged";
 
-/// Where recovery met bytes that are no batch.
-struct Fault {
+/// The place where recovery found an invalid batch.
+struct InvalidBatch {
     base: Offset,
     position: u64,
     /// The offset that was expected there.
     offset: Offset,
     /// The file ends before the batch does.
     is_short: bool,
-    /// Where the batch ends by its header, if that can be read.
+    /// The end position according to the batch's header, if it could be parsed.
     batch_end: Option<u64>,
 }
 
-/// Where good batches begin again after a fault.
+/// The first valid batch after an invalid one.
 #[derive(Clone, Copy)]
-struct Resume {
+struct ResumePoint {
     offset: Offset,
-    /// In the same segment at this position; `None`: at the start of a later one.
+    /// Its position in the same segment, or `None` if it starts a later segment.
     position: Option<u64>,
 }
 
-/// What to do about a fault.
-enum Verdict {
+/// How recovery handles an invalid batch.
+enum RecoveryAction {
     Cut,
-    Damaged(Resume),
+    Damaged(ResumePoint),
 }
 
 impl PartitionLog {
-    /// Checks the log from the recovery point to its end, and mends or marks what is wrong.
+    /// Verifies the log from the recovery point on, truncating a torn tail and recording damage.
     pub(super) fn recover(&mut self, now_ms: i64) -> Result<(), LogError> {
         let recovery_point = self.durable;
         let from = self.damaged.first().map_or(recovery_point, |range| range.from);
@@ -72,11 +72,11 @@ impl PartitionLog {
             if !self.segments.contains_key(&base) {
                 break;
             }
-            // Only a log that was compacted, here or where it was copied from, may have nothing between
-            // two segments, and it has gaps elsewhere, too.
+            // A gap between segments is legitimate only in a log that was compacted, here or on the
+            // replica it was copied from. Such a log also has gaps elsewhere.
             let is_behind_gap = base > end && base != snapshot_max;
             if is_behind_gap && !has_gaps {
-                // The segment before ends too early.
+                // The previous segment ends too early.
                 if end >= recovery_point {
                     self.drop_segments_from(base)?;
                     break;
@@ -85,7 +85,7 @@ impl PartitionLog {
             }
             let (next, cut) = self.recover_segment(base, base.max(end), &mut has_gaps)?;
             if is_behind_gap && end >= recovery_point && self.segment_size(base) == 0 {
-                // Nothing is in it that would be worth the doubt.
+                // The segment after the gap is empty, so dropping it loses nothing.
                 self.drop_segments_from(base)?;
                 break;
             }
@@ -99,7 +99,7 @@ impl PartitionLog {
             end = recovery_point;
         }
         self.log_end = end;
-        // What was deleted is no loss.
+        // Damage below the log start offset is irrelevant.
         let log_start = self.log_start;
         self.damaged.retain(|range| range.to > log_start);
         self.durable = recovery_point.min(end);
@@ -115,8 +115,8 @@ impl PartitionLog {
         self.finish_load(snapshot_max, now_ms)
     }
 
-    /// Reads one segment through. Returns the offset after its last batch, and whether it was cut;
-    /// notes whether offsets are missing, as compaction leaves it.
+    /// Verifies one segment. Returns the offset after its last batch and whether it was truncated.
+    /// Sets `has_gaps` if offsets are missing, as after compaction.
     fn recover_segment(
         &mut self,
         base: Offset,
@@ -162,12 +162,15 @@ impl PartitionLog {
                 continue;
             }
             let batch_end = header.map(|header| position + header.size() as u64);
-            let fault = Fault { base, position, offset: next, is_short, batch_end };
+            let fault = InvalidBatch { base, position, offset: next, is_short, batch_end };
             let is_unused = self.is_unused(&fault, file.as_ref(), size)?;
-            let verdict =
-                if is_unused { Verdict::Cut } else { self.judge(&fault, file.as_ref(), size)? };
+            let verdict = if is_unused {
+                RecoveryAction::Cut
+            } else {
+                self.classify(&fault, file.as_ref(), size)?
+            };
             match verdict {
-                Verdict::Cut => {
+                RecoveryAction::Cut => {
                     if !is_unused {
                         tracing::warn!(
                             partition = %self.partition, base_offset = %base, position,
@@ -179,11 +182,16 @@ impl PartitionLog {
                     self.cut_file(base, position)?;
                     return Ok((next, true));
                 }
-                Verdict::Damaged(resume) => {
+                RecoveryAction::Damaged(resume) => {
                     let range = DamagedRange { from: next, to: resume.offset };
                     self.damaged.push(range);
                     let end = resume.position;
-                    self.damage_spots.push(DamageSpot { base, range, start: position, end });
+                    self.damage_locations.push(DamageLocation {
+                        base,
+                        range,
+                        start: position,
+                        end,
+                    });
                     let Some(at) = resume.position else {
                         // The rest of the segment is kept as it is.
                         built.size = size;
@@ -201,9 +209,9 @@ impl PartitionLog {
         Ok((next, false))
     }
 
-    /// Whether a batch can stand where `next` is expected. Its base offset lies outside of its
-    /// checksum, so only the order of offsets can tell: a gap is what compaction leaves, whatever
-    /// the topic's policy is now, if what follows agrees.
+    /// Whether the batch's base offset is plausible where `next` is expected. The checksum does not
+    /// cover the base offset, so only the ordering can be checked. A gap is accepted as the result
+    /// of compaction, whatever the current cleanup policy, if the following batch is consistent.
     fn is_in_place(
         &self,
         header: &BatchHeader,
@@ -223,7 +231,7 @@ impl PartitionLog {
         };
         match follower {
             Some(follower) => header.next_offset() <= follower,
-            // The log ended within what the batch claims.
+            // Reject a last batch whose gap or range spans the durable offset.
             None => !(next < self.durable && self.durable < header.next_offset()),
         }
     }
@@ -239,8 +247,13 @@ impl PartitionLog {
         }
     }
 
-    /// Whether the log ends in zeros behind all that was durable: they were written ahead.
-    fn is_unused(&self, fault: &Fault, file: &dyn File, size: u64) -> Result<bool, LogError> {
+    /// Whether the rest of the active segment, beyond the durable offset, is only zero-fill.
+    fn is_unused(
+        &self,
+        fault: &InvalidBatch,
+        file: &dyn File,
+        size: u64,
+    ) -> Result<bool, LogError> {
         if fault.offset < self.durable || fault.base != self.active_base() {
             return Ok(false);
         }
@@ -258,36 +271,41 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Torn, or damaged?
-    fn judge(&mut self, fault: &Fault, file: &dyn File, size: u64) -> Result<Verdict, LogError> {
+    /// Classifies an invalid batch as a torn tail or as damage.
+    fn classify(
+        &mut self,
+        fault: &InvalidBatch,
+        file: &dyn File,
+        size: u64,
+    ) -> Result<RecoveryAction, LogError> {
         let resume = self.find_resume(fault, file, size)?;
         let is_durable = fault.offset < self.durable;
         match resume {
             None if is_durable => {
                 let to = self.durable;
-                Ok(Verdict::Damaged(Resume { offset: to, position: None }))
+                Ok(RecoveryAction::Damaged(ResumePoint { offset: to, position: None }))
             }
-            None => Ok(Verdict::Cut),
-            Some(resume) if is_durable => Ok(Verdict::Damaged(resume)),
+            None => Ok(RecoveryAction::Cut),
+            Some(resume) if is_durable => Ok(RecoveryAction::Damaged(resume)),
             Some(resume) => {
                 let end = fault.batch_end.or(resume.position).unwrap_or(size);
                 let is_short = fault.is_short && resume.position.is_none();
                 if is_short || self.has_hole(fault, end, file)? {
-                    return Ok(Verdict::Cut);
+                    return Ok(RecoveryAction::Cut);
                 }
-                Ok(Verdict::Damaged(resume))
+                Ok(RecoveryAction::Damaged(resume))
             }
         }
     }
 
-    /// The next good batch after a fault: in the same segment, byte by byte, or at the start of
-    /// the next segment.
+    /// Finds the next valid batch, searching the same segment byte by byte and then falling back to
+    /// the next non-empty segment.
     fn find_resume(
         &self,
-        fault: &Fault,
+        fault: &InvalidBatch,
         file: &dyn File,
         size: u64,
-    ) -> Result<Option<Resume>, LogError> {
+    ) -> Result<Option<ResumePoint>, LogError> {
         let failure =
             |error: io::Error| self.scan_failure(fault.base, fault.position, ScanError::Io(error));
         let mut window = vec![0; SCAN_WINDOW];
@@ -305,17 +323,17 @@ impl PartitionLog {
                 let Some(header) = plausible(bytes, fault, size - position) else { continue };
                 if crc_matches(file, position, &header, &mut body).map_err(failure)? {
                     let offset = header.base_offset;
-                    return Ok(Some(Resume { offset, position: Some(position) }));
+                    return Ok(Some(ResumePoint { offset, position: Some(position) }));
                 }
             }
             at += candidates as u64;
         }
         let later = self.segments.range(fault.base.next()..).find(|(_, later)| later.size > 0);
-        Ok(later.map(|(offset, _)| Resume { offset: *offset, position: None }))
+        Ok(later.map(|(offset, _)| ResumePoint { offset: *offset, position: None }))
     }
 
-    /// Whether some sector of `[fault, end)` looks as if its write was lost: all zeros.
-    fn has_hole(&self, fault: &Fault, end: u64, file: &dyn File) -> Result<bool, LogError> {
+    /// Whether any sector in `[fault, end)` is all zeros, which indicates a lost write.
+    fn has_hole(&self, fault: &InvalidBatch, end: u64, file: &dyn File) -> Result<bool, LogError> {
         let mut sector = [0; SECTOR as usize];
         let mut at = fault.position;
         while at < end {
@@ -332,7 +350,7 @@ impl PartitionLog {
             if at == fault.position && held.get(..ZERO_HEAD).is_some_and(zeros) {
                 return Ok(true);
             }
-            // The first bytes of a base offset and the last byte of a record are zero anyway.
+            // The first bytes of a base offset and the last byte of a record are normally zero.
             let enough = if at == fault.position { HOLE_HEAD_MIN } else { HOLE_TAIL_MIN };
             let is_ours_zero = held.get(..ours).is_some_and(zeros);
             if is_ours_zero && (ours >= enough || zeros(held)) {
@@ -343,17 +361,17 @@ impl PartitionLog {
         Ok(false)
     }
 
-    /// Cuts the active segment's file, durable when this returns: what was cut must not come back
-    /// behind what is written next.
+    /// Truncates and syncs the active segment's file, so that the removed bytes cannot reappear
+    /// after later writes.
     pub(super) fn cut_file(&mut self, base: Offset, length: u64) -> Result<(), LogError> {
         let file = self.log_file(base)?;
         let path = SegmentFile::Log.path(&self.dir, base);
         file.truncate(length).map_err(|error| self.shared.failure("truncate", &path, error))?;
-        self.ahead.zeros.note_cut();
+        self.preallocation.zeros.note_cut();
         file.sync_data().map_err(|error| self.shared.failure("sync", &path, error))
     }
 
-    /// Removes segments from `base` on, the newest first, each durably: what stays is always a
+    /// Durably removes the segments from `base` on, newest first, so that a crash always leaves a
     /// prefix of the log.
     pub(super) fn drop_segments_from(&mut self, base: Offset) -> Result<(), LogError> {
         while let Some((last, _)) = self.segments.range(base..).next_back() {
@@ -367,7 +385,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Takes a segment out of memory.
+    /// Removes a segment from the in-memory state and closes its files.
     pub(super) fn forget_segment(&mut self, base: Offset) {
         let was_active = base == self.active_base();
         self.origin.is_unchanged = false;
@@ -381,7 +399,7 @@ impl PartitionLog {
         });
     }
 
-    /// Recovered segments before the active one go to their files, and are synced.
+    /// Writes the rebuilt indexes of the recovered non-active segments and syncs their files.
     fn sync_recovered(&mut self, first: Offset) -> Result<(), LogError> {
         let active = self.active_base();
         let sealed: Vec<Offset> =
@@ -405,7 +423,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Remembers the damage over restarts: after a clean stop nothing else would look there.
+    /// Writes or removes the damage marker. Without it, startup after a clean shutdown would miss
+    /// the damage.
     pub(super) fn write_damage_mark(&mut self) -> Result<(), LogError> {
         let path = self.dir.join(DAMAGE_MARK);
         if self.damaged.is_empty() {
@@ -415,12 +434,12 @@ impl PartitionLog {
             return Ok(());
         }
         let from = self.damaged.first().map_or(self.durable, |range| range.from);
-        // The same form as the epoch checkpoint: pairs of numbers.
+        // Reuse the format of the leader epoch checkpoint.
         let entries = [(LeaderEpoch::new(0), from), (LeaderEpoch::new(1), self.durable)];
         self.shared.replace_file(&path, checkpoint::encode_epochs(&entries).as_bytes())
     }
 
-    /// Reads the mark. Returns whether there is one.
+    /// Loads the damage marker and returns whether it exists.
     pub(super) fn load_damage_mark(&mut self) -> Result<bool, LogError> {
         let path = self.dir.join(DAMAGE_MARK);
         let Some(content) = self.shared.read_small(&path, checkpoint::BYTES_MAX)? else {
@@ -431,15 +450,15 @@ impl PartitionLog {
                 self.durable = self.durable.max(*durable);
                 *from
             }
-            // A mark that cannot be read still marks: everything is looked at.
+            // If the marker is unreadable, recover the whole log.
             Ok(_) | Err(_) => Offset::ZERO,
         };
         self.damaged = vec![DamagedRange { from, to: self.durable }];
         Ok(true)
     }
 
-    /// Calls `each` for the header of every batch from `from` on that is good, with its segment and
-    /// position, until it returns false; damaged stretches are stepped over.
+    /// Calls `each` with the segment, position and header of every batch from `from` on, until it
+    /// returns false. Skips damaged ranges.
     pub(super) fn for_each_header(
         &mut self,
         from: Offset,
@@ -469,7 +488,7 @@ impl PartitionLog {
                         Ok(Some(_)) => {}
                         Ok(None) => break 'scan,
                         Err(ScanError::Batch(_)) if !self.damaged.is_empty() => {
-                            let ends = self.damage_spots.iter().filter(|s| s.base == base);
+                            let ends = self.damage_locations.iter().filter(|s| s.base == base);
                             let resume = ends.filter_map(|s| s.end).find(|at| *at > position);
                             match resume {
                                 Some(at) => start = at,
@@ -486,8 +505,8 @@ impl PartitionLog {
     }
 }
 
-/// Reads a header that could stand after a fault; most bytes fail at the magic, or at the length.
-fn plausible(bytes: &[u8], fault: &Fault, available: u64) -> Option<BatchHeader> {
+/// Parses a candidate header after an invalid batch. Most positions fail on the magic or length.
+fn plausible(bytes: &[u8], fault: &InvalidBatch, available: u64) -> Option<BatchHeader> {
     if bytes.get(16).is_none_or(|magic| *magic > 2) {
         return None;
     }

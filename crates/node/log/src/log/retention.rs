@@ -1,14 +1,14 @@
-//! Deleting from the start: by an offset, by size, by time.
+//! Retention: deletes segments by log start offset, size or age.
 //!
-//! Whole segments go, oldest first, and only those that end at or below the high watermark. The log
-//! start offset moves before any file does. Files are renamed to `.deleted` and removed when
-//! `file.delete.delay.ms` has passed: readers may still hold them. What is done to files is done
-//! without the partition's lock.
+//! Whole segments are deleted, oldest first, and only if they end at or below the high watermark.
+//! The log start offset advances before any file changes. Files are renamed to `.deleted` and
+//! unlinked after `file.delete.delay.ms`, because reads may still use them. The file operations run
+//! without the partition lock.
 
 use super::PartitionLog;
+use crate::directory_state::DirectoryState;
 use crate::error::LogError;
-use crate::names::{FileMark, SegmentFile};
-use crate::shared::Shared;
+use crate::file_names::{FileMark, SegmentFile};
 use keld_types::Offset;
 use std::collections::VecDeque;
 use std::io;
@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 impl PartitionLog {
-    /// Moves the log start offset up to `offset`, as DeleteRecords or a leader's log start does.
-    /// Returns whether it moved. Refuses an offset above the high watermark.
+    /// Advances the log start offset, for DeleteRecords or to follow the leader. Returns whether it
+    /// moved. Rejects an offset above the high watermark.
     pub fn increment_log_start_offset(&mut self, offset: Offset) -> Result<bool, LogError> {
         self.check_usable()?;
         if offset > self.high_watermark {
@@ -27,20 +27,20 @@ impl PartitionLog {
             return Ok(false);
         }
         self.log_start = offset;
-        self.give_up_damage_below(offset)?;
-        // The file may lag behind: what it has too much of is cut again when it is loaded.
+        self.clear_damage_below(offset)?;
+        // The checkpoint file may lag. Its stale entries are dropped again when it is loaded.
         self.epochs.truncate_from_start(offset);
         self.producers.forget_completed_below(offset);
         Ok(true)
     }
 
-    /// Damaged records that are deleted are no damage any more: who deletes them gives them up.
-    fn give_up_damage_below(&mut self, offset: Offset) -> Result<(), LogError> {
+    /// Clears the damage below `offset`: deleting damaged records accepts their loss.
+    fn clear_damage_below(&mut self, offset: Offset) -> Result<(), LogError> {
         if self.damaged.is_empty() {
             return Ok(());
         }
         if offset >= self.log_end {
-            // Nothing is left: a new segment has none of the bad bytes.
+            // Everything is deleted, so start a new segment without the corrupt bytes.
             let created_ms = self.segments.values().map(|segment| segment.created_ms).max();
             let result = self.restart_at(offset, created_ms.unwrap_or(0));
             return self.note(result);
@@ -53,7 +53,7 @@ impl PartitionLog {
         self.note(result)
     }
 
-    /// Removes the segments that retention lets go. Returns how many.
+    /// Applies retention and returns the number of deleted segments.
     pub fn delete_old_segments(&mut self, now_ms: i64) -> Result<usize, LogError> {
         let count = self.take_old_segments(now_ms)?;
         let result = self.removal().run();
@@ -61,19 +61,19 @@ impl PartitionLog {
         Ok(count)
     }
 
-    /// The first half of it: takes the segments out of the log, in memory. Their files follow with
-    /// [`Removal::run`], which needs no lock. Returns how many.
+    /// Applies retention in memory only and returns the number of removed segments.
+    /// [`Removal::run`] then renames their files without the partition lock.
     pub fn take_old_segments(&mut self, now_ms: i64) -> Result<usize, LogError> {
         self.check_usable()?;
-        self.with_what_is_there(|log| log.delete_by_rules(now_ms))
+        self.skipping_missing_segments(|log| log.delete_by_rules(now_ms))
     }
 
-    /// Whether there is anything to do to files.
+    /// Whether any file is due to be renamed or unlinked.
     pub fn is_removal_due(&self, now_ms: i64) -> bool {
         locked(&self.removed).next_due_ms().is_some_and(|due_ms| due_ms <= now_ms)
     }
 
-    /// The second half: what there is to do to files of the log's directory.
+    /// Returns a handle that renames and unlinks the files of removed segments.
     pub fn removal(&self) -> Removal {
         let shared = Arc::clone(&self.shared);
         Removal { shared, dir: self.dir.to_path_buf(), removed: Arc::clone(&self.removed) }
@@ -118,14 +118,14 @@ impl PartitionLog {
         }
         self.delete_while(now_ms, |log, base, _| {
             let max = log.load_max_timestamp(base)?.timestamp;
-            // Without any timestamp: the time since the segment was made or found.
+            // Without timestamps, use the time when the segment was created or loaded.
             let created_ms = log.segments.get(&base).map_or(now_ms, |segment| segment.created_ms);
             let since = if max >= 0 { max } else { created_ms };
             Ok(now_ms.saturating_sub(since) > retention)
         })
     }
 
-    /// Removes segments from the oldest on while `goes` says so of (log, base, next base).
+    /// Removes segments from the oldest on while `goes(log, base, next_base)` returns true.
     fn delete_while(
         &mut self,
         now_ms: i64,
@@ -162,22 +162,22 @@ impl PartitionLog {
             self.snapshots.remove(&base);
             locked(&self.removed).segments.push_back((base, due_ms));
         }
-        // Sealed segments that wait for their sync went too: what is below the start is moot.
+        // Unsynced segments may have been deleted too. Offsets below the log start need no sync.
         self.durable = self.durable.max(self.log_start.min(self.log_end));
         Ok(count)
     }
 
-    /// Renames a file that is no longer part of the log, and notes when it goes.
-    pub(super) fn doom_file(
+    /// Renames a file to `.deleted` and schedules it to be unlinked at `due_ms`.
+    pub(super) fn schedule_deletion(
         &mut self,
         kind: SegmentFile,
         base: Offset,
         due_ms: i64,
     ) -> Result<(), LogError> {
-        self.removal().doom_file(&mut locked(&self.removed), kind, base, due_ms)
+        self.removal().schedule_deletion(&mut locked(&self.removed), kind, base, due_ms)
     }
 
-    /// Removes files whose delay has passed. Returns when the next are due.
+    /// Unlinks the files whose deletion delay has passed. Returns when the next file is due.
     pub fn delete_doomed(&mut self, now_ms: i64) -> Result<Option<i64>, LogError> {
         self.check_usable()?;
         let removal = self.removal();
@@ -187,26 +187,27 @@ impl PartitionLog {
     }
 }
 
-/// What is removed of a log, and how far that is. Behind a lock of its own, so that the files are
-/// worked on without the partition's.
+/// A log's pending file deletions. They have their own lock, so that file operations do not need
+/// the partition lock.
 #[derive(Debug, Default)]
-pub(crate) struct Removed {
-    /// Segments that the log no longer has, oldest first, and when their files go.
+pub(crate) struct PendingDeletions {
+    /// Removed segments that are not renamed yet, oldest first, each with its unlink time.
     segments: VecDeque<(Offset, i64)>,
-    doomed: VecDeque<Doomed>,
+    doomed: VecDeque<DeletedFile>,
 }
 
-impl Removed {
-    /// What waits in a directory that has a new name. No segment does.
+impl PendingDeletions {
+    /// Rebases the pending unlinks on a renamed directory. No segment may be waiting for its
+    /// rename.
     pub(super) fn moved_to(&self, dir: &Path) -> Self {
         let doomed = self.doomed.iter().filter_map(|doomed| {
             let path = dir.join(doomed.path.file_name()?);
-            Some(Doomed { path, ..*doomed })
+            Some(DeletedFile { path, ..*doomed })
         });
         Self { segments: VecDeque::new(), doomed: doomed.collect() }
     }
 
-    /// When something is to be done to files; `None` while nothing waits.
+    /// The time of the next pending file operation, if any.
     pub(super) fn next_due_ms(&self) -> Option<i64> {
         if !self.segments.is_empty() {
             return Some(i64::MIN);
@@ -214,30 +215,30 @@ impl Removed {
         self.doomed.front().map(|doomed| doomed.due_ms)
     }
 
-    /// Whether nothing waits.
+    /// Whether no file operation is pending.
     pub(crate) fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.doomed.is_empty()
     }
 }
 
-/// Work on the files of segments that were removed from a log.
+/// Renames and unlinks the files of a log's removed segments, without the partition lock.
 #[derive(Debug)]
 pub struct Removal {
-    shared: Arc<Shared>,
+    shared: Arc<DirectoryState>,
     dir: PathBuf,
-    removed: Arc<Mutex<Removed>>,
+    removed: Arc<Mutex<PendingDeletions>>,
 }
 
 impl Removal {
-    /// Renames the files of removed segments, and the snapshots at their bases, to `.deleted`.
-    /// Blocks for as long as the disk takes.
+    /// Renames the files of removed segments, and the snapshots at their base offsets, to
+    /// `.deleted`. Blocks on I/O.
     pub fn run(&self) -> Result<(), LogError> {
         let mut removed = locked(&self.removed);
         while let Some((base, due_ms)) = removed.segments.pop_front() {
             for kind in SegmentFile::OF_SEGMENT.into_iter().chain([SegmentFile::Snapshot]) {
-                self.doom_file(&mut removed, kind, base, due_ms)?;
+                self.schedule_deletion(&mut removed, kind, base, due_ms)?;
             }
-            // One after the other, durably: what a crash leaves is the log without its oldest part.
+            // Sync after each segment, so that a crash always leaves a suffix of the log.
             match self.shared.disk.sync_dir(&self.dir) {
                 Ok(()) => {}
                 // The log was deleted meanwhile, or moved to another directory.
@@ -248,9 +249,9 @@ impl Removal {
         Ok(())
     }
 
-    fn doom_file(
+    fn schedule_deletion(
         &self,
-        removed: &mut Removed,
+        removed: &mut PendingDeletions,
         kind: SegmentFile,
         base: Offset,
         due_ms: i64,
@@ -258,12 +259,12 @@ impl Removal {
         let from = kind.path(&self.dir, base);
         let path = self.dir.join(format!("{}{}", kind.name(base), FileMark::Deleted.suffix()));
         if self.shared.rename_if_there(&from, &path)? {
-            removed.doomed.push_back(Doomed { due_ms, path });
+            removed.doomed.push_back(DeletedFile { due_ms, path });
         }
         Ok(())
     }
 
-    /// Removes the files whose delay has passed. Blocks for as long as the disk takes.
+    /// Unlinks the files whose deletion delay has passed. Blocks on I/O.
     pub fn remove_due(&self, now_ms: i64) -> Result<(), LogError> {
         loop {
             let next = locked(&self.removed).doomed.pop_front_if(|next| next.due_ms <= now_ms);
@@ -273,13 +274,13 @@ impl Removal {
     }
 }
 
-/// A file that was renamed to `.deleted` and goes when its time comes.
+/// A `.deleted` file and the time at which it is unlinked.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Doomed {
+struct DeletedFile {
     due_ms: i64,
     path: PathBuf,
 }
 
-pub(super) fn locked(removed: &Mutex<Removed>) -> MutexGuard<'_, Removed> {
+pub(super) fn locked(removed: &Mutex<PendingDeletions>) -> MutexGuard<'_, PendingDeletions> {
     removed.lock().unwrap_or_else(PoisonError::into_inner)
 }

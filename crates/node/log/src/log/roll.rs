@@ -1,33 +1,33 @@
-//! Sealing the active segment and beginning the next.
+//! Segment rolling: seals the active segment and creates the next one.
 
 use super::PartitionLog;
 use super::unsynced::SealedFiles;
 use crate::error::LogError;
+use crate::file_names::SegmentFile;
 use crate::index::{self, Index, IndexEntry, OffsetEntry, TimeEntry};
-use crate::names::SegmentFile;
-use crate::segment::{Growth, Segment};
+use crate::segment::{PendingAppend, Segment};
 use keld_env::{File, OpenMode};
 use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// How many sealed segments may wait for their sync; beyond that the roll syncs itself. It bounds
-/// the open files and what a power loss can take.
+/// Maximum number of unsynced sealed segments, after which a roll flushes synchronously. This
+/// limits open files and the data that a power loss can take.
 const UNSYNCED_SEALED_MAX: usize = 4;
 
 impl PartitionLog {
-    /// Begins a new segment at the log's end, if the active one has any bytes.
+    /// Rolls a new segment at the log end offset, unless the active one is empty.
     pub fn roll(&mut self, now_ms: i64) -> Result<(), LogError> {
         self.check_usable()?;
         let result = self.roll_at(self.log_end, now_ms);
         self.note(result)
     }
 
-    /// Rolls when the append would make the active segment break a bound.
+    /// Rolls if the append would exceed a size, age or index limit of the active segment.
     pub(super) fn maybe_roll(
         &mut self,
         first_offset: Offset,
-        growth: &Growth,
+        growth: &PendingAppend,
     ) -> Result<(), LogError> {
         self.prepare_active()?;
         let config = &self.config;
@@ -35,8 +35,8 @@ impl PartitionLog {
         if !must {
             return Ok(());
         }
-        // At the log's end even where the batch begins behind a gap: a start that finds the segment
-        // before to end earlier knows then that something was lost.
+        // Roll at the log end offset even if the batch follows a gap, so that recovery can treat a
+        // shorter previous segment as data loss.
         let fits = i32::try_from(growth.last_offset - self.log_end).is_ok();
         self.roll_at(if fits { self.log_end } else { first_offset }, growth.now_ms)
     }
@@ -57,7 +57,8 @@ impl PartitionLog {
     /// Reads the active segment's indexes from their files, or builds them anew when the files do
     /// not agree with the log.
     fn load_active_indexes(&mut self, base: Offset) -> Result<(), LogError> {
-        // What a clean stop left is short; a file longer than the configured bound is not ours.
+        // A clean shutdown writes no more than the configured index size, so ignore anything beyond
+        // it.
         let entries_max = self.config.segment_index_bytes / OffsetEntry::SIZE as u64 + 1;
         let offsets =
             self.read_index::<OffsetEntry>(SegmentFile::OffsetIndex, base, entries_max)?;
@@ -75,7 +76,7 @@ impl PartitionLog {
         segment.times = Index::Memory(times);
         segment.bytes_since_entry =
             segment.size.saturating_sub(last.map_or(0, |entry| entry.position.into()));
-        // Verifying by the log: a wrong last entry, or a wrong order, means all is built anew.
+        // Rebuild the indexes if they are out of order or their last entries do not match the log.
         let good = increasing && self.load_max_timestamp(base).is_ok();
         let good = good && self.floor_position(base, self.log_end).is_ok();
         if good { Ok(()) } else { self.rebuild_indexes(base) }
@@ -94,7 +95,7 @@ impl PartitionLog {
         }
     }
 
-    /// Learns the first batch's timestamp, which rolling by time counts from.
+    /// Loads the first batch's timestamp, from which `segment.ms` is measured.
     pub(super) fn load_first_timestamp(&mut self, base: Offset) -> Result<(), LogError> {
         let unknown = self
             .segments
@@ -123,17 +124,18 @@ impl PartitionLog {
             if self.config.flush_sealed {
                 self.flush(now_ms)?;
             } else if let Some(held) = self.unsynced.sealed.iter_mut().rfind(|h| h.log.is_some()) {
-                // Nothing syncs it before a clean stop: only the descriptors are bounded.
+                // Only a clean shutdown will sync this segment, so close it to limit open
+                // descriptors.
                 held.log = None;
                 held.others.clear();
             }
         }
-        // The old segment's name must not be lost where the new one's is kept.
+        // The old segment's directory entry must be durable before the new one can be.
         self.sync_names()?;
         let old_file = self.active_log()?;
-        self.release_ahead(old_file.as_ref(), old_base, self.segment_size(old_base))?;
+        self.release_preallocated(old_file.as_ref(), old_base, self.segment_size(old_base))?;
         if let Some(file) = self.remove_zeros()? {
-            // Recovery may begin at the new segment, and takes this one's length as it is.
+            // Recovery may start at the new segment and would then trust this one's length.
             let path = SegmentFile::Log.path(&self.dir, old_base);
             file.sync_data().map_err(|error| self.shared.failure("sync", &path, error))?;
         }
@@ -148,7 +150,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// An active segment without bytes needs no successor, only the right base offset.
+    /// Moves an empty active segment to a new base offset instead of rolling.
     fn move_empty_active(
         &mut self,
         old_base: Offset,
@@ -181,14 +183,14 @@ impl PartitionLog {
         if self.config.preallocate
             && let Err(error) = file.reserve(0, self.config.segment_bytes)
         {
-            // Space that cannot be reserved now is asked for again by each append.
+            // If preallocation fails, each append allocates its own space.
             tracing::warn!(path = %path.display(), %error, "cannot preallocate the segment");
         }
         Ok(file)
     }
 
-    /// Writes a segment's indexes to their files and lets go of the memory. When the disk is full
-    /// they stay in memory: they can always be built from the log.
+    /// Writes a segment's indexes to disk and frees their memory. On a full disk they stay in
+    /// memory, which is safe because they can be rebuilt from the log.
     pub(super) fn seal(&mut self, base: Offset) -> Result<SmallVec<[Arc<dyn File>; 4]>, LogError> {
         let mut files = SmallVec::new();
         let Some(segment) = self.segments.get_mut(&base) else { return Ok(files) };
@@ -246,14 +248,14 @@ impl PartitionLog {
                 self.shared.remove_if_there(&path)?;
                 Ok(None)
             }
-            // Told already; the log can do without.
+            // Already logged, and the index can be rebuilt.
             Err(LogError::Unusable { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// What is taken off `segment.ms` for a segment: spread over the partitions by their names, so
-    /// that those created together do not all roll together.
+    /// Computes a segment's `segment.ms` jitter from the partition name and base offset, so that
+    /// partitions created together do not roll together.
     pub(super) fn jitter(&self, base: Offset) -> i64 {
         let bound = self.config.segment_jitter_ms.min(self.config.segment_ms);
         if bound <= 0 {

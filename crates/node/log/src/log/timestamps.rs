@@ -1,9 +1,9 @@
-//! From a timestamp to an offset (ListOffsets).
+//! Timestamp lookups for ListOffsets.
 
 use super::PartitionLog;
 use crate::error::LogError;
+use crate::file_names::SegmentFile;
 use crate::index::{self, Index, TimeEntry};
-use crate::names::SegmentFile;
 use crate::scan::{HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError};
 use crate::segment::MaxTimestamp;
 use keld_record::{BatchHeader, Record};
@@ -15,11 +15,11 @@ const BATCH_BYTES_MAX: usize = 256 << 20;
 /// A record found by its timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimestampOffset {
-    /// Its timestamp.
+    /// The record's timestamp.
     pub timestamp: i64,
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// The epoch of its batch, if there is one.
+    /// The leader epoch of the record's batch, if set.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -30,7 +30,7 @@ impl PartitionLog {
         timestamp: i64,
     ) -> Result<Option<TimestampOffset>, LogError> {
         self.check_usable()?;
-        self.with_what_is_there(|log| log.search_timestamp(timestamp))
+        self.skipping_missing_segments(|log| log.search_timestamp(timestamp))
     }
 
     fn search_timestamp(&mut self, timestamp: i64) -> Result<Option<TimestampOffset>, LogError> {
@@ -66,26 +66,27 @@ impl PartitionLog {
         }
     }
 
-    /// [`Self::offset_for_timestamp`], but [`LogError::Cold`] where it would have to wait for the
-    /// disk.
+    /// Like [`Self::offset_for_timestamp`], but fails with [`LogError::Cold`] instead of blocking
+    /// on the disk.
     pub fn offset_for_timestamp_now(
         &mut self,
         timestamp: i64,
     ) -> Result<Option<TimestampOffset>, LogError> {
-        let found = self.without_waiting(|log| log.offset_for_timestamp(timestamp));
-        self.report_cold(found)
+        let found = self.nonblocking(|log| log.offset_for_timestamp(timestamp));
+        self.report_cache_miss_errors(found)
     }
 
-    /// [`Self::max_timestamp`], but [`LogError::Cold`] where it would have to wait for the disk.
+    /// Like [`Self::max_timestamp`], but fails with [`LogError::Cold`] instead of blocking on the
+    /// disk.
     pub fn max_timestamp_now(&mut self) -> Result<Option<TimestampOffset>, LogError> {
-        let found = self.without_waiting(Self::max_timestamp);
-        self.report_cold(found)
+        let found = self.nonblocking(Self::max_timestamp);
+        self.report_cache_miss_errors(found)
     }
 
-    /// The record with the largest timestamp: the first such one. `None` for an empty log.
+    /// Returns the first record with the largest timestamp, or `None` if the log is empty.
     pub fn max_timestamp(&mut self) -> Result<Option<TimestampOffset>, LogError> {
         self.check_usable()?;
-        self.with_what_is_there(Self::search_max_timestamp)
+        self.skipping_missing_segments(Self::search_max_timestamp)
     }
 
     fn search_max_timestamp(&mut self) -> Result<Option<TimestampOffset>, LogError> {
@@ -161,7 +162,7 @@ impl PartitionLog {
         };
         let Some(entry) = entry else { return Ok(None) };
         let offset = segment.absolute(entry.relative_offset);
-        // An entry is only believed where the log agrees: the batch there has that timestamp.
+        // Trust the entry only if the batch it points to has that timestamp.
         if self.is_time_entry_good(base, &entry)? { Ok(Some(offset)) } else { Ok(None) }
     }
 
@@ -174,8 +175,8 @@ impl PartitionLog {
         }))
     }
 
-    /// The largest timestamp of a segment: the last entry of its time index and the batches after
-    /// it; all batches when the entry does not agree with the log.
+    /// Finds a segment's largest timestamp from the last time index entry and the batches after it.
+    /// Scans all batches if that entry does not match the log.
     pub(super) fn load_max_timestamp(&mut self, base: Offset) -> Result<MaxTimestamp, LogError> {
         let none = MaxTimestamp { timestamp: -1, offset: base };
         let Some(segment) = self.segments.get(&base) else { return Ok(none) };

@@ -1,7 +1,7 @@
-//! Cutting the log: to an offset, or all of it.
+//! Log truncation, to an offset or in full.
 //!
-//! What is cut is gone durably before the call returns. Otherwise a crash could bring it back
-//! behind records that were written in its place, with checksums that are right.
+//! A truncation is durable on return. Otherwise a crash could bring the old batches back, with
+//! valid checksums, after the records that replaced them.
 
 use super::PartitionLog;
 use crate::error::LogError;
@@ -11,11 +11,11 @@ use crate::segment::Segment;
 use keld_types::Offset;
 
 impl PartitionLog {
-    /// Removes every batch that has a record at or above `offset`. Returns whether anything but
-    /// the epoch cache changed.
+    /// Removes every batch that has a record at or above `offset`. Returns whether anything other
+    /// than the epoch cache changed.
     ///
-    /// A cut below the high watermark is legal only after an unclean election; the caller counts
-    /// and reports it, before.
+    /// Truncating below the high watermark is legal only after an unclean leader election. The
+    /// caller counts and reports that case beforehand.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, LogError> {
         self.check_usable()?;
         let result = self.truncate(offset.max(Offset::ZERO), now_ms);
@@ -24,7 +24,7 @@ impl PartitionLog {
 
     fn truncate(&mut self, offset: Offset, now_ms: i64) -> Result<bool, LogError> {
         if offset >= self.log_end {
-            // Even so: an epoch that was begun at the end and never written must go.
+            // Still drop an epoch that starts at the log end and has no records.
             if self.epochs.truncate_from_end(self.log_end) {
                 self.write_epochs()?;
             }
@@ -36,7 +36,8 @@ impl PartitionLog {
         );
         self.truncations += 1;
         self.origin.is_unchanged = false;
-        // A segment may begin again where one was removed.
+        // Finish pending renames first, because a new segment may reuse a removed one's base
+        // offset.
         self.removal().run()?;
         self.interrupt_compaction()?;
         let first = self.segments.first_key_value().map_or(offset, |(base, _)| *base);
@@ -46,7 +47,7 @@ impl PartitionLog {
         }
         let base = self.segments.range(..=offset).next_back().map_or(offset, |(base, _)| *base);
         let cut = self.translate_or_damage(base, offset)?;
-        // A batch that reaches over the offset goes whole.
+        // A batch that spans the offset is removed entirely.
         let end = cut.map_or(offset, |(_, batch_base)| offset.min(batch_base));
         let end = self.end_before_gap(base, cut, end)?;
         self.lower_recovery_point(end)?;
@@ -59,8 +60,8 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Where the log ends when it is cut at `end`: compaction may have left nothing just before, and
-    /// a log that ends in a gap would look as if it had lost something.
+    /// Returns the log end offset after truncating at `end`, moved back before any compaction gap.
+    /// A log that ended in a gap would look damaged to recovery.
     fn end_before_gap(
         &mut self,
         base: Offset,
@@ -86,7 +87,7 @@ impl PartitionLog {
         Ok(filled.max(self.log_start).min(end))
     }
 
-    /// Cuts the segment that is active now at a position.
+    /// Truncates the now active segment at a file position.
     fn cut_segment(&mut self, base: Offset, position: u64, now_ms: i64) -> Result<(), LogError> {
         self.active_file.close();
         self.cut_file(base, position)?;
@@ -112,12 +113,13 @@ impl PartitionLog {
             self.load_max_timestamp(base)?;
             return Ok(());
         }
-        // An index on the disk still has what was cut; from here on it is the active segment's.
+        // The index files still have the removed entries, and an active segment needs its indexes
+        // in memory.
         self.rebuild_indexes(base)
     }
 
-    /// Where the segment is cut for `offset`, and the base offset of what stands there; the start
-    /// of a damaged range counts as such a place.
+    /// Returns the position and base offset of the batch at which to truncate for `offset`. The
+    /// start of a damaged range also qualifies.
     fn translate_or_damage(
         &mut self,
         base: Offset,
@@ -132,7 +134,7 @@ impl PartitionLog {
         }
     }
 
-    /// What follows every cut: the small state agrees with the log's new end.
+    /// Brings offsets, epochs, damage and producer state in line with the new log end offset.
     fn finish_truncation(&mut self, now_ms: i64) -> Result<(), LogError> {
         let end = self.log_end;
         self.durable = self.durable.min(end);
@@ -141,7 +143,7 @@ impl PartitionLog {
             self.write_epochs()?;
         }
         self.damaged.retain(|range| range.from < end);
-        self.damage_spots.retain(|spot| spot.range.to <= end);
+        self.damage_locations.retain(|spot| spot.range.to <= end);
         if let Some(range) = self.damaged.last_mut() {
             range.to = range.to.min(end);
         }
@@ -154,8 +156,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes everything and starts anew at `offset`; the log start offset becomes `log_start`,
-    /// which is at most that.
+    /// Deletes all segments and restarts the log at `offset`, which becomes both the log start
+    /// offset and the log end offset.
     pub fn truncate_fully_and_start_at(
         &mut self,
         offset: Offset,
@@ -179,7 +181,7 @@ impl PartitionLog {
             self.write_epochs()?;
         }
         self.damaged.clear();
-        self.damage_spots.clear();
+        self.damage_locations.clear();
         self.write_damage_mark()?;
         self.producers = Default::default();
         self.log_start = offset;
@@ -195,8 +197,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Makes the checkpoint forget durability that the cut takes away, before the cut: after a
-    /// crash in between, the shorter log must not look damaged.
+    /// Lowers the checkpointed recovery point before truncating, so that the shorter log does not
+    /// look damaged after a crash in between.
     fn lower_recovery_point(&mut self, offset: Offset) -> Result<(), LogError> {
         self.shared.cleaned.lower(&self.partition, offset);
         self.noted.set((Offset::NONE, Offset::NONE, Offset::NONE));

@@ -1,22 +1,22 @@
-//! What of a log is written and not yet on the disk: segments, names, small files.
+//! Tracks what a log has written but not synced: segments, directory entries and metadata files.
 
 use keld_env::File;
 use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// What the records that are not durable lie in.
+/// The state of a log's unsynced records.
 #[derive(Debug, Default)]
 pub(super) struct Unsynced {
-    /// Segments that were sealed since.
+    /// Sealed segments that are not synced yet.
     pub(super) sealed: Vec<SealedFiles>,
-    /// Something was written since the last flush that covered all.
+    /// Whether anything was written since the last complete flush.
     pub(super) has_writes: bool,
-    /// The active segment's file was closed with bytes in it that are not durable: whether they
-    /// were written back only the volume can tell.
-    pub(super) was_let_go: bool,
-    /// A flush could not be done for want of a descriptor.
-    pub(super) is_flush_owed: bool,
+    /// Whether the active segment's file was closed with unsynced writes. Only a volume sync can
+    /// then report their write-back errors.
+    pub(super) was_closed_unsynced: bool,
+    /// Whether a flush failed for lack of file descriptors and must be retried.
+    pub(super) needs_flush_retry: bool,
     /// When the oldest record that is not durable was appended.
     pub(super) since_ms: Option<i64>,
 }
@@ -25,38 +25,38 @@ pub(super) struct Unsynced {
 #[derive(Debug)]
 pub(super) struct SealedFiles {
     pub(super) base_offset: Offset,
-    /// `None` where nothing but a clean stop will sync it: it is opened again then.
+    /// `None` if only a clean shutdown will sync the segment, reopening it first.
     pub(super) log: Option<Arc<dyn File>>,
-    /// Indexes and the snapshot that go with it.
+    /// The segment's indexes and producer snapshot.
     pub(super) others: SmallVec<[Arc<dyn File>; 4]>,
 }
 
-/// How often something was changed, and as of which change it is durable.
+/// A change counter and its value as of the last sync.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
+pub(super) struct ChangeCounter {
     pub(super) made: u64,
     synced: u64,
 }
 
-/// Which names are durable.
+/// The sync state of a log's directory entries.
 #[derive(Debug, Default)]
-pub(super) struct Names {
-    /// Those in the partition's directory.
-    pub(super) inside: Changes,
-    /// That of the directory itself is not.
+pub(super) struct DirEntrySync {
+    /// Changes to the entries in the partition directory.
+    pub(super) inside: ChangeCounter,
+    /// Whether the partition directory's own entry is unsynced.
     pub(super) is_own_unsynced: bool,
 }
 
-/// `partition.metadata` and the epoch cache.
+/// The state of `partition.metadata` and `leader-epoch-checkpoint`.
 #[derive(Debug, Default)]
-pub(super) struct SmallFiles {
+pub(super) struct MetadataFiles {
     pub(super) has_topic_id: bool,
-    /// The epoch cache's file lacks what memory has: it is written before the epoch's first record.
+    /// Whether the epoch checkpoint is out of date. It is written before the epoch's first record.
     pub(super) lacks_epochs: bool,
-    pub(super) writes: Changes,
+    pub(super) writes: ChangeCounter,
 }
 
-impl Changes {
+impl ChangeCounter {
     pub(super) fn are_synced(&self) -> bool {
         self.synced == self.made
     }
@@ -65,13 +65,13 @@ impl Changes {
         self.synced = self.made;
     }
 
-    /// What was changed by then is durable; there may have been changes since.
+    /// Marks the first `made` changes as durable. Later ones remain unsynced.
     pub(super) fn note_synced_to(&mut self, made: u64) {
         self.synced = self.synced.max(made);
     }
 }
 
-impl Names {
+impl DirEntrySync {
     pub(super) fn are_synced(&self) -> bool {
         self.inside.are_synced() && !self.is_own_unsynced
     }

@@ -1,9 +1,9 @@
-//! The manifest's bytes.
+//! Tests of the manifest encoding.
 
 use super::*;
 
 fn manifest() -> Manifest {
-    let mut window = Window::EMPTY;
+    let mut window = RecentBatches::EMPTY;
     for n in 0..7 {
         window.push(BatchMetadata {
             last_sequence: n,
@@ -77,9 +77,9 @@ fn every_flipped_byte_and_every_cut_is_refused_and_changes_the_seal() {
         let mut bad = bytes.clone();
         bad[at] ^= 0x11;
         assert_eq!(decode(&bad), None, "byte {at}");
-        assert_ne!(seal(&bad), seal(&bytes), "byte {at}");
+        assert_ne!(fingerprint(&bad), fingerprint(&bytes), "byte {at}");
         assert_eq!(decode(&bytes[..at]), None, "cut at {at}");
-        assert_ne!(seal(&bytes[..at]), seal(&bytes), "cut at {at}");
+        assert_ne!(fingerprint(&bytes[..at]), fingerprint(&bytes), "cut at {at}");
     }
 }
 

@@ -1,12 +1,12 @@
-//! What one append does to one producer, checked before anything is written.
+//! Validates an append against one producer's state and computes the change before any write.
 
-use super::entry::{BatchMetadata, ProducerEntry, Window};
+use super::entry::{BatchMetadata, ProducerEntry, RecentBatches};
 use crate::error::AppendError;
 use keld_record::BatchHeader;
 use keld_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use smallvec::SmallVec;
 
-/// A transaction that a marker closed.
+/// A transaction that a marker has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CompletedTxn {
     pub(crate) producer_id: ProducerId,
@@ -24,22 +24,22 @@ pub(crate) struct Marker {
     pub(crate) timestamp: i64,
 }
 
-/// Who appends, as far as the rules for producers differ.
+/// The producer checks to apply, which depend on the origin of the append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Rules {
+pub(crate) enum ProducerChecks {
     /// A client: sequences and epochs are checked.
     Client,
     /// The node's own coordinators: epochs are checked.
     Coordinator,
-    /// Replication and recovery: the leader has checked.
+    /// Replication and recovery: nothing is checked, because the leader already did.
     Replay,
 }
 
-/// The change of one producer by one append.
+/// The pending change to one producer's state from one append.
 #[derive(Clone, Debug)]
 pub(crate) struct ProducerAppend {
     producer_id: ProducerId,
-    rules: Rules,
+    rules: ProducerChecks,
     /// The state before the append.
     current: ProducerEntry,
     /// The state after it; its window holds only this append's batches.
@@ -48,14 +48,14 @@ pub(crate) struct ProducerAppend {
 }
 
 impl ProducerAppend {
-    /// Starts from what is known of the producer.
+    /// Starts from the producer's current state, if any.
     pub(crate) fn new(
         producer_id: ProducerId,
         current: Option<&ProducerEntry>,
-        rules: Rules,
+        rules: ProducerChecks,
     ) -> Self {
         let current = current.copied().unwrap_or_else(ProducerEntry::empty);
-        let updated = ProducerEntry { window: Window::EMPTY, ..current };
+        let updated = ProducerEntry { window: RecentBatches::EMPTY, ..current };
         Self { producer_id, rules, current, updated, started: SmallVec::new() }
     }
 
@@ -72,7 +72,7 @@ impl ProducerAppend {
         &self.started
     }
 
-    /// A batch of records, at the offset in its header.
+    /// Validates and applies a data batch whose offsets are already assigned.
     pub(crate) fn data(
         &mut self,
         partition: &TopicPartition,
@@ -80,21 +80,23 @@ impl ProducerAppend {
     ) -> Result<(), AppendError> {
         let base_offset = header.base_offset;
         self.check_epoch(partition, header.producer_epoch)?;
-        if self.rules == Rules::Client {
+        if self.rules == ProducerChecks::Client {
             self.check_sequence(partition, header)?;
         }
         if self.updated.producer_epoch != header.producer_epoch {
-            self.updated.window = Window::EMPTY;
+            self.updated.window = RecentBatches::EMPTY;
             self.updated.producer_epoch = header.producer_epoch;
         }
         self.updated.window.push(BatchMetadata::of(header));
         self.updated.last_timestamp = header.max_timestamp;
         match (self.updated.current_txn_first_offset, header.is_transactional()) {
-            (Some(_), false) if self.rules != Rules::Replay => Err(AppendError::InvalidTxnState {
-                partition: partition.clone(),
-                producer_id: self.producer_id,
-                reason: "expected a transactional write",
-            }),
+            (Some(_), false) if self.rules != ProducerChecks::Replay => {
+                Err(AppendError::InvalidTxnState {
+                    partition: partition.clone(),
+                    producer_id: self.producer_id,
+                    reason: "expected a transactional write",
+                })
+            }
             (None, true) => {
                 self.updated.current_txn_first_offset = Some(base_offset);
                 self.started.push(base_offset);
@@ -104,7 +106,7 @@ impl ProducerAppend {
         }
     }
 
-    /// The marker that ends a transaction, at `offset`.
+    /// Validates and applies a transaction marker at `offset`.
     pub(crate) fn marker(
         &mut self,
         partition: &TopicPartition,
@@ -113,7 +115,8 @@ impl ProducerAppend {
         offset: Offset,
     ) -> Result<Option<CompletedTxn>, AppendError> {
         self.check_epoch(partition, epoch)?;
-        if self.updated.coordinator_epoch > marker.coordinator_epoch && self.rules != Rules::Replay
+        if self.updated.coordinator_epoch > marker.coordinator_epoch
+            && self.rules != ProducerChecks::Replay
         {
             return Err(AppendError::TransactionCoordinatorFenced {
                 partition: partition.clone(),
@@ -122,7 +125,7 @@ impl ProducerAppend {
                 current: self.updated.coordinator_epoch,
             });
         }
-        // Without records the transaction bounds nothing, and the index need not know of it.
+        // A transaction without records neither holds back the LSO nor needs an index entry.
         let completed = self.updated.current_txn_first_offset.map(|first_offset| CompletedTxn {
             producer_id: self.producer_id,
             first_offset,
@@ -130,7 +133,7 @@ impl ProducerAppend {
             is_aborted: marker.is_abort,
         });
         if self.updated.producer_epoch != epoch {
-            self.updated.window = Window::EMPTY;
+            self.updated.window = RecentBatches::EMPTY;
             self.updated.producer_epoch = epoch;
         }
         self.updated.coordinator_epoch = marker.coordinator_epoch;
@@ -144,7 +147,7 @@ impl ProducerAppend {
         partition: &TopicPartition,
         epoch: ProducerEpoch,
     ) -> Result<(), AppendError> {
-        if epoch >= self.updated.producer_epoch || self.rules == Rules::Replay {
+        if epoch >= self.updated.producer_epoch || self.rules == ProducerChecks::Replay {
             return Ok(());
         }
         Err(AppendError::InvalidProducerEpoch {
@@ -162,7 +165,7 @@ impl ProducerAppend {
     ) -> Result<(), AppendError> {
         let first = header.base_sequence;
         let (last, fits) = if header.producer_epoch != self.updated.producer_epoch {
-            // A new epoch starts at 0, unless nothing at all is known of the producer.
+            // A new epoch must start at sequence 0, unless the producer is unknown.
             let last = self.updated.last_sequence();
             (last, first == 0 || self.updated.producer_epoch == ProducerEpoch::NONE)
         } else {
@@ -175,7 +178,7 @@ impl ProducerAppend {
             };
             let follows =
                 i64::from(first) == i64::from(last) + 1 || (first == 0 && last == i32::MAX);
-            // Of a producer that is not known yet the first batch may be any.
+            // The first batch of an unknown producer may have any sequence number.
             let is_first = self.updated.window.is_empty();
             (last, follows || (is_first && self.current.producer_epoch == ProducerEpoch::NONE))
         };

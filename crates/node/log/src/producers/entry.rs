@@ -1,13 +1,13 @@
-//! One producer: its epoch and its last five batches.
+//! The state of one producer: its epoch and its last five batches.
 
 use super::ProducerInfo;
 use keld_record::{BatchHeader, decrement_sequence};
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 
-/// How many batches are remembered: a client has at most five in flight.
+/// Batches kept per producer for duplicate detection. A client has at most five in flight.
 pub(crate) const BATCHES_MAX: usize = 5;
 
-/// What is remembered of a batch.
+/// The sequence range, offset and timestamp of a recent batch, for duplicate detection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BatchMetadata {
     pub(crate) last_sequence: i32,
@@ -20,7 +20,6 @@ impl BatchMetadata {
     const EMPTY: Self =
         Self { last_sequence: -1, last_offset: Offset::NONE, offset_delta: 0, timestamp: -1 };
 
-    /// What is remembered of a batch that stands in the log.
     pub(crate) fn of(header: &BatchHeader) -> Self {
         Self {
             last_sequence: header.last_sequence(),
@@ -39,14 +38,14 @@ impl BatchMetadata {
     }
 }
 
-/// The last batches, oldest first, without allocation.
+/// A producer's most recent batches, oldest first, stored inline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Window {
+pub(crate) struct RecentBatches {
     batches: [BatchMetadata; BATCHES_MAX],
     length: usize,
 }
 
-impl Window {
+impl RecentBatches {
     pub(crate) const EMPTY: Self = Self { batches: [BatchMetadata::EMPTY; BATCHES_MAX], length: 0 };
 
     pub(crate) fn push(&mut self, batch: BatchMetadata) {
@@ -80,18 +79,18 @@ pub(crate) struct ProducerEntry {
     pub(crate) coordinator_epoch: i32,
     pub(crate) last_timestamp: i64,
     pub(crate) current_txn_first_offset: Option<Offset>,
-    pub(crate) window: Window,
+    pub(crate) window: RecentBatches,
 }
 
 impl ProducerEntry {
-    /// Nothing known.
+    /// The state of an unknown producer.
     pub(crate) fn empty() -> Self {
         Self {
             producer_epoch: ProducerEpoch::NONE,
             coordinator_epoch: -1,
             last_timestamp: -1,
             current_txn_first_offset: None,
-            window: Window::EMPTY,
+            window: RecentBatches::EMPTY,
         }
     }
 
@@ -114,13 +113,14 @@ impl ProducerEntry {
         self.expires_ms(expiration_ms).is_some_and(|due_ms| due_ms <= now_ms)
     }
 
-    /// When it is forgotten if it stays idle; never while its transaction is open.
+    /// The time at which the producer expires if it stays idle. `None` while it has an open
+    /// transaction.
     pub(crate) fn expires_ms(&self, expiration_ms: i64) -> Option<i64> {
         let is_open = self.current_txn_first_offset.is_some();
         (!is_open).then(|| self.last_timestamp.saturating_add(expiration_ms))
     }
 
-    /// The remembered batch with exactly these sequences.
+    /// Returns the recent batch with the same epoch and sequence range as `header`, if any.
     pub(crate) fn duplicate_of(&self, header: &BatchHeader) -> Option<&BatchMetadata> {
         if header.producer_epoch != self.producer_epoch {
             return None;
@@ -132,10 +132,10 @@ impl ProducerEntry {
             .find(|batch| batch.first_sequence() == first && batch.last_sequence == last)
     }
 
-    /// Takes over what an append left; the window has only its batches.
+    /// Merges the state from an append, whose window holds only the newly appended batches.
     pub(crate) fn apply(&mut self, updated: &Self) {
         if self.producer_epoch != updated.producer_epoch {
-            self.window = Window::EMPTY;
+            self.window = RecentBatches::EMPTY;
             self.producer_epoch = updated.producer_epoch;
         }
         for batch in updated.window.as_slice() {

@@ -1,4 +1,4 @@
-//! `.snapshot`: the producers as of the offset in the file's name.
+//! `.snapshot`: the producer state at the offset in the file name.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -6,27 +6,27 @@
 //! | 2–5 | CRC-32C of all that follows |
 //! | 6–9 | number of entries |
 //!
-//! Entries of 46 bytes: producer id i64, epoch i16, last sequence i32, last offset i64, offset delta
-//! i32, timestamp i64, coordinator epoch i32, first offset of the open transaction i64 (−1: none).
-//! Only the last batch of a producer has a place in it.
+//! Each entry has 46 bytes: producer ID i64, epoch i16, last sequence i32, last offset i64, offset
+//! delta i32, timestamp i64, coordinator epoch i32, first offset of the open transaction i64 (−1 if
+//! none). Only a producer's last batch is stored.
 
-use super::entry::{BatchMetadata, ProducerEntry, Window};
+use super::entry::{BatchMetadata, ProducerEntry, RecentBatches};
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 
-/// Largest snapshot that is read: some twenty million producers.
+/// Size limit for reading a snapshot: about twenty million producers.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
 const ENTRY_LENGTH: usize = 46;
 const CRC_END: usize = 6;
 const HEADER_LENGTH: usize = 10;
 
-/// The file's bytes.
+/// Encodes a producer snapshot.
 pub(crate) fn encode<'a>(
     entries: impl ExactSizeIterator<Item = (&'a ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_LENGTH + entries.len() * ENTRY_LENGTH);
     bytes.extend_from_slice(&1i16.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
-    // As many entries as fit an i32; a node holds far fewer producers.
+    // The count fits in an `i32`: a node holds far fewer producers.
     let count = i32::try_from(entries.len()).unwrap_or(i32::MAX);
     bytes.extend_from_slice(&count.to_be_bytes());
     for (id, entry) in entries {
@@ -49,7 +49,7 @@ pub(crate) fn encode<'a>(
     bytes
 }
 
-/// Reads a file's bytes; any fault makes the whole snapshot worthless.
+/// Decodes a producer snapshot. Any error invalidates all of it.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, String> {
     let mut reader = Reader(bytes);
     let version = i16::from_be_bytes(reader.take().ok_or("no version")?);
@@ -93,7 +93,7 @@ impl Reader<'_> {
         let last_timestamp = i64::from_be_bytes(self.take()?);
         let coordinator_epoch = i32::from_be_bytes(self.take()?);
         let first = i64::from_be_bytes(self.take()?);
-        let mut window = Window::EMPTY;
+        let mut window = RecentBatches::EMPTY;
         if last_offset.get() >= 0 {
             let timestamp = last_timestamp;
             window.push(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp });

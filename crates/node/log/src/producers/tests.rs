@@ -1,4 +1,4 @@
-//! The five-batch window and the rules of sequences, against a naive model that keeps everything.
+//! Tests duplicate detection and sequence checks against a model that keeps every batch.
 
 use super::entry::BATCHES_MAX;
 use super::*;
@@ -34,13 +34,13 @@ fn append(state: &mut Producers, header: &BatchHeader) -> Result<Option<Offset>,
     if let Some(found) = known.and_then(|entry| entry.duplicate_of(header)) {
         return Ok(Some(found.first_offset()));
     }
-    let mut change = ProducerAppend::new(header.producer_id, known, Rules::Client);
+    let mut change = ProducerAppend::new(header.producer_id, known, ProducerChecks::Client);
     change.data(&partition(), header)?;
     state.update(&change);
     Ok(None)
 }
 
-/// What the model says of an append.
+/// The result of an append according to the model.
 #[derive(PartialEq, Debug)]
 enum Expected {
     Appended,
@@ -118,7 +118,7 @@ proptest! {
                 }
                 Err(other) => prop_assert!(false, "{}", other),
             }
-            // What a snapshot keeps is the last batch; reading it back loses nothing else.
+            // A snapshot keeps only the last batch and loses nothing else.
             let bytes = encode(state.entries().iter());
             let back = Producers::from_entries(decode(&bytes).unwrap(), 0, i64::MAX);
             let infos: Vec<_> = back.infos().collect();
@@ -160,13 +160,13 @@ fn transactions_hold_back_the_first_unstable_offset_until_replicated() {
         let header =
             BatchHeader { attributes, producer_id: ProducerId::new(id), ..header(0, 0, 1, at) };
         let known = state.get(header.producer_id);
-        let mut change = ProducerAppend::new(header.producer_id, known, Rules::Client);
+        let mut change = ProducerAppend::new(header.producer_id, known, ProducerChecks::Client);
         change.data(&partition(), &header).unwrap();
         state.update(&change);
     };
     let end = |state: &mut Producers, id: i64, is_abort: bool, at: i64| {
         let id = ProducerId::new(id);
-        let mut change = ProducerAppend::new(id, state.get(id), Rules::Coordinator);
+        let mut change = ProducerAppend::new(id, state.get(id), ProducerChecks::Coordinator);
         let completed = change
             .marker(&partition(), ProducerEpoch::new(0), marker(is_abort, 3), Offset::new(at))
             .unwrap();
@@ -191,9 +191,9 @@ fn transactions_hold_back_the_first_unstable_offset_until_replicated() {
     state.forget_completed_below(Offset::new(14));
     assert_eq!(state.first_unstable_offset(), None);
 
-    // A marker of a deposed coordinator.
+    // A marker from a fenced coordinator.
     let id = ProducerId::new(1);
-    let mut change = ProducerAppend::new(id, state.get(id), Rules::Coordinator);
+    let mut change = ProducerAppend::new(id, state.get(id), ProducerChecks::Coordinator);
     let fenced =
         change.marker(&partition(), ProducerEpoch::new(0), marker(true, 2), Offset::new(20));
     assert!(matches!(fenced, Err(AppendError::TransactionCoordinatorFenced { .. })));

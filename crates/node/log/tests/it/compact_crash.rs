@@ -1,10 +1,9 @@
-//! Crash enumeration of compaction: a scripted workload, and a restart from every prefix of its
-//! disk operations, after a killed process and after power losses that keep any part of what was
-//! not synced.
+//! Crash enumeration for compaction. Restarts from every prefix of a scripted workload's disk
+//! operations, after a kill and after power losses that keep any subset of the unsynced writes.
 //!
-//! In every state: the log opens without damage and without leftovers; of each key the newest
-//! durable record is there and none that it replaced comes back behind it; nothing aborted is
-//! visible; sequences go on; reading from any offset works; and the next compaction does, too.
+//! In every state the log opens without damage or leftover files, each key has its newest durable
+//! record and no superseded one after it, and no aborted record is visible. Producer sequences
+//! continue, reads work from any offset, and the next compaction succeeds.
 
 use crate::compacting::{DELETE_RETENTION_MS, Op, World, Writer};
 use crate::support::*;
@@ -12,10 +11,10 @@ use keld_env::Disk;
 use keld_env::sim::Crash;
 use std::collections::BTreeMap;
 
-/// A small generator: the workload is a function of the seed.
-struct Dice(u64);
+/// A small seeded random number generator.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self, sides: u64) -> u64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -23,54 +22,54 @@ impl Dice {
     }
 }
 
-/// What is known after so many disk operations.
-struct Known {
+/// The expected state after `changes` disk operations.
+struct Expected {
     changes: usize,
-    /// Everything below is durable.
+    /// The durable offset.
     durable: i64,
-    /// Below it each key has one record at most.
+    /// Below this offset each key has at most one record.
     cleaned: i64,
-    /// Nothing from here on was touched by a compaction.
+    /// No compaction has touched this or a later offset.
     touched: i64,
     sequences: BTreeMap<i64, i32>,
 }
 
-fn op(dice: &mut Dice) -> Op {
-    match dice.roll(20) {
+fn op(rng: &mut Rng) -> Op {
+    match rng.roll(20) {
         0..=9 => {
-            let id = dice.roll(2) as u8;
-            let producer = match dice.roll(4) {
+            let id = rng.roll(2) as u8;
+            let producer = match rng.roll(4) {
                 0 => Writer::Plain,
                 1 => Writer::Idempotent(id),
                 _ => Writer::Transactional(id),
             };
             let records =
-                (0..1 + dice.roll(4)).map(|_| (1 + dice.roll(7) as u8, dice.roll(4) > 0)).collect();
-            Op::Batch { producer, records, codec: (dice.roll(2) * 3) as u8 }
+                (0..1 + rng.roll(4)).map(|_| (1 + rng.roll(7) as u8, rng.roll(4) > 0)).collect();
+            Op::Batch { producer, records, codec: (rng.roll(2) * 3) as u8 }
         }
-        10..=13 => Op::End { producer: dice.roll(2) as u8, commit: dice.roll(2) == 0 },
+        10..=13 => Op::End { producer: rng.roll(2) as u8, commit: rng.roll(2) == 0 },
         14 => Op::Roll,
         15 => Op::Wait(DELETE_RETENTION_MS + 1),
-        16 => Op::CompactSome(3 + dice.roll(5) as u8),
+        16 => Op::CompactSome(3 + rng.roll(5) as u8),
         _ => Op::Compact,
     }
 }
 
-fn run(seed: u64, steps: u32) -> (World, Vec<Known>) {
+fn run(seed: u64, steps: u32) -> (World, Vec<Expected>) {
     let mut world = World::new();
     world.config.segment_bytes = 700;
     world.log.set_config(world.config.clone());
     world.disk.record();
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let mut known = Vec::new();
     for _ in 0..steps {
-        world.run(&op(&mut dice));
+        world.run(&op(&mut rng));
         world.log.flush(world.now_ms).unwrap();
-        if dice.roll(3) == 0 {
+        if rng.roll(3) == 0 {
             world.directory.note_offsets(&world.log);
             world.directory.write_checkpoints().unwrap();
         }
-        known.push(Known {
+        known.push(Expected {
             changes: world.disk.recorded(),
             durable: world.log.log_end_offset().get(),
             cleaned: world.cleaned,
@@ -81,7 +80,7 @@ fn run(seed: u64, steps: u32) -> (World, Vec<Known>) {
     (world, known)
 }
 
-/// Says which state it was when a check panics.
+/// Prints the crash state if a check panics.
 struct Context<'a>(&'a str);
 
 impl Drop for Context<'_> {
@@ -92,8 +91,8 @@ impl Drop for Context<'_> {
     }
 }
 
-/// What must hold in a state that was reached after `changes` disk operations.
-fn check(work: &World, known: &[Known], changes: usize, crash: Crash, context: &str) {
+/// Checks the invariants after a crash at `changes` disk operations.
+fn check(work: &World, known: &[Expected], changes: usize, crash: Crash, context: &str) {
     let _context = Context(context);
     let disk = work.disk.crashed_at(changes, crash).unwrap();
     let done = known.iter().rev().find(|known| known.changes <= changes);
@@ -135,7 +134,7 @@ fn check(work: &World, known: &[Known], changes: usize, crash: Crash, context: &
         is_restored: true,
     };
     let visible = world.check_all();
-    // It goes on, and is compacted again.
+    // The log still accepts appends and can be compacted again.
     world.run(&Op::Batch { producer: Writer::Plain, records: vec![(1, true)], codec: 0 });
     world.run(&Op::Roll);
     world.run(&Op::Compact);

@@ -1,5 +1,5 @@
-//! Compaction of batches that are compressed in many pieces: of those only what is needed is
-//! decompressed again, and exactly what was superseded goes.
+//! Compaction of batches with many compression blocks: only the needed blocks are decompressed
+//! again, and exactly the superseded records are removed.
 
 use crate::compacting::{Seen, compact, compact_config, consume, options};
 use crate::support::*;
@@ -13,7 +13,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 4096, ..compact_config() }
 }
 
-/// Bytes that compress, but not to nothing.
+/// Generates a moderately compressible value.
 fn value(state: &mut u64, length: usize) -> Vec<u8> {
     let mut value = Vec::with_capacity(length + 16);
     while value.len() < length {
@@ -25,7 +25,7 @@ fn value(state: &mut u64, length: usize) -> Vec<u8> {
     value
 }
 
-/// Appends a batch of (key, length of the value, -1 for none) and notes the newest of each key.
+/// Appends a batch of (key, value length or -1 for null) and tracks each key's newest record.
 fn put(
     log: &mut PartitionLog,
     records: &[(u16, i32)],
@@ -52,7 +52,7 @@ fn sorted(newest: &BTreeMap<u16, Seen>) -> Vec<Seen> {
     newest
 }
 
-/// What a consumer sees, after checking that each batch has a good checksum.
+/// Verifies every batch's checksum and returns the records that a consumer sees.
 fn seen(log: &mut PartitionLog) -> Vec<Seen> {
     for batch in
         keld_record::batches(log.read(Offset::ZERO, &everything(log)).unwrap().read_all().unwrap())
@@ -62,7 +62,7 @@ fn seen(log: &mut PartitionLog) -> Vec<Seen> {
     consume(log, Offset::ZERO, 1 << 20)
 }
 
-/// Compacts everything so far with room for more than the keys: what stays is then known by offset.
+/// Compacts the whole log with enough memory for the bitmap of retained offsets.
 fn compact_all(log: &mut PartitionLog) -> Option<CompactStats> {
     log.roll(NOW).unwrap();
     log.flush(NOW).unwrap();
@@ -107,7 +107,7 @@ fn only_the_pieces_with_records_that_stay_are_decompressed_again() {
     let mut newest = BTreeMap::new();
     let all: Vec<(u16, i32)> = (0..500).map(|key| (key, 1_000)).collect();
     put(&mut log, &all, Compression::Lz4, &mut newest);
-    // Eight pieces of some 64 records; those at 200 and at 499 stay.
+    // Eight blocks of about 64 records. Only the records at 200 and 499 are retained.
     let again: Vec<(u16, i32)> =
         all.iter().copied().filter(|(key, _)| ![200, 499].contains(key)).collect();
     put(&mut log, &again, Compression::Lz4, &mut newest);

@@ -1,6 +1,6 @@
-//! Compaction against a simple model: random batches of plain, idempotent and transactional
-//! producers, tombstones, markers of both kinds, any codec; compacted in between, cut short by a
-//! map that is too small, restarted.
+//! Tests compaction against a simple model, using random batches of plain, idempotent and
+//! transactional producers, tombstones, commit and abort markers, and every codec. The workload
+//! includes compactions with an undersized key map, and restarts.
 
 use crate::support::*;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Tombstones and markers stay this long.
+/// `delete.retention.ms` for tombstones and markers.
 pub(crate) const DELETE_RETENTION_MS: i64 = 1000;
 
 pub(crate) fn compact_config() -> LogConfig {
@@ -61,7 +61,7 @@ pub(crate) fn compact(
     }
 }
 
-/// Everything that can be compacted, is: a new segment begins, and all before it is durable.
+/// Rolls and flushes the log, then compacts all of it.
 pub(crate) fn compact_all(log: &mut PartitionLog, now_ms: i64) -> Option<CompactStats> {
     log.roll(now_ms).unwrap();
     log.flush(now_ms).unwrap();
@@ -99,7 +99,8 @@ fn headers(log: &mut PartitionLog) -> Vec<(BatchHeader, RecordBatch)> {
     found
 }
 
-/// What a read_committed consumer is given from `from` on, in fetches of `bytes_max`.
+/// Returns the records that a `read_committed` consumer gets from `from`, in fetches of
+/// `bytes_max`.
 pub(crate) fn consume(log: &mut PartitionLog, from: Offset, bytes_max: usize) -> Vec<Seen> {
     let mut next = from;
     let mut seen = Vec::new();
@@ -147,7 +148,7 @@ pub(crate) fn consume(log: &mut PartitionLog, from: Offset, bytes_max: usize) ->
     seen
 }
 
-/// One thing that happens to the log.
+/// An operation in the random workload.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
     /// Records of (key, has a value), by one of the producers.
@@ -163,7 +164,7 @@ pub(crate) enum Op {
     },
     Roll,
     Compact,
-    /// Compaction with a map that holds only so many keys.
+    /// A compaction whose key map holds only this many keys.
     CompactSome(u8),
     /// Time passes.
     Wait(i64),
@@ -210,12 +211,12 @@ pub(crate) struct World {
     pub(crate) txns: Vec<Option<(bool, i64)>>,
     pub(crate) open: BTreeMap<u8, usize>,
     pub(crate) sequences: BTreeMap<i64, i32>,
-    /// Below it each key has one record at most.
+    /// Below this offset each key has at most one record.
     pub(crate) cleaned: i64,
-    /// Nothing from here on was touched by a compaction.
+    /// No compaction has touched this or a later offset.
     pub(crate) touched: i64,
     pub(crate) counter: u32,
-    /// The log may be shorter than what was written: the sequences are not known.
+    /// Whether a crash may have shortened the log, so that the sequence numbers are unknown.
     pub(crate) is_restored: bool,
 }
 
@@ -324,7 +325,7 @@ impl World {
                 Ok(Step::Commit) => {
                     self.touched = self.touched.max(compaction.dirty_range().1.get());
                     self.log.commit_compaction(&mut compaction, self.now_ms).unwrap();
-                    // Readers see a whole log between the steps.
+                    // Reads must see a consistent log between the steps.
                     self.check(&before);
                 }
                 Ok(Step::Done) => break,
@@ -342,7 +343,7 @@ impl World {
         self.check(&before);
     }
 
-    /// What must be there: the visible records.
+    /// The records that a `read_committed` consumer would see without compaction.
     fn visible(&self) -> Vec<Seen> {
         let stable = self.log.last_stable_offset().get();
         let end = self.log.log_end_offset().get();
@@ -362,7 +363,7 @@ impl World {
         visible
     }
 
-    /// The log agrees with the records that are visible.
+    /// Checks the log against the expected `visible` records.
     fn check(&mut self, visible: &[Seen]) {
         let cleaned = self.cleaned;
         let start = self.log.log_start_offset();
@@ -409,7 +410,7 @@ impl World {
         self.check_producers();
     }
 
-    /// Sequences go on where they were.
+    /// Checks that the producers' sequence numbers are preserved.
     fn check_producers(&self) {
         if self.is_restored {
             return;
@@ -446,7 +447,7 @@ impl World {
             Op::Batch { producer, records, codec } => self.batch(*producer, records, *codec),
             Op::End { producer, commit } => self.end(*producer, *commit),
             Op::Roll => self.log.roll(self.now_ms).unwrap(),
-            // With room for more than the keys, what stays is known by offset.
+            // Leave enough memory for the bitmap of retained offsets.
             Op::Compact => self.compact(8 << 20),
             Op::CompactSome(keys) => self.compact(24 * u64::from(*keys)),
             Op::Wait(ms) => self.now_ms += ms,
@@ -466,7 +467,8 @@ proptest! {
         }
         world.log.roll(world.now_ms).unwrap();
         world.compact(1 << 20);
-        // After the retention of tombstones and markers, twice: horizons are set, then passed.
+        // Let the tombstone retention pass repeatedly: one round sets delete horizons, the next
+        // passes them.
         for _ in 0..3 {
             world.now_ms += DELETE_RETENTION_MS + 1;
             world.batch(Writer::Plain, &[(1, true)], 0);
@@ -605,7 +607,7 @@ fn segments_become_one_and_the_next_round_begins_where_this_ended() {
     assert_eq!(found.first_dirty, log.log_end_offset());
     assert_eq!(found.cleanable_bytes, 0);
     assert!(compact(&mut log, &options(NOW)).unwrap().is_none(), "nothing is dirty");
-    // The checkpoint is Kafka's.
+    // The checkpoint has Kafka's format.
     let checkpoint = std::path::Path::new(DIR).join("cleaner-offset-checkpoint");
     let text = keld_env::Disk::read_file(&disk, &checkpoint, 1000).unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), "0\n1\ntopic 0 20\n");
@@ -630,7 +632,7 @@ fn a_compaction_ends_when_the_log_is_cut_closed_or_dropped() {
         },
     ];
     for (case, interrupt) in cases.iter().enumerate() {
-        // After every number of steps.
+        // Interrupt the compaction after each possible number of steps.
         for steps in 0.. {
             let (disk, _directory, mut log) = fresh(&compact_config());
             for value in ["1", "2", "3", "4", "5", "6"] {
@@ -668,7 +670,7 @@ fn a_compaction_ends_when_the_log_is_cut_closed_or_dropped() {
             // When only the checkpoint is left to be written, a changed policy changes nothing.
             assert!(is_aborted || (case == 2 && error.is_none()), "{case}, {steps}: {error:?}");
             compaction.abandon();
-            // Whatever is there is whole, at once and after a restart.
+            // The log is consistent, both immediately and after a restart.
             let found = keys_at(&mut log);
             log.delete_doomed(i64::MAX).unwrap();
             log.flush(NOW).unwrap();

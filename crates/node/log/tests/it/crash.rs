@@ -1,9 +1,9 @@
-//! Crash enumeration: a scripted workload, and a restart from every prefix of its disk operations,
-//! after a killed process and after power losses that keep any part of what was not synced.
+//! Crash enumeration. Restarts from every prefix of a scripted workload's disk operations, after a
+//! kill and after power losses that keep any subset of the unsynced writes.
 //!
-//! In every state: the log opens without damage; what was flushed is there; every record is one
-//! that was appended at its offset, in one lineage; epochs and producers agree with the records;
-//! and the log goes on.
+//! In every state the log opens without damage and has all flushed records. Every record was
+//! appended at its offset in a single lineage, the epochs and producer state match the records, and
+//! the log accepts new appends.
 
 use crate::support::*;
 use keld_env::sim::{Crash, SimDisk};
@@ -11,10 +11,10 @@ use keld_log::{LogConfig, LogDirectory, PartitionLog, Removal};
 use keld_types::{BrokerEpoch, Offset, ProducerId};
 use std::collections::BTreeMap;
 
-/// A small generator: the workload is a function of the seed.
-struct Dice(u64);
+/// A small seeded random number generator.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self, sides: u64) -> u64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -29,15 +29,15 @@ struct Written {
     epoch: i32,
 }
 
-/// What is known after so many disk operations.
+/// The expected state after `changes` disk operations.
 #[derive(Clone, Debug)]
-struct Known {
+struct Expected {
     changes: usize,
-    /// Everything below is durable.
+    /// The durable offset.
     flushed: i64,
-    /// Number of the lineage that is current.
+    /// Index of the current lineage.
     lineage: usize,
-    /// The highest log start offset that was asked for.
+    /// The highest requested log start offset.
     log_start: i64,
 }
 
@@ -46,8 +46,8 @@ struct Workload {
     config: LogConfig,
     /// The records of every lineage by offset: a truncation begins a new one.
     lineages: Vec<BTreeMap<i64, Written>>,
-    known: Vec<Known>,
-    current: Known,
+    known: Vec<Expected>,
+    current: Expected,
     leader_epoch: i32,
     sequences: BTreeMap<i64, (i16, i32)>,
     counter: u32,
@@ -63,24 +63,24 @@ impl Workload {
         self.lineages.last_mut().unwrap()
     }
 
-    fn append(&mut self, log: &mut PartitionLog, dice: &mut Dice) {
-        let count = 1 + dice.roll(3);
-        let length = [20, 60, 700][dice.roll(3) as usize];
+    fn append(&mut self, log: &mut PartitionLog, rng: &mut Rng) {
+        let count = 1 + rng.roll(3);
+        let length = [20, 60, 700][rng.roll(3) as usize];
         let values: Vec<Vec<u8>> = (0..count)
             .map(|_| {
                 self.counter += 1;
                 // No long runs of zeros, which are what a lost sector looks like.
                 let mut value = format!("value-{}-", self.counter).into_bytes();
                 while value.len() < length {
-                    value.push(b'a' + (dice.roll(26) as u8));
+                    value.push(b'a' + (rng.roll(26) as u8));
                 }
                 value
             })
             .collect();
-        let id = dice.roll(4) as i64;
+        let id = rng.roll(4) as i64;
         let producer = (id > 0).then(|| {
             let (epoch, sequence) = self.sequences.entry(id).or_insert((0, 0));
-            if dice.roll(12) == 0 {
+            if rng.roll(12) == 0 {
                 (*epoch, *sequence) = (*epoch + 1, 0);
             }
             let producer = Producer { id, epoch: *epoch, sequence: *sequence };
@@ -101,7 +101,7 @@ impl Workload {
 
     fn truncate(&mut self, log: &mut PartitionLog, target: Offset) {
         let target = target.max(log.log_start_offset());
-        // From the moment it begins, what lies above may be gone.
+        // Once the truncation starts, records above the target may be lost.
         self.current.flushed = self.current.flushed.min(target.get());
         self.current.log_start = self.current.log_start.min(target.get());
         self.current.changes = self.disk.recorded();
@@ -114,7 +114,7 @@ impl Workload {
         self.current.lineage = self.lineages.len() - 1;
         self.leader_epoch += 1;
         log.assign_epoch(epoch(self.leader_epoch), log.log_end_offset()).unwrap();
-        // The producers are what a replay says; the next sequences follow from it.
+        // Continue the sequences from the replayed producer state.
         self.sequences.clear();
         for producer in log.producers() {
             let next = producer.last_sequence + 1;
@@ -143,7 +143,7 @@ fn batch_starts(log: &mut PartitionLog) -> Vec<Offset> {
     starts
 }
 
-/// Runs the script; every step is written down with the disk operations done by then.
+/// Runs the workload, recording the expected state and disk operation count after each step.
 fn run(seed: u64, steps: u32) -> Workload {
     let config = LogConfig {
         segment_bytes: 2500,
@@ -162,16 +162,16 @@ fn run(seed: u64, steps: u32) -> Workload {
         config,
         lineages: vec![BTreeMap::new()],
         known: Vec::new(),
-        current: Known { changes: 0, flushed: 0, lineage: 0, log_start: 0 },
+        current: Expected { changes: 0, flushed: 0, lineage: 0, log_start: 0 },
         leader_epoch: 0,
         sequences: BTreeMap::new(),
         counter: 0,
     };
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let mut removal: Option<Removal> = None;
     for _ in 0..steps {
-        match dice.roll(32) {
-            0..=15 => work.append(&mut log, &mut dice),
+        match rng.roll(32) {
+            0..=15 => work.append(&mut log, &mut rng),
             16..=20 => {
                 let durable = log.flush(NOW).unwrap();
                 assert_eq!(durable, log.log_end_offset());
@@ -186,7 +186,7 @@ fn run(seed: u64, steps: u32) -> Workload {
                 // DeleteRecords somewhere below the end.
                 log.set_high_watermark(log.log_end_offset());
                 let span = (log.log_end_offset() - log.log_start_offset()) as u64;
-                let target = log.log_start_offset() + dice.roll(span / 2 + 1) as i64;
+                let target = log.log_start_offset() + rng.roll(span / 2 + 1) as i64;
                 work.current.log_start = work.current.log_start.max(target.get());
                 work.note();
                 log.increment_log_start_offset(target).unwrap();
@@ -199,10 +199,11 @@ fn run(seed: u64, steps: u32) -> Workload {
                 log.set_config(LogConfig { retention_bytes: 6000, ..work.config.clone() });
                 work.current.log_start = log.log_end_offset().get();
                 work.note();
-                if dice.roll(2) == 0 {
+                if rng.roll(2) == 0 {
                     log.delete_old_segments(NOW).unwrap();
                 } else {
-                    // As a node does it: the files go later, beside whatever the log does then.
+                    // As in the broker, the files are removed later, interleaved with other log
+                    // operations.
                     log.take_old_segments(NOW).unwrap();
                     removal = Some(log.removal());
                 }
@@ -222,16 +223,16 @@ fn run(seed: u64, steps: u32) -> Workload {
             }
             28 => {
                 let starts = batch_starts(&mut log);
-                let back = dice.roll(6) as usize + 1;
+                let back = rng.roll(6) as usize + 1;
                 if let Some(target) = starts.iter().rev().nth(back) {
                     work.truncate(&mut log, *target);
                 }
             }
             29 => {
-                // With the manifest, or as a stop that could not write one.
+                // Shut down cleanly, with or without a manifest.
                 work.current.flushed = log.log_end_offset().get();
                 removal = None;
-                if dice.roll(4) > 0 {
+                if rng.roll(4) > 0 {
                     assert!(directory.close_logs(vec![log], NOW).is_empty());
                 } else {
                     log.close(NOW).unwrap();
@@ -243,9 +244,9 @@ fn run(seed: u64, steps: u32) -> Workload {
                 directory = open_directory(&work.disk);
                 log = open_log(&directory, &work.config).unwrap();
             }
-            30 if dice.roll(4) == 0 => {
-                let start = log.log_end_offset() + dice.roll(3) as i64;
-                // Everything goes: in between there may be nothing at all.
+            30 if rng.roll(4) == 0 => {
+                let start = log.log_end_offset() + rng.roll(3) as i64;
+                // Truncate fully. A crash in between may leave no records at all.
                 work.current.flushed = 0;
                 let all = work.lineages.last().unwrap().clone();
                 work.current.log_start = start.get();
@@ -268,12 +269,12 @@ fn run(seed: u64, steps: u32) -> Workload {
     work
 }
 
-/// What must hold in a state that was reached after `changes` disk operations.
+/// Checks the invariants after a crash at `changes` disk operations.
 fn check(work: &Workload, changes: usize, disk: &SimDisk, context: &str) {
-    // The step that the crash interrupted may or may not count.
+    // The interrupted step may or may not have taken effect.
     let done = work.known.iter().rev().find(|known| known.changes <= changes);
     let next = work.known.iter().find(|known| known.changes > changes);
-    let nothing = Known { changes: 0, flushed: 0, lineage: 0, log_start: 0 };
+    let nothing = Expected { changes: 0, flushed: 0, lineage: 0, log_start: 0 };
     let done = done.unwrap_or(&nothing);
     let flushed = done.flushed;
     let log_start_max = next.map_or(done.log_start, |next| done.log_start.max(next.log_start));
@@ -310,7 +311,7 @@ fn check(work: &Workload, changes: usize, disk: &SimDisk, context: &str) {
     go_on(&mut log, directory, disk, &work.config, context);
 }
 
-/// Epochs and producers agree with the records.
+/// Checks that the epochs and producer state match the records.
 fn check_state(
     log: &mut PartitionLog,
     lineage: &BTreeMap<i64, Written>,
@@ -345,7 +346,7 @@ fn check_state(
     }
 }
 
-/// The log takes another record, flushes it, and has it after a power loss.
+/// Checks that a new record can be appended and flushed, and survives a power loss.
 fn go_on(
     log: &mut PartitionLog,
     directory: LogDirectory,

@@ -1,4 +1,5 @@
-//! Retention, DeleteRecords, rolling by time, and what a compaction left half done.
+//! Tests of retention, DeleteRecords, time-based rolling and cleanup after an interrupted
+//! compaction.
 
 use crate::support::*;
 use keld_env::sim::SimDisk;
@@ -47,7 +48,7 @@ fn segments_go_by_time_when_their_newest_record_is_old() {
         Err(LogError::OffsetOutOfRange { .. })
     ));
     assert_eq!(read_values(&mut log).unwrap()[0].0, start.get());
-    // The files linger, then go.
+    // The files are unlinked only after the deletion delay.
     let doomed = |disk: &SimDisk| names(disk).iter().filter(|n| n.ends_with(".deleted")).count();
     assert!(doomed(&disk) >= deleted);
     assert_eq!(log.delete_doomed(NOW + 25_000 + 59_999).unwrap(), Some(NOW + 85_000));
@@ -169,7 +170,7 @@ fn a_compaction_left_half_done_is_finished_or_undone() {
     directory.note_offsets(&log);
     directory.close_cleanly(BrokerEpoch::new(1)).unwrap();
     drop((log, directory));
-    // A finished output for the second segment, one that does not count, and a removed segment.
+    // Set up a complete `.swap` for the second segment, an incomplete output and a deleted segment.
     let name = |base: usize, end: &str| format!("{:020}{end}", bases[base].get());
     copy(&disk, &name(1, ".log"), &name(1, ".log.swap"));
     copy(&disk, &name(1, ".index"), &name(1, ".index.swap"));
@@ -199,7 +200,7 @@ fn a_partition_is_renamed_removed_and_its_checkpoints_forgotten() {
     let text = disk.content(&Path::new(DIR).join("recovery-point-offset-checkpoint")).unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), "0\n0\n");
     assert_eq!(directory.partitions().unwrap(), std::slice::from_ref(&doomed));
-    // The same partition again, beside the one that waits.
+    // Recreate the partition while the old directory is pending deletion.
     let mut log = open_log(&directory, &config()).unwrap();
     assert_eq!(log.log_end_offset(), offset(0));
     append(&mut log, &[b"new"]);

@@ -1,5 +1,5 @@
-//! Many partitions with few descriptors: files of active segments are closed and opened again, and
-//! nothing goes offline for want of one.
+//! Many partitions with few file descriptors: active segments are closed and reopened, and running
+//! out of descriptors takes nothing offline.
 
 use crate::support::*;
 use keld_env::sim::SimDisk;
@@ -17,12 +17,12 @@ const FILES_MAX: usize = 500;
 const LOGS: i32 = 2_000;
 const EMFILE: i32 = 24;
 
-/// A disk that opens no more files at a time than a process may.
+/// A disk that enforces a limit on open files.
 #[derive(Debug)]
 struct ScarceDisk {
     disk: SimDisk,
     open: Arc<AtomicUsize>,
-    /// How many may be open, and what is said of it.
+    /// The enforced limit. `announced` is the one reported to the log.
     limit: AtomicUsize,
     announced: usize,
     most: AtomicUsize,
@@ -173,7 +173,7 @@ fn two_thousand_partitions_are_written_with_five_hundred_descriptors() {
         for (log, index) in logs.iter_mut().zip(0..) {
             append(log, &format!("{index}-{round}"));
         }
-        // The jobs of one round are all there before the first is run.
+        // Prepare all flush jobs of a round before running the first.
         let jobs: Vec<_> = logs.iter_mut().map(|log| log.prepare_flush().unwrap()).collect();
         for (log, job) in logs.iter_mut().zip(jobs) {
             let durable = log.complete_flush(job.unwrap().run(), NOW).unwrap();
@@ -185,7 +185,7 @@ fn two_thousand_partitions_are_written_with_five_hundred_descriptors() {
         assert_eq!(values(log), expected);
     }
     assert!(!directory.is_offline());
-    // Half of what the process may open, and what a single operation takes.
+    // At most half of the limit, plus the files that one operation needs.
     let most = disk.most.load(Ordering::SeqCst);
     assert!(most <= FILES_MAX / 2 + 16, "{most} files were open");
     assert!(directory.close_logs(logs, NOW).is_empty());
@@ -239,7 +239,7 @@ fn without_any_descriptor_an_append_is_refused_and_taken_later() {
     assert_eq!(values(&mut other), ["b"]);
 }
 
-/// The metadata log must go on whoever has taken the last descriptor.
+/// The metadata log must stay writable when the process is out of descriptors.
 #[test]
 fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);
@@ -252,7 +252,7 @@ fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
     append(&mut other, "b");
     let mut third = open_nth(&directory, 2);
     disk.limit.store(0, Ordering::SeqCst);
-    // It has the others' files closed, which does not help.
+    // These appends close the other logs' files, which does not help.
     append_bytes(&mut third, &batch(&[b"c"], NOW, None), 1, NOW).unwrap_err();
     append_bytes(&mut other, &batch(&[b"d"], NOW, None), 1, NOW).unwrap_err();
     append(&mut kept, "e");
@@ -263,7 +263,7 @@ fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
     assert_eq!(values(&mut other), ["b", "f"]);
 }
 
-/// Whether the marker of an aborted transaction can be noted is known before it is written.
+/// An abort marker is written only if its transaction index can be opened.
 #[test]
 fn an_aborted_transaction_is_refused_whole_without_a_descriptor() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);

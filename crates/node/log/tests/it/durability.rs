@@ -1,4 +1,4 @@
-//! What is synced when, and how a volume that fills up is met.
+//! Tests of the flush policy and of behavior on a nearly full volume.
 
 use crate::support::*;
 use keld_env::sim::{Crash, DiskFault, DiskOperation, FaultEffect};
@@ -17,7 +17,7 @@ fn memory() -> LogConfig {
 fn without_syncs_of_sealed_segments_only_a_clean_stop_syncs_them() {
     let (disk, directory, mut log) = fresh(&memory());
     append(&mut log, &[b"first"]);
-    // Nothing more is synced but names: the first sync of a file would fail.
+    // Only directories may be synced from here on: any segment sync would fail.
     disk.inject(DiskFault {
         operation: Some(DiskOperation::Sync),
         path_contains: ".log".to_owned(),
@@ -78,11 +78,11 @@ fn records_leave_space_for_metadata_and_come_back_by_themselves() {
     assert!(*usable_bytes >= reserve && *missing_bytes < 1000, "{error}");
     assert_eq!(error.error_code(), ErrorCode::KAFKA_STORAGE_ERROR);
     assert!(!log.is_failed() && !directory.is_offline());
-    // Reads and checkpoints go on.
+    // Reads and checkpoints still work.
     assert_eq!(read_values(&mut log).unwrap().len(), taken);
     directory.note_offsets(&log);
     log.flush(NOW).unwrap();
-    // A little space is not enough, a quarter more than the reserve is.
+    // Appends resume only once free space exceeds the reserve by a quarter.
     let more = |bytes: u64| filler.truncate(filler.len().unwrap() - bytes);
     more(1500).unwrap();
     assert!(append_bytes(&mut log, &batch(&[&value], NOW, None), 0, NOW).is_err());
@@ -95,7 +95,7 @@ fn records_leave_space_for_metadata_and_come_back_by_themselves() {
 fn fast_growing_segments_take_space_ahead_and_give_it_back() {
     let config = LogConfig { segment_bytes: 20 << 20, ..LogConfig::default() };
     let value = vec![b'x'; 900 << 10];
-    // A file system that has no room to take ahead still takes the append.
+    // The append succeeds even if preallocation fails.
     for refuses in [false, true] {
         let (disk, _directory, mut log) = fresh(&config);
         disk.inject(DiskFault {

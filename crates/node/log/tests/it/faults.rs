@@ -1,4 +1,5 @@
-//! Failing disks and damaged files: what is told, what is kept, and that the next good thing works.
+//! Tests of disk failures and corrupt files: the errors reported, the data kept, and later
+//! operations.
 
 use crate::support::*;
 use keld_env::sim::{DiskFault, DiskOperation, FaultEffect, SimDisk};
@@ -80,7 +81,7 @@ fn a_failed_write_takes_the_directory_offline_for_good() {
     assert!(matches!(&error, LogError::Io { action: "write", .. }), "{error}");
     assert_eq!(error.error_code(), ErrorCode::KAFKA_STORAGE_ERROR);
     assert!(log.is_failed() && directory.is_offline());
-    // The disk is well again, but nothing is retried.
+    // The disk works again, but the directory stays offline.
     let again = append_bytes(&mut log, &batch(&[b"b"], NOW, None), 0, NOW).unwrap_err();
     assert!(matches!(again, AppendError::Log(LogError::Offline { .. })));
     assert!(matches!(log.read(offset(0), &everything(&log)), Err(LogError::Offline { .. })));
@@ -148,7 +149,7 @@ fn a_read_error_is_told_and_takes_the_directory_offline() {
     assert!(directory.is_offline());
 }
 
-/// A flipped bit anywhere in what was durable is never cut, and never served.
+/// Durable data with a flipped bit is neither truncated nor served.
 #[test]
 fn a_flipped_bit_below_the_durable_point_is_damage_and_nothing_is_cut() {
     let (pristine, values) = filled(false);
@@ -157,8 +158,8 @@ fn a_flipped_bit_below_the_durable_point_is_damage_and_nothing_is_cut() {
     let length = pristine.content(last).unwrap().len() as u64;
     // The recovery point lies at the end, so recovery looks at the last segment.
     for position in 0..length {
-        // Base offset and leader epoch are outside the checksum: base offsets are told by their
-        // order, epochs cannot be told.
+        // The checksum does not cover the base offset or leader epoch. A wrong base offset is
+        // detected by ordering, but a wrong epoch cannot be detected.
         let disk = pristine.crashed(keld_env::sim::Crash::Killed);
         let before = disk.content(last).unwrap();
         let header_at = batch_start(&before, position as usize);
@@ -190,7 +191,7 @@ fn a_flipped_bit_below_the_durable_point_is_damage_and_nothing_is_cut() {
     }
 }
 
-/// Where the batch that has the byte starts.
+/// Returns the start of the batch that contains `position`.
 fn batch_start(content: &[u8], position: usize) -> usize {
     let mut start = 0;
     while let Ok(header) = keld_record::BatchHeader::parse(&content[start..]) {
@@ -216,7 +217,7 @@ fn damage_is_remembered_over_a_clean_stop_and_healed_by_truncation() {
     drop((log, directory));
     let (_directory, mut log) = reopen(&disk);
     assert_eq!(log.damaged(), ranges);
-    // The operator gives the rest up, or a replica brings it again.
+    // Truncate the damage, as an operator or a follower that refetches would.
     log.truncate_to(ranges[0].from, NOW).unwrap();
     assert!(log.damaged().is_empty());
     let info = append(&mut log, &[b"healed"]);
@@ -262,8 +263,7 @@ fn a_segment_file_that_vanished_is_damage() {
     assert_eq!(log.damaged()[0].to, offset(60));
 }
 
-/// Garbage, emptiness and wrong entries in every file beside the log change nothing of what is
-/// read.
+/// Corrupt, empty or wrong indexes and metadata files do not change any read result.
 #[test]
 fn damaged_indexes_and_small_files_change_no_answer() {
     for is_clean in [true, false] {

@@ -1,5 +1,5 @@
-//! Logs that were copied from a compacted one: offsets are missing where compaction took records,
-//! within segments and between them, whatever the topic's policy is now.
+//! Tests of replicas of a compacted log, which have offset gaps within and between segments
+//! regardless of the current cleanup policy.
 
 use crate::support::*;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ fn config() -> LogConfig {
     }
 }
 
-/// What a leader sends of records that compaction left at these offsets.
+/// Builds the batch that a leader sends when compaction retained only `offsets`.
 fn left(offsets: &[i64]) -> Bytes {
     let mut builder =
         BatchBuilder::new(Compression::None).base_offset(offset(offsets[0])).leader_epoch(epoch(3));
@@ -36,8 +36,8 @@ fn left(offsets: &[i64]) -> Bytes {
     builder.finish().unwrap()
 }
 
-/// Batches with all kinds of gaps: before the first, within, between, of every length, and then
-/// none, as the topic is no longer compacted.
+/// Batches with gaps of all sizes before, within and between them, followed by contiguous batches
+/// from after compaction was disabled.
 fn batches() -> Vec<Vec<i64>> {
     let mut batches = vec![vec![7], vec![9, 12], vec![13], vec![40, 41, 49]];
     let mut next = 60;
@@ -62,7 +62,7 @@ fn checkpoint(directory: &LogDirectory, log: &PartitionLog) {
     directory.write_checkpoints().unwrap();
 }
 
-/// Opens what a crash left: it is not damaged, has what was flushed, and goes on.
+/// Checks that the log opens undamaged after a crash, has the flushed records and accepts appends.
 fn check(disk: &SimDisk, written: &[i64], flushed: usize, crash: &Crash, context: &str) {
     let directory = open_directory(disk);
     let mut log = open_log(&directory, &config()).unwrap();
@@ -70,8 +70,8 @@ fn check(disk: &SimDisk, written: &[i64], flushed: usize, crash: &Crash, context
     let found = offsets_of(&mut log);
     assert!(found.len() >= flushed, "{context}: {} of {flushed} are left", found.len());
     assert_eq!(found[..flushed], written[..flushed], "{context}");
-    // Of what was not flushed a power loss may keep a later segment without the end of the one
-    // before, which looks as if compaction had left it so.
+    // A power loss may keep an unflushed segment but lose the end of the previous one, which looks
+    // like a compaction gap.
     if matches!(crash, Crash::Killed | Crash::PowerLossAll) {
         assert_eq!(found, written[..found.len()], "{context}");
     }
@@ -119,8 +119,8 @@ fn gaps_are_no_damage_whatever_a_crash_leaves() {
     }
 }
 
-/// Where a follower began a segment with the first batch behind a gap, as Apache Kafka does, the one
-/// before it ends earlier.
+/// A Kafka follower starts a segment at the first batch after a gap, so the previous segment ends
+/// earlier.
 #[test]
 fn a_segment_may_begin_behind_a_gap() {
     let (disk, directory, log) = fresh(&config());
@@ -138,7 +138,7 @@ fn a_segment_may_begin_behind_a_gap() {
     assert_eq!(log.log_end_offset(), offset(12));
 }
 
-/// A flipped bit in a base offset, which no checksum covers, shows by what follows.
+/// A flipped bit in a base offset is not covered by the checksum, but the next batch reveals it.
 #[test]
 fn a_wrong_offset_is_no_gap() {
     let (disk, directory, mut log) = fresh(&config());

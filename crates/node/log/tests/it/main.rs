@@ -3,23 +3,23 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod basics;
+mod coalesced_append;
 mod compact_crash;
 mod compact_large;
 mod compacting;
 mod crash;
+mod deadlines;
 mod deleting;
 mod descriptors;
-mod due;
 mod durability;
 mod faults;
 mod gaps;
-mod kafka_made;
+mod kafka_fixture;
 mod manifest;
 mod manifest_crash;
 mod missing;
 mod old_formats;
 mod reading;
 mod support;
-mod together;
 mod truncating;
-mod zeros;
+mod zero_fill;

@@ -1,4 +1,5 @@
-//! The manifest of a clean stop: a start that visits no partition, and when it is not believed.
+//! Tests that the manifest lets startup skip the partition directories, and of when it is not
+//! trusted.
 
 use crate::support::*;
 use keld_env::sim::{Crash, DiskFault, FaultEffect, SimDisk};
@@ -11,7 +12,7 @@ use keld_types::{BrokerEpoch, BrokerId, ClusterId, PartitionIndex, TopicName, To
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 
-/// More than are closed one by one.
+/// Enough logs to be closed with a single volume sync.
 const LOGS: i32 = 20;
 
 fn config() -> LogConfig {
@@ -112,7 +113,7 @@ fn a_log_out_of_the_manifest_goes_on_like_any_other() {
         assert_eq!(read_values(&mut log).unwrap().len(), index as usize + 1);
         log.flush(NOW).unwrap();
     }
-    // Killed: nothing names the manifest any more, and what came after it is there.
+    // After a kill the manifest is ignored, and later appends are recovered.
     drop(directory);
     let directory = open_directory(&disk.crashed(Crash::PowerLossAll));
     for index in 0..LOGS {
@@ -132,7 +133,7 @@ fn a_manifest_is_not_believed_after_anybody_elses_clean_stop() {
     append_bytes(&mut log, &batch(&[b"next"], NOW + 50, None), 4, NOW).unwrap();
     log.close(NOW).unwrap();
     directory.note_offsets(&log);
-    // A mark as Apache Kafka writes it, beside the manifest of an earlier stop.
+    // Write a marker as Apache Kafka does, next to the manifest of an earlier shutdown.
     directory.close_cleanly(BrokerEpoch::new(8)).unwrap();
     drop((log, directory));
     assert_eq!(disk.content(&Path::new(DIR).join(".keld-manifest")).unwrap(), old);

@@ -1,9 +1,10 @@
-//! Crash enumeration of clean starts and stops with the manifest: logs are filled, stopped and
-//! started again, some left alone, and a restart follows from every prefix of the disk's
-//! operations, after a kill and after power losses that keep any part of what was not synced.
+//! Crash enumeration for clean startups and shutdowns with a manifest. Logs are filled, closed and
+//! reopened, some without changes. The test restarts from every prefix of the disk operations,
+//! after a kill and after power losses that keep any subset of the unsynced writes.
 //!
-//! In every state: each log opens undamaged with what was durable, has nothing but what was
-//! appended, and goes on; so a manifest is never believed for logs that changed since.
+//! In every state each log opens undamaged, has its durable records and nothing that was not
+//! appended, and accepts appends. A manifest is therefore never trusted for a log that changed
+//! later.
 
 use crate::support::*;
 use keld_env::sim::{Crash, SimDisk};
@@ -40,10 +41,10 @@ fn append_next(log: &mut PartitionLog, index: usize) {
     log.set_high_watermark(log.log_end_offset());
 }
 
-/// After so many operations of the disk, the offset below which each log is durable.
-type Known = Vec<(usize, Vec<i64>)>;
+/// Pairs of a disk operation count and each log's durable offset at that point.
+type Expected = Vec<(usize, Vec<i64>)>;
 
-fn run(logs: usize) -> (SimDisk, Known) {
+fn run(logs: usize) -> (SimDisk, Expected) {
     let disk = SimDisk::new();
     format(&disk);
     disk.record();
@@ -51,7 +52,7 @@ fn run(logs: usize) -> (SimDisk, Known) {
     for life in 0..4 {
         let directory = open_directory(&disk);
         let mut held: Vec<_> = (0..logs).map(|index| open_nth(&directory, index)).collect();
-        // Every life leaves other logs alone; the last one all but the first.
+        // Each run leaves different logs unchanged. The last run changes only the first log.
         for (index, log) in held.iter_mut().enumerate() {
             let is_left = if life == 3 { index > 0 } else { (index + life).is_multiple_of(3) };
             if is_left {

@@ -1,5 +1,5 @@
-//! Files that people removed, put something else in the place of, or gave to another user: the
-//! partition goes on with what is left, or is offline alone, and says which file it was.
+//! Tests of files that were removed, replaced or made inaccessible externally. The partition
+//! continues with the remaining data or goes offline alone, and reports the file.
 
 use crate::support::*;
 use keld_env::Disk;
@@ -23,7 +23,7 @@ fn value(at: i64) -> Vec<u8> {
     format!("value-{at}-{}", "abcdefgh".repeat(4)).into_bytes()
 }
 
-/// How a log comes to be open.
+/// How the log is loaded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Start {
     /// Out of the manifest of a clean stop.
@@ -85,8 +85,7 @@ fn add(log: &mut PartitionLog) -> AppendInfo {
     append_bytes(log, &batch(&[b"x"], NOW, None), 2, NOW).unwrap()
 }
 
-/// Reads as a consumer does that begins where the log is said to begin, and again where it is told
-/// that this is out of range.
+/// Reads from the log start offset like a consumer, retrying once on an out-of-range error.
 fn consume(log: &mut PartitionLog) -> Vec<(i64, Vec<u8>)> {
     match read_values(log) {
         Err(LogError::OffsetOutOfRange { .. }) => read_values(log).unwrap(),
@@ -132,7 +131,7 @@ fn files_removed_under_the_running_log_are_noticed_too() {
     let (disk, bases) = stopped(Start::Clean);
     let (directory, mut log) = open(&disk);
     disk.remove_file(&segment(bases[0])).unwrap();
-    // By whoever comes first: time, retention.
+    // Any operation can detect the missing file, such as a timestamp lookup or retention.
     assert_eq!(log.max_timestamp().unwrap().unwrap().offset, offset(RECORDS - 1));
     log.set_high_watermark(log.log_end_offset());
     log.set_config(LogConfig { retention_ms: i64::MAX / 2, ..config() });
@@ -178,7 +177,7 @@ fn what_was_newest_is_not_given_out_again_before_it_is_given_up() {
                 assert_eq!(first[0].value.as_deref(), Some(&value(0)[..]), "{context}");
             }
             assert!(!directory.is_offline(), "{context}");
-            // Whoever deletes them gives them up.
+            // Deleting the damaged records clears the damage.
             log.set_high_watermark(log.log_end_offset());
             assert!(log.increment_log_start_offset(offset(RECORDS)).unwrap(), "{context}");
             assert_eq!(log.trouble(), None, "{context}");
@@ -209,7 +208,7 @@ fn a_segment_of_another_user_is_named_and_the_others_are_read() {
         assert_eq!(read[0].offset, offset(bases[1]));
         add(&mut log);
         assert!(!directory.is_offline());
-        // Once the file is given back there is nothing to do.
+        // The log recovers by itself once the file is accessible again.
         disk.heal();
         assert_eq!(log.trouble(), None);
         assert_eq!(read_values(&mut log).unwrap().len() as i64, RECORDS + 1);
@@ -232,7 +231,7 @@ fn a_log_whose_newest_segment_is_of_another_user_is_offline_alone() {
     }
 }
 
-/// Everything beside the log can be built from it.
+/// Indexes, snapshots and the epoch checkpoint can all be rebuilt from the segments.
 #[test]
 fn files_beside_the_log_need_not_be_readable() {
     for start in STARTS {

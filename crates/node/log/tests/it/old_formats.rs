@@ -180,7 +180,7 @@ fn damage_in_an_old_segment_is_seen_and_stepped_over() {
     let path = file("00000000000000000060.log");
     let size = BatchHeader::parse_stored(&disk.content(&path).unwrap()).unwrap().size() as u64;
     disk.flip_bits(&path, 3 * size + 40, 1).unwrap();
-    // Everything is looked at again.
+    // Force a full recovery.
     disk.remove_file(&std::path::Path::new(DIR).join("recovery-point-offset-checkpoint")).unwrap();
     let (_directory, mut log) = open(&disk, &config());
     let [range] = log.damaged() else { panic!("{:?}", log.damaged()) };
@@ -229,7 +229,7 @@ fn a_follower_copies_old_messages_byte_by_byte() {
     assert_eq!(read(&mut follower, 0), untimed(all));
 }
 
-/// What compaction writes anew has no old formats any more.
+/// Compaction output contains no legacy formats.
 #[test]
 fn compaction_keeps_the_newest_of_each_key_whatever_its_format() {
     let (disk, all) = disk(&compact_config());
@@ -241,7 +241,7 @@ fn compaction_keeps_the_newest_of_each_key_whatever_its_format() {
     let expected: Vec<Message> = all.iter().filter(newest).cloned().collect();
     let found = read_until_end(&mut log);
     assert_eq!(found, expected);
-    // Once more with old messages that stay: their keys are their own.
+    // Repeat with unique keys, so that the legacy messages are retained.
     let (disk, directory, log) = fresh(&compact_config());
     drop((log, directory));
     let mut kept = messages(0, 40);

@@ -1,4 +1,4 @@
-//! Reads and look-ups by timestamp against a list of all records; and logs of arbitrary bytes.
+//! Tests reads and timestamp lookups against a list of all records, and logs of arbitrary bytes.
 
 use crate::support::*;
 use keld_env::{Disk, OpenMode};
@@ -106,7 +106,7 @@ proptest! {
             let from = i64::from(from).min(end);
             let max = i64::from(max).min(end);
             check_read(&mut log, &known, from, max, bytes, one);
-            // As one who reads on does.
+            // Continue with a sequential read.
             if let Some(read) = known.iter().find(|batch| batch.last() >= from) {
                 check_read(&mut log, &known, read.last() + 1, max, bytes, one);
             }

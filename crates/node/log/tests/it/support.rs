@@ -1,4 +1,4 @@
-//! A directory on a simulated disk, and batches to put in it.
+//! Test helpers: a log directory on a simulated disk, and batch builders.
 
 use bytes::Bytes;
 use keld_env::sim::SimDisk;
@@ -14,7 +14,7 @@ use keld_types::{
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where the log directory lies.
+/// Path of the log directory.
 pub(crate) const DIR: &str = "/data";
 /// The time at which tests begin.
 pub(crate) const NOW: i64 = 1_700_000_000_000;
@@ -75,7 +75,7 @@ pub(crate) fn fresh(config: &LogConfig) -> (SimDisk, LogDirectory, PartitionLog)
     (disk, directory, log)
 }
 
-/// Who sends a batch.
+/// The producer ID, epoch and sequence number of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producer {
     pub(crate) id: i64,
@@ -128,7 +128,7 @@ pub(crate) fn append(log: &mut PartitionLog, values: &[&[u8]]) -> AppendInfo {
     append_bytes(log, &batch(values, NOW, None), 0, NOW).unwrap()
 }
 
-/// Bounds for all there is.
+/// Read bounds that cover the whole log.
 pub(crate) fn everything(log: &PartitionLog) -> ReadBounds {
     ReadBounds {
         offset_max: log.log_end_offset(),

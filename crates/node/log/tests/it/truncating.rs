@@ -37,7 +37,7 @@ fn truncation_cuts_at_batches_and_takes_epochs_and_producers_with_it() {
     directory.note_offsets(&log);
     directory.write_checkpoints().unwrap();
     assert!(log.segment_count() > 3);
-    // 31 lies inside the batch of 30 and 31: it goes whole.
+    // Offset 31 is inside the batch of 30 and 31, so the whole batch is removed.
     assert!(log.truncate_to(offset(31), NOW).unwrap());
     assert_eq!(log.log_end_offset(), offset(30));
     assert_eq!(log.durable_offset(), offset(30));
@@ -45,7 +45,7 @@ fn truncation_cuts_at_batches_and_takes_epochs_and_producers_with_it() {
     assert_eq!(log.producers()[0].last_sequence, 29);
     assert_eq!(read_values(&mut log).unwrap().len(), 30);
     assert!(!log.truncate_to(offset(30), NOW).unwrap());
-    // What was cut stays cut, and the lower end does not look damaged.
+    // The truncation survives a power loss, and the shorter log does not look damaged.
     let disk = disk.crashed(Crash::PowerLossAll);
     drop((log, directory));
     let directory = open_directory(&disk);
@@ -91,7 +91,7 @@ fn an_epoch_without_records_is_forgotten_by_a_truncation_that_cuts_nothing() {
     assert_eq!(log.end_offset_for_epoch(LeaderEpoch::NONE), None);
 }
 
-/// Else the records of the newer one would belong to no epoch, and followers were cut too far.
+/// Otherwise the newer epoch's records would have no epoch, and followers would truncate too far.
 #[test]
 fn an_epoch_below_that_of_records_before_it_is_refused() {
     let (_disk, _directory, mut log) = fresh(&config());
@@ -103,7 +103,7 @@ fn an_epoch_below_that_of_records_before_it_is_refused() {
         assert!(matches!(refused, LogError::StaleEpoch { .. }), "{refused}");
         assert_eq!(log.epoch_entries(), known);
     }
-    // One that is not known, and the newest again, say nothing; one without records gives way.
+    // An unknown or repeated epoch changes nothing, and an epoch without records is replaced.
     log.assign_epoch(LeaderEpoch::NONE, offset(2)).unwrap();
     log.assign_epoch(epoch(5), offset(2)).unwrap();
     assert_eq!(log.epoch_entries(), known);
@@ -120,7 +120,7 @@ fn a_follower_takes_batches_as_they_are() {
     both.extend_from_slice(&stamped(&[b"d"], 3, 9));
     let cut_off = both.len();
     both.extend_from_slice(&stamped(&[b"e"], 4, 3)[..30]);
-    // The batch of epoch 9 is from a later leader than the one that was asked: it waits.
+    // The batch of epoch 9 is newer than the fetch's leader epoch, so it is not appended.
     let info = log.append_as_follower(&both.clone().into(), epoch(3), NOW).unwrap();
     assert_eq!((info.first_offset, info.last_offset), (offset(0), offset(2)));
     assert_eq!(log.epoch_entries(), [(epoch(2), offset(0)), (epoch(3), offset(2))]);
@@ -135,7 +135,7 @@ fn a_follower_takes_batches_as_they_are() {
     let corrupt = log.append_as_follower(&corrupt.into(), epoch(3), NOW).unwrap_err();
     assert!(matches!(corrupt, AppendError::Corrupt { .. }), "{corrupt}");
     assert_eq!(log.log_end_offset(), offset(3));
-    // A gap, as compaction leaves it, is taken.
+    // A compaction gap is accepted.
     log.append_as_follower(&stamped(&[b"x"], 10, 3), epoch(3), NOW).unwrap();
     assert_eq!(log.log_end_offset(), offset(11));
     let data = log.read(offset(5), &everything(&log)).unwrap();

@@ -1,16 +1,16 @@
-//! Reading a segment from front to back through one buffer, with leaps over what need not be read.
+//! A read-ahead buffer for scanning a segment sequentially while skipping unneeded batches.
 
 use keld_env::File;
 use std::io;
 use std::ops::Range;
 
-/// Where more bytes than this were passed by unread, the next batch may well be passed by, too:
-/// only so much is read for its header.
+/// After skipping more than this many bytes, read only this many, because the next batch is likely
+/// to be skipped too.
 const PEEK_BYTES: usize = 16 << 10;
 
-/// The part of a file that is in memory.
+/// A buffered range of a file.
 #[derive(Debug)]
-pub(crate) struct Window {
+pub(crate) struct ReadBuffer {
     buffer: Vec<u8>,
     held: Range<u64>,
     chunk: usize,
@@ -18,13 +18,13 @@ pub(crate) struct Window {
     read: u64,
 }
 
-impl Window {
+impl ReadBuffer {
     /// Reads `chunk` bytes at once, more where a batch is larger.
     pub(crate) fn new(chunk: usize) -> Self {
         Self { buffer: Vec::new(), held: 0..0, chunk, read: 0 }
     }
 
-    /// Another file is read from now on. Memory that only a large batch needed is given back.
+    /// Prepares for another file and frees any extra memory that a large batch needed.
     pub(crate) fn reset(&mut self) {
         self.held = 0..0;
         if self.buffer.len() > self.chunk {
@@ -37,8 +37,7 @@ impl Window {
         std::mem::take(&mut self.read)
     }
 
-    /// The `length` bytes at `position`, fewer where the file's part that counts, up to `end`, has
-    /// no more.
+    /// Returns `length` bytes at `position`, or fewer if that would pass `end`.
     pub(crate) fn get(
         &mut self,
         file: &dyn File,
@@ -62,7 +61,7 @@ impl Window {
         if self.buffer.len() < wanted {
             self.buffer.resize(wanted, 0);
         }
-        // What is held of it already moves to the front.
+        // Move the part that is already buffered to the front.
         let mut filled = 0;
         if self.held.contains(&at) {
             let from = usize::try_from(at - self.held.start).unwrap_or(0);
@@ -94,9 +93,10 @@ mod tests {
         let content: Vec<u8> = (0..10_000u32).map(|n| (n % 251) as u8).collect();
         let file = SimDisk::new().open(Path::new("/x"), OpenMode::CreateNew).unwrap();
         file.write_all_at(&mut [io::IoSlice::new(&content)], 0).unwrap();
-        let mut window = Window::new(100);
+        let mut window = ReadBuffer::new(100);
         let end = 9_000;
-        // Forward in steps, leaps, larger than the buffer, back, beyond the end.
+        // Cover small steps, skips, reads larger than the buffer, backward reads and reads past the
+        // end.
         let parts = [(0, 61), (61, 30), (80, 61), (500, 1), (501, 99), (600, 3000), (3600, 50)];
         let more = [(10, 20), (8_990, 61), (8_999, 1), (9_000, 5), (9_500, 5)];
         for (position, length) in parts.into_iter().chain(more) {
@@ -116,7 +116,7 @@ mod tests {
         let content: Vec<u8> = (0..2_000_000u32).map(|n| (n % 251) as u8).collect();
         let file = SimDisk::new().open(Path::new("/x"), OpenMode::CreateNew).unwrap();
         file.write_all_at(&mut [io::IoSlice::new(&content)], 0).unwrap();
-        let mut window = Window::new(256 << 10);
+        let mut window = ReadBuffer::new(256 << 10);
         let mut get = |position: usize, length: usize| {
             let got = window.get(file.as_ref(), position as u64, length, 2_000_000).unwrap();
             assert_eq!(got, &content[position..position + length]);

@@ -1,10 +1,10 @@
-//! Files that are handed out to be read elsewhere, whose failures still reach their directory.
+//! A file wrapper that reports read errors to the file's log directory.
 //!
-//! Whoever reads such a file beside the log (a socket's answer, a cold page brought into memory)
-//! sees the error too; the directory goes offline as if the log itself had read.
+//! Code outside the log reads segments to send a response or to fill the page cache. That code gets
+//! the error, and the directory also goes offline as if the log itself had done the read.
 
-use crate::names::SegmentFile;
-use crate::shared::Shared;
+use crate::directory_state::DirectoryState;
+use crate::file_names::SegmentFile;
 use keld_env::File;
 use keld_types::Offset;
 use std::io::{self, IoSlice};
@@ -12,24 +12,24 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A file of a log directory, for readers that know nothing of the directory.
+/// A file whose read errors take its log directory offline.
 #[derive(Debug)]
-pub(crate) struct Reported {
+pub(crate) struct ErrorReportingFile {
     pub(crate) file: Arc<dyn File>,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) place: Place,
+    pub(crate) shared: Arc<DirectoryState>,
+    pub(crate) location: FileLocation,
 }
 
-/// Where a file is; its path is made only for an error.
+/// The location of a file. A segment's path is built only when an error needs it.
 #[derive(Debug)]
-pub(crate) enum Place {
-    /// Anywhere.
+pub(crate) enum FileLocation {
+    /// An arbitrary path.
     File(PathBuf),
-    /// A segment of the log in a directory.
+    /// A segment, identified by partition directory and base offset.
     Segment(Arc<Path>, Offset),
 }
 
-impl Place {
+impl FileLocation {
     fn path(&self) -> PathBuf {
         match self {
             Self::File(path) => path.clone(),
@@ -38,20 +38,20 @@ impl Place {
     }
 }
 
-impl Reported {
+impl ErrorReportingFile {
     fn report<T>(&self, result: io::Result<T>) -> io::Result<T> {
         result.map_err(|error| {
             let kind = error.kind();
             if matches!(kind, io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
                 return error;
             }
-            let failure = self.shared.failure("read", &self.place.path(), error);
+            let failure = self.shared.failure("read", &self.location.path(), error);
             io::Error::new(kind, failure.to_string())
         })
     }
 }
 
-impl File for Reported {
+impl File for ErrorReportingFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.report(self.file.read_at(buffer, position))
     }

@@ -1,12 +1,12 @@
-//! A log says when it next wants something, and wants nothing before and something then.
+//! Tests that a log's background work is due exactly at the deadline that the log reports.
 
 use crate::support::*;
 use keld_log::LogConfig;
 
-/// Small numbers that look drawn, the same for the same seed.
-struct Dice(u64);
+/// A small seeded random number generator.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self, sides: u64) -> i64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         ((self.0 >> 33) % sides) as i64
@@ -24,13 +24,13 @@ fn the_oldest_segment_goes_at_the_time_that_was_said_and_not_before() {
             ..LogConfig::default()
         };
         let (_disk, _directory, mut log) = fresh(&config);
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut now = NOW;
         for step in 0..60 {
-            now += dice.roll(20_000);
-            match dice.roll(8) {
+            now += rng.roll(20_000);
+            match rng.roll(8) {
                 0..=3 => {
-                    let timestamp = now - dice.roll(40_000);
+                    let timestamp = now - rng.roll(40_000);
                     append_bytes(&mut log, &batch(&[b"0123456789"], timestamp, None), 0, now)
                         .unwrap();
                 }
@@ -38,15 +38,15 @@ fn the_oldest_segment_goes_at_the_time_that_was_said_and_not_before() {
                     log.set_high_watermark(log.log_end_offset());
                 }
                 5 => {
-                    let retention_ms = [-1, 10_000, 100_000][dice.roll(3) as usize];
+                    let retention_ms = [-1, 10_000, 100_000][rng.roll(3) as usize];
                     log.set_config(LogConfig { retention_ms, ..config.clone() });
                 }
                 6 => {
-                    let delete = dice.roll(4) > 0;
+                    let delete = rng.roll(4) > 0;
                     log.set_config(LogConfig { delete, ..log.config().clone() });
                 }
                 _ => {
-                    let back = dice.roll(3);
+                    let back = rng.roll(3);
                     let kept =
                         (log.log_end_offset().get() - back).max(log.log_start_offset().get());
                     log.truncate_to(offset(kept), now).unwrap();

@@ -1,51 +1,51 @@
-//! The newest offset of each key in the dirty part of a log.
+//! The compaction key map: the newest offset of each key in the dirty range.
 //!
-//! Short keys stand in it whole, so that a match is a comparison of keys; longer ones by a keyed
-//! hash: see [`hash`](super::hash) for what that risks. An entry takes 24 bytes, as in Kafka. The
-//! table is cut into shards that grow one by one, so that memory follows the number of keys and
-//! never passes the bound, not even while a shard grows.
+//! Short keys are stored inline and compared exactly. Longer keys are stored as a keyed hash (see
+//! [`hash`](super::hash) for the collision risk). An entry takes 24 bytes, as in Kafka. The table
+//! is split into shards that grow independently, so memory tracks the number of keys and stays
+//! within the limit even during a resize.
 
-use super::hash::{KeyId, Secret, id_of, place_of};
+use super::hash::{KeyId, Secret, id_of, slot_hash};
 use keld_types::Offset;
 
 /// Bytes of an entry: two words of key, one of offset.
 pub(crate) const ENTRY_BYTES: u64 = 24;
-/// How many keys are looked for at once: the memory of all is on its way while the first waits.
-const TOGETHER: usize = 16;
-/// Slots of a shard that was just made.
+/// Number of inserts batched together, so that their CPU cache misses overlap.
+const INSERT_BATCH: usize = 16;
+/// Initial number of slots in a shard.
 const SHARD_SLOTS_MIN: usize = 64;
-/// How many shards a large table has, as a power of two.
+/// Base-2 logarithm of the number of shards in a large table.
 const SHARD_BITS: u32 = 6;
-/// A table smaller than this is one shard.
+/// A table with fewer slots has a single shard.
 const SHARDED_SLOTS_MIN: u64 = 1 << 17;
 
-/// What is known of a key: the offset of its newest record, and whether that is a tombstone.
+/// The offset of a key's newest record, and whether that record is a tombstone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Newest {
+pub(crate) struct NewestRecord {
     pub(crate) offset: Offset,
     pub(crate) is_tombstone: bool,
 }
 
-/// No more keys fit.
+/// The key map is full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Full;
+pub(crate) struct MapFull;
 
-/// A record that is to be taken note of.
+/// A buffered insert into the key map.
 #[derive(Clone, Copy, Debug)]
-struct Coming {
+struct PendingInsert {
     id: KeyId,
-    place: u64,
-    newest: Newest,
+    cursor: u64,
+    newest: NewestRecord,
 }
 
-/// See the module's documentation.
+/// A memory-bounded hash map from record key to the key's newest offset.
 #[derive(Debug)]
 pub(crate) struct KeyMap {
     secret: Secret,
-    coming: Vec<Coming>,
+    pending: Vec<PendingInsert>,
     shards: Vec<Shard>,
     load_factor: f64,
-    /// As many as `shards` has.
+    /// The length of `shards`.
     shards_count: u64,
     slots: u64,
     slots_max: u64,
@@ -54,13 +54,13 @@ pub(crate) struct KeyMap {
 
 #[derive(Debug, Default)]
 struct Shard {
-    /// A [`KeyId`] and [`Newest`] as a number that is not 0. Arrays of numbers, because
-    /// their zeroed memory comes from the system untouched.
+    /// Each slot is a [`KeyId`] and a nonzero encoding of [`NewestRecord`]. Plain integer arrays let the
+    /// allocator return untouched zero pages.
     slots: Vec<[u64; 3]>,
     keys: usize,
 }
 
-impl Newest {
+impl NewestRecord {
     fn to_word(self) -> u64 {
         (self.offset.get().cast_unsigned() << 1 | u64::from(self.is_tombstone)) + 1
     }
@@ -72,19 +72,19 @@ impl Newest {
 }
 
 impl Shard {
-    /// The slot where a search begins.
+    /// The first slot to probe.
     #[inline]
-    fn start(&self, place: u64) -> usize {
-        // The upper half of the product: a slot below the number of slots, evenly spread.
-        let start = (u128::from(place) * self.slots.len() as u128) >> 64;
+    fn start(&self, cursor: u64) -> usize {
+        // The high half of the product is uniformly distributed over the slots.
+        let start = (u128::from(cursor) * self.slots.len() as u128) >> 64;
         usize::try_from(start).unwrap_or(0)
     }
 
-    /// The key's slot, or the free one where it belongs; `None` in a table without free slots.
+    /// Returns the key's slot or the free slot for it, or `None` if the shard is full.
     #[inline]
-    fn find(&self, id: KeyId, place: u64) -> Option<usize> {
+    fn find(&self, id: KeyId, cursor: u64) -> Option<usize> {
         let length = self.slots.len();
-        let start = self.start(place);
+        let start = self.start(cursor);
         let matches = |slot: &&[u64; 3]| slot[2] == 0 || (slot[0] == id[0] && slot[1] == id[1]);
         let (before, after) = self.slots.split_at(start.min(length));
         let distance = after.iter().chain(before).position(|slot| matches(&slot))?;
@@ -96,7 +96,7 @@ impl Shard {
         let old = std::mem::replace(&mut self.slots, vec![[0; 3]; slots]);
         for entry in old.into_iter().filter(|entry| entry[2] != 0) {
             let id = [entry[0], entry[1]];
-            if let Some(slot) = self.find(id, place_of(secret, id))
+            if let Some(slot) = self.find(id, slot_hash(secret, id))
                 && let Some(free) = self.slots.get_mut(slot)
             {
                 *free = entry;
@@ -112,43 +112,44 @@ impl KeyMap {
         let bits = if slots_max >= SHARDED_SLOTS_MIN { SHARD_BITS } else { 0 };
         let mut shards = Vec::new();
         shards.resize_with(1 << bits, Shard::default);
-        // A full table would be searched for ever.
+        // Probing degenerates in a completely full table.
         let load_factor = if load_factor > 0.0 && load_factor < 1.0 { load_factor } else { 0.9 };
-        let coming = Vec::with_capacity(TOGETHER);
+        let pending = Vec::with_capacity(INSERT_BATCH);
         let shards_count = 1 << bits;
-        Self { secret, coming, shards, load_factor, shards_count, slots: 0, slots_max, keys: 0 }
+        Self { secret, pending, shards, load_factor, shards_count, slots: 0, slots_max, keys: 0 }
     }
 
-    /// Takes note of a key's record, at the latest with the next [`settle`](Self::settle). Offsets
-    /// come in rising order.
-    pub(crate) fn put(&mut self, key: &[u8], newest: Newest) -> Result<(), Full> {
+    /// Buffers an insert, which is applied no later than the next [`flush`](Self::flush). Offsets
+    /// must be inserted in increasing order.
+    pub(crate) fn put(&mut self, key: &[u8], newest: NewestRecord) -> Result<(), MapFull> {
         let id = id_of(&self.secret, key);
-        self.coming.push(Coming { id, place: place_of(&self.secret, id), newest });
-        if self.coming.len() < TOGETHER { Ok(()) } else { self.settle() }
+        self.pending.push(PendingInsert { id, cursor: slot_hash(&self.secret, id), newest });
+        if self.pending.len() < INSERT_BATCH { Ok(()) } else { self.flush() }
     }
 
-    /// Everything that was put is in the map from now on. After [`Full`] some of it is.
-    pub(crate) fn settle(&mut self) -> Result<(), Full> {
-        let mut coming = std::mem::take(&mut self.coming);
-        // None of these reads waits for another, each of the searches below would.
-        let touched = coming.iter().fold(0, |sum, Coming { place, .. }| {
-            let shard = self.shards.get(self.shard_of(*place));
-            let slot = shard.and_then(|shard| shard.slots.get(shard.start(*place)));
+    /// Applies the buffered inserts. On [`MapFull`], only some of them have been applied.
+    pub(crate) fn flush(&mut self) -> Result<(), MapFull> {
+        let mut pending = std::mem::take(&mut self.pending);
+        // Prefetch the slots. These loads run in parallel, but the probes below would stall one by
+        // one.
+        let touched = pending.iter().fold(0, |sum, PendingInsert { cursor, .. }| {
+            let shard = self.shards.get(self.shard_of(*cursor));
+            let slot = shard.and_then(|shard| shard.slots.get(shard.start(*cursor)));
             sum ^ slot.map_or(0, |slot| slot[2])
         });
         std::hint::black_box(touched);
-        let settled = coming.drain(..).try_for_each(|coming| self.put_one(coming));
-        self.coming = coming;
+        let settled = pending.drain(..).try_for_each(|pending| self.put_one(pending));
+        self.pending = pending;
         settled
     }
 
-    fn put_one(&mut self, coming: Coming) -> Result<(), Full> {
-        let Coming { id, place, newest } = coming;
-        let index = self.shard_of(place);
+    fn put_one(&mut self, pending: PendingInsert) -> Result<(), MapFull> {
+        let PendingInsert { id, cursor, newest } = pending;
+        let index = self.shard_of(cursor);
         let load_factor = self.load_factor;
-        let Some(shard) = self.shards.get_mut(index) else { return Err(Full) };
+        let Some(shard) = self.shards.get_mut(index) else { return Err(MapFull) };
         let has_room = (shard.keys + 1) as f64 <= shard.slots.len() as f64 * load_factor;
-        if let Some(slot) = shard.find(id, place).and_then(|slot| shard.slots.get_mut(slot)) {
+        if let Some(slot) = shard.find(id, cursor).and_then(|slot| shard.slots.get_mut(slot)) {
             let is_known = slot[2] != 0;
             if is_known || has_room {
                 *slot = [id[0], id[1], newest.to_word()];
@@ -158,56 +159,56 @@ impl KeyMap {
             }
         }
         self.grow(index)?;
-        self.put_one(coming)
+        self.put_one(pending)
     }
 
-    /// The newest record of a key, if it has one in the map; of what was settled.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<Newest> {
+    /// Returns the newest record of a key. Ignores inserts that are still buffered.
+    pub(crate) fn get(&self, key: &[u8]) -> Option<NewestRecord> {
         let id = id_of(&self.secret, key);
-        let place = place_of(&self.secret, id);
-        let shard = self.shards.get(self.shard_of(place))?;
-        let slot = shard.slots.get(shard.find(id, place)?)?;
-        (slot[2] != 0).then(|| Newest::from_word(slot[2]))
+        let cursor = slot_hash(&self.secret, id);
+        let shard = self.shards.get(self.shard_of(cursor))?;
+        let slot = shard.slots.get(shard.find(id, cursor)?)?;
+        (slot[2] != 0).then(|| NewestRecord::from_word(slot[2]))
     }
 
-    /// Every entry, in no order that means anything.
-    pub(crate) fn newest(&self) -> impl Iterator<Item = Newest> + '_ {
+    /// Iterates over all entries in arbitrary order.
+    pub(crate) fn newest(&self) -> impl Iterator<Item = NewestRecord> + '_ {
         let slots = self.shards.iter().flat_map(|shard| &shard.slots);
-        slots.filter(|slot| slot[2] != 0).map(|slot| Newest::from_word(slot[2]))
+        slots.filter(|slot| slot[2] != 0).map(|slot| NewestRecord::from_word(slot[2]))
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     pub(crate) fn keys(&self) -> u64 {
         self.keys
     }
 
-    /// How much of the most that it may hold it holds.
+    /// The number of keys as a fraction of the maximum number of slots.
     pub(crate) fn utilization(&self) -> f64 {
         self.keys as f64 / self.slots_max as f64
     }
 
-    /// Bytes that are left of the bound.
+    /// The unused part of the memory limit, in bytes.
     pub(crate) fn bytes_left(&self) -> u64 {
         (self.slots_max - self.slots.min(self.slots_max)) * ENTRY_BYTES
     }
 
     #[inline]
-    fn shard_of(&self, place: u64) -> usize {
-        // As many shards as a power of two; the index is below their number. The slot is found by
-        // the upper bits.
-        usize::try_from(place & 0xffff).unwrap_or(0) & (self.shards.len() - 1)
+    fn shard_of(&self, cursor: u64) -> usize {
+        // The shard count is a power of two. The low bits select the shard and the high bits the
+        // slot.
+        usize::try_from(cursor & 0xffff).unwrap_or(0) & (self.shards.len() - 1)
     }
 
-    fn grow(&mut self, index: usize) -> Result<(), Full> {
-        let Some(shard) = self.shards.get_mut(index) else { return Err(Full) };
+    fn grow(&mut self, index: usize) -> Result<(), MapFull> {
+        let Some(shard) = self.shards.get_mut(index) else { return Err(MapFull) };
         let held = shard.slots.len();
         let shards = self.shards_count;
-        // A shard's old slots are there until its new ones are filled: room for one more shard is
-        // kept free. A table of one shard takes all at once.
+        // A resize holds the old and new slots at once, so reserve room for one extra shard. A
+        // single-shard table allocates its full size immediately.
         let fair = if shards == 1 { self.slots_max } else { self.slots_max / (shards + 1) };
         let fair = usize::try_from(fair).unwrap_or(usize::MAX);
         if held >= fair {
-            return Err(Full);
+            return Err(MapFull);
         }
         let slots = if shards == 1 { fair } else { (held * 2).max(SHARD_SLOTS_MIN).min(fair) };
         shard.grow(slots, &self.secret);
@@ -222,11 +223,11 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
-    fn newest(offset: i64) -> Newest {
-        Newest { offset: Offset::new(offset), is_tombstone: offset % 3 == 0 }
+    fn newest(offset: i64) -> NewestRecord {
+        NewestRecord { offset: Offset::new(offset), is_tombstone: offset % 3 == 0 }
     }
 
-    /// Short and long ones.
+    /// Generates a mix of short and long keys.
     fn key_of(number: u16) -> Vec<u8> {
         let bytes = number.to_be_bytes();
         if number.is_multiple_of(2) { bytes.to_vec() } else { bytes.repeat(9) }
@@ -242,7 +243,7 @@ mod tests {
                 map.put(&key_of(*key), newest).unwrap();
                 model.insert(*key, newest);
             }
-            map.settle().unwrap();
+            map.flush().unwrap();
             prop_assert_eq!(map.keys(), model.len() as u64);
             for key in 0u16..600 {
                 prop_assert_eq!(map.get(&key_of(key)), model.get(&key).copied());
@@ -261,7 +262,7 @@ mod tests {
             let mut map = KeyMap::new(bytes, 0.9, [3; 16]);
             let mut offset = 0i64;
             let put = |map: &mut KeyMap, offset: i64| {
-                map.put(&offset.to_be_bytes(), newest(offset)).and_then(|()| map.settle())
+                map.put(&offset.to_be_bytes(), newest(offset)).and_then(|()| map.flush())
             };
             while put(&mut map, offset).is_ok() {
                 offset += 1;
@@ -272,7 +273,7 @@ mod tests {
             let least = slots * 8 / 10;
             assert!(map.keys() >= least.max(1), "{} keys in {slots} slots", map.keys());
             assert_eq!(map.get(&0i64.to_be_bytes()), Some(newest(0)));
-            map.put(&0i64.to_be_bytes(), newest(offset)).and_then(|()| map.settle()).unwrap();
+            map.put(&0i64.to_be_bytes(), newest(offset)).and_then(|()| map.flush()).unwrap();
             assert_eq!(map.get(&0i64.to_be_bytes()), Some(newest(offset)));
         }
     }

@@ -1,12 +1,11 @@
-//! Zeros ahead of an active segment whose writers wait for one small sync after the other.
+//! Zero-fills the space after the active segment to speed up frequent small fsyncs.
 //!
-//! A sync of blocks that were written before changes no extent and no length, and so is shorter.
-//! Each byte is then written twice, so only a log earns it that has had the disk to itself
-//! for many such syncs in a short time, and only in space that is taken for it anyway (`ahead`).
+//! Syncing blocks that were already written changes no extent or file length, so it is faster.
+//! Every byte is then written twice, so a log qualifies only after many small syncs in a short time
+//! during which no other log used the disk. Only preallocated space is filled (see `preallocate`).
 //!
-//! Invariants: zeros stand only behind the last batch of the active segment; they are gone, durably,
-//! before a later segment is made and before a stop is clean. Recovery cuts them like
-//! any write that was lost.
+//! Invariants: zeros exist only after the last batch of the active segment, and are durably removed
+//! before a roll or a clean shutdown. Recovery truncates them like a lost write.
 
 use super::PartitionLog;
 use crate::error::LogError;
@@ -15,16 +14,18 @@ use std::io::IoSlice;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// So many syncs are judged together.
+/// Number of syncs per measurement window.
 const SYNCS: u64 = 64;
 
-/// They must come within so long: a slow disk has no bytes to spare, and a rare sync gains nothing.
+/// Maximum duration of a window. A slow disk has no bandwidth to spare, and rare syncs gain
+/// nothing.
 const WITHIN_MS: i64 = 250;
 
-/// Bytes of a sync. Less mostly changes no extent anyway; with more it is the bytes that take the time.
+/// Qualifying bytes per sync. Smaller syncs rarely change an extent, and larger ones are dominated
+/// by the transfer.
 const SYNC_BYTES: RangeInclusive<u64> = 2 << 10..=128 << 10;
 
-/// Zeros are written for so many syncs at a time, and are on the disk with the first of them.
+/// Each zero-fill covers this many syncs, and reaches the disk with the first of them.
 const SYNCS_AHEAD: u64 = 24;
 const STEP_BYTES: RangeInclusive<u64> = 256 << 10..=2 << 20;
 
@@ -32,32 +33,33 @@ const PAGE_BYTES: u64 = 4096;
 
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
-/// What is known of the syncs of one segment.
+/// The sync statistics and zero-fill state of one segment.
 #[derive(Debug, Default)]
-pub(super) struct Zeros {
-    /// Those that are not judged yet, and the time and the segment's size at the first of them.
+pub(super) struct ZeroFill {
+    /// Syncs in the current window. `since` holds the time and segment size at its start.
     syncs: u64,
     since: (i64, u64),
-    /// Bytes of a sync, if those judged last have earned zeros.
+    /// Average bytes per sync, if the last window qualified for zero-fill.
     each: Option<u64>,
-    /// Where the file ends if it ends in zeros, else no more than the segment's size.
+    /// End of the zero-filled range. At most the segment's size if there is none.
     until: u64,
-    /// It did once: its length on the disk may still be that.
+    /// Whether zeros were ever written, in which case the length on disk may still include them.
     were_written: bool,
 }
 
-impl Zeros {
-    /// Whether a file of `size` bytes of batches may be longer.
-    pub(super) fn stand_behind(&self, size: u64) -> bool {
+impl ZeroFill {
+    /// Whether zeros may follow the first `size` bytes of the file.
+    pub(super) fn extends_past(&self, size: u64) -> bool {
         self.until > size
     }
 
-    /// The file was cut behind its last batch.
+    /// Records that the file was truncated after its last batch.
     pub(super) fn note_cut(&mut self) {
         *self = Self { were_written: self.were_written, ..Self::default() };
     }
 
-    /// Takes note of a sync of `size` bytes; up to where zeros are due before it, at most to `limit`.
+    /// Records a sync at segment size `size`. Returns the position, at most `limit`, up to which to
+    /// zero-fill first.
     fn due(&mut self, size: u64, limit: u64, now_ms: i64) -> Option<u64> {
         if self.syncs == SYNCS {
             let (since_ms, before) = self.since;
@@ -78,17 +80,17 @@ impl Zeros {
 }
 
 impl PartitionLog {
-    /// Tells that the flush that is prepared next is waited for, and is the only one of its disk.
-    /// Where many such follow each other, those to come are made shorter.
+    /// Hints that a client waits for the next flush and that no other log on the disk is being
+    /// flushed. Many such flushes in a row enable zero-fill, which makes later ones faster.
     pub fn expect_lone_flush(&mut self, now_ms: i64) {
         let base = self.active_base();
-        let is_written = self.config.zeros_ahead && self.ahead.is_of(base);
+        let is_written = self.config.zeros_ahead && self.preallocation.is_of(base);
         let Some(file) = self.active_file.get().filter(|_| is_written) else { return };
         if self.check_usable().is_err() || !self.damaged.is_empty() {
             return;
         }
-        let (size, limit) = (self.segment_size(base), self.ahead.taken(&self.config));
-        let zeros = &mut self.ahead.zeros;
+        let (size, limit) = (self.segment_size(base), self.preallocation.taken(&self.config));
+        let zeros = &mut self.preallocation.zeros;
         let Some(until) = zeros.due(size, limit, now_ms) else { return };
         let from = std::mem::replace(&mut zeros.until, until).max(size);
         zeros.were_written = true;
@@ -97,26 +99,27 @@ impl PartitionLog {
         let pieces = starts.map(|start| ZEROS.get(..length - start).unwrap_or(&ZEROS));
         let mut slices: Vec<_> = pieces.map(IoSlice::new).collect();
         if let Err(error) = file.write_all_at(&mut slices, from) {
-            // What is wrong with the disk is told by the sync, or by the next append.
+            // The sync or the next append will report a real disk error.
             tracing::debug!(partition = %self.partition, %error, "no zeros are written ahead");
             zeros.each = None;
         }
     }
 
-    /// Cuts the zeros off, if there ever were any, and gives the file that is then to be synced.
+    /// Truncates the zero-fill, if there ever was any, and returns the file to sync.
     pub(super) fn remove_zeros(&mut self) -> Result<Option<Arc<dyn File>>, LogError> {
         let base = self.active_base();
-        if !self.ahead.is_of(base) || !self.ahead.zeros.were_written {
+        if !self.preallocation.is_of(base) || !self.preallocation.zeros.were_written {
             return Ok(None);
         }
         let file = self.active_log()?;
-        self.release_ahead(file.as_ref(), base, self.segment_size(base))?;
+        self.release_preallocated(file.as_ref(), base, self.segment_size(base))?;
         Ok(Some(file))
     }
 
     /// Whether the active segment's file may end in zeros.
     pub(super) fn has_zeros(&self) -> bool {
         let base = self.active_base();
-        self.ahead.is_of(base) && self.ahead.zeros.stand_behind(self.segment_size(base))
+        self.preallocation.is_of(base)
+            && self.preallocation.zeros.extends_past(self.segment_size(base))
     }
 }

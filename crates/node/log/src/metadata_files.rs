@@ -1,18 +1,17 @@
-//! Two files of a few bytes: `partition.metadata` (the topic's id) and `.kafka_cleanshutdown` (that
-//! the last stop was clean, and in which broker epoch).
+//! Codecs for `partition.metadata` (the topic ID) and `.kafka_cleanshutdown` (the clean shutdown
+//! marker, with the broker epoch).
 
 use keld_types::{BrokerEpoch, TopicId, Uuid};
 
-/// Largest of either that is read.
+/// Size limit for reading either file.
 pub(crate) const BYTES_MAX: u64 = 64 << 10;
 
-/// The text of `partition.metadata`.
+/// Encodes `partition.metadata`.
 pub(crate) fn encode_partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// Whether a file looks as a power loss leaves one that was created and never synced: its name is
-/// there and its bytes are not.
+/// Whether the content is empty or all zeros, as a power loss leaves a file that was never synced.
 pub(crate) fn is_lost_write(content: &[u8]) -> bool {
     content.iter().all(|byte| *byte == 0)
 }
@@ -40,23 +39,23 @@ pub(crate) fn decode_partition_metadata(content: &[u8]) -> Result<TopicId, Strin
     Ok(TopicId::new(id))
 }
 
-/// The text of `.kafka_cleanshutdown`, with the seal of the manifest if there is one. Apache Kafka
-/// passes over what it does not know.
+/// Encodes `.kafka_cleanshutdown` with an optional manifest fingerprint, a field that Apache Kafka
+/// ignores.
 pub(crate) fn encode_clean_shutdown(broker_epoch: BrokerEpoch, manifest: Option<&str>) -> String {
-    let manifest = manifest.map(|seal| format!(",\"keldManifest\":\"{seal}\""));
+    let manifest = manifest.map(|fingerprint| format!(",\"keldManifest\":\"{fingerprint}\""));
     let manifest = manifest.unwrap_or_default();
     format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}{manifest}}}")
 }
 
-/// The seal of the manifest in `.kafka_cleanshutdown`, if Keld wrote both.
-pub(crate) fn decode_manifest_seal(content: &[u8]) -> Option<&str> {
+/// Returns the manifest fingerprint in `.kafka_cleanshutdown`, if any.
+pub(crate) fn decode_manifest_fingerprint(content: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(content).ok()?;
     let (_, rest) = text.split_once("\"keldManifest\":\"")?;
-    rest.split_once('"').map(|(seal, _)| seal)
+    rest.split_once('"').map(|(fingerprint, _)| fingerprint)
 }
 
-/// The broker epoch in `.kafka_cleanshutdown`; `None` when the file does not say (an empty one of
-/// older releases still marks a clean stop).
+/// Returns the broker epoch in `.kafka_cleanshutdown`, if any. Older Kafka releases write an empty
+/// file, which still marks a clean shutdown.
 pub(crate) fn decode_clean_shutdown(content: &[u8]) -> Option<BrokerEpoch> {
     let text = std::str::from_utf8(content).ok()?;
     let (_, rest) = text.split_once("\"brokerEpoch\"")?;
@@ -92,11 +91,11 @@ mod tests {
         let plain = encode_clean_shutdown(epoch, None);
         assert_eq!(plain, r#"{"version":0,"brokerEpoch":42}"#);
         assert_eq!(decode_clean_shutdown(plain.as_bytes()), Some(epoch));
-        assert_eq!(decode_manifest_seal(plain.as_bytes()), None);
+        assert_eq!(decode_manifest_fingerprint(plain.as_bytes()), None);
         let sealed = encode_clean_shutdown(epoch, Some("1f-0a"));
         assert_eq!(sealed, r#"{"version":0,"brokerEpoch":42,"keldManifest":"1f-0a"}"#);
         assert_eq!(decode_clean_shutdown(sealed.as_bytes()), Some(epoch));
-        assert_eq!(decode_manifest_seal(sealed.as_bytes()), Some("1f-0a"));
+        assert_eq!(decode_manifest_fingerprint(sealed.as_bytes()), Some("1f-0a"));
         let spaced = br#"{ "brokerEpoch" : -1, "version": 0 }"#;
         assert_eq!(decode_clean_shutdown(spaced), Some(BrokerEpoch::new(-1)));
         for none in ["", "{}", "{\"brokerEpoch\":null}", "x"] {

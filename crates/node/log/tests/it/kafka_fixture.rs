@@ -80,7 +80,7 @@ fn values(log: &mut PartitionLog) -> Vec<(i64, String)> {
     found
 }
 
-/// What the fixture's program sent.
+/// The records that were produced into the fixture.
 fn expected() -> Vec<(i64, String)> {
     let mut expected: Vec<_> = (0..45).map(|n| (n, format!("value-{n}"))).collect();
     let mut offset = 45;
@@ -136,8 +136,8 @@ fn every_file_is_read_after_a_clean_stop() {
 #[test]
 fn every_file_is_read_after_a_kill() {
     let disk = disk();
-    // What a kill leaves: no mark, no last snapshot, no checkpointed recovery point, and the
-    // active segment's indexes preallocated to their full length.
+    // Simulate a kill: no clean shutdown marker, final snapshot or recovery point, and the active
+    // segment's indexes preallocated to their full length.
     disk.remove_file(&Path::new(DIR).join(".kafka_cleanshutdown")).unwrap();
     disk.remove_file(&path("00000000000000000057.snapshot")).unwrap();
     write(&disk, &Path::new(DIR).join("recovery-point-offset-checkpoint"), b"");
@@ -173,7 +173,7 @@ fn recovery_builds_the_indexes_that_kafka_wrote() {
     for (name, before) in names.iter().zip(before) {
         assert_eq!(disk.content(&path(name)).unwrap(), before, "{name}");
     }
-    // The snapshot at the end as well, but for the order of its entries.
+    // The final snapshot also matches, apart from the order of its entries.
     let snapshot = disk.content(&path("00000000000000000057.snapshot")).unwrap();
     assert_eq!(snapshot.len(), 286);
 }

@@ -1,13 +1,13 @@
-//! The names of files and directories, as Kafka gives them.
+//! Kafka's file and directory names.
 //!
-//! A partition's directory is `topic-N`; `topic-N.<32 hex>-delete`, `-future` or `-stray` when it
-//! waits for deletion, is being copied to, or belongs to no known topic. A segment's files are
-//! named by its base offset in 20 digits.
+//! A partition's directory is `topic-N`. It becomes `topic-N.<32 hex>-delete` when pending
+//! deletion, `-future` while it is the target of a copy, and `-stray` if its topic is unknown.
+//! Segment files are named after their base offset in 20 digits.
 
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use std::path::{Path, PathBuf};
 
-/// Longest name of a file on the file systems that matter.
+/// Maximum file name length on common file systems.
 const NAME_LENGTH_MAX: usize = 255;
 /// Digits of a base offset in a file name.
 const OFFSET_DIGITS: usize = 20;
@@ -25,7 +25,7 @@ pub(crate) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 
-/// What a partition's directory is for.
+/// The role of a partition directory, encoded in its name suffix.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum DirectoryKind {
     /// The replica that is served.
@@ -34,7 +34,7 @@ pub enum DirectoryKind {
     Future,
     /// To be deleted.
     Delete,
-    /// Found without a topic in the metadata: kept, never served, never deleted by itself.
+    /// A directory whose topic is not in the metadata. It is never served or deleted automatically.
     Stray,
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn directory_name(
         DirectoryKind::Current => partition.to_string(),
         DirectoryKind::Future => format!("{partition}.{unique}{}", kind.suffix()),
         DirectoryKind::Delete | DirectoryKind::Stray => {
-            // The topic is cut where the whole name would be too long for the file system.
+            // Truncate the topic name if the full name would exceed the file system's limit.
             let rest = format!("-{}.{unique}{}", partition.partition, kind.suffix());
             let topic = partition.topic.as_str();
             let length = topic.len().min(NAME_LENGTH_MAX.saturating_sub(rest.len()));
@@ -69,7 +69,7 @@ pub(crate) fn directory_name(
     }
 }
 
-/// Reads a partition directory's name; `None` when it is no such name.
+/// Parses a partition directory name. Returns `None` for any other name.
 pub(crate) fn parse_directory_name(name: &str) -> Option<(TopicPartition, DirectoryKind)> {
     let kinds = [DirectoryKind::Future, DirectoryKind::Delete, DirectoryKind::Stray];
     let marked = kinds.into_iter().find_map(|kind| {
@@ -81,12 +81,12 @@ pub(crate) fn parse_directory_name(name: &str) -> Option<(TopicPartition, Direct
     let (topic, partition) = base.rsplit_once('-')?;
     let digits = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
     let partition = partition.parse::<i32>().ok().filter(|_| digits)?;
-    // A name cut for length is no valid partition of its own, but still to be deleted.
+    // A truncated name identifies no real partition, but its directory must still be deleted.
     let topic = topic.parse::<TopicName>().ok()?;
     Some((TopicPartition::new(topic, PartitionIndex::new(partition)), kind))
 }
 
-/// The kinds of files of a segment, and those named like one.
+/// The types of file that are named after an offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum SegmentFile {
     /// The batches.
@@ -102,8 +102,8 @@ pub(crate) enum SegmentFile {
 }
 
 impl SegmentFile {
-    /// All files that go when the segment goes; the log first, so that what a crash leaves behind
-    /// is an orphan index and never a log without its start.
+    /// The files deleted with a segment. The `.log` comes first, so a crash can leave an orphaned
+    /// index but never a `.log` without its indexes.
     pub(crate) const OF_SEGMENT: [Self; 4] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex];
 
@@ -128,14 +128,14 @@ impl SegmentFile {
     }
 }
 
-/// What was left half done to a segment file.
+/// The suffix that marks a segment file as part of an unfinished operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum FileMark {
     /// In use.
     None,
-    /// A compaction's output before it counts.
+    /// Compaction output that is not yet committed.
     Cleaned,
-    /// A compaction's output that counts, and replaces the segments it covers.
+    /// Committed compaction output, which replaces the segments it covers.
     Swap,
     /// To be removed.
     Deleted,
@@ -152,7 +152,7 @@ impl FileMark {
     }
 }
 
-/// Reads the name of a file in a partition's directory; `None` for files not named by an offset.
+/// Parses a file name in a partition directory. Returns `None` if it is not named after an offset.
 pub(crate) fn parse_file_name(name: &str) -> Option<(Offset, SegmentFile, FileMark)> {
     let marks = [FileMark::Cleaned, FileMark::Swap, FileMark::Deleted];
     let (rest, mark) = marks
@@ -230,7 +230,7 @@ mod tests {
         for name in ["leader-epoch-checkpoint", "x.log", "-1.log", "00000000000000000042.logs"] {
             assert_eq!(parse_file_name(name), None, "{name}");
         }
-        // Metadata snapshots of the quorum are none of the log's files.
+        // KRaft metadata snapshots are not log files.
         assert_eq!(parse_file_name("00000000000000000042-0000000001.checkpoint"), None);
     }
 }

@@ -1,14 +1,14 @@
-//! Segment files that somebody removed: under the running node, or since the clean stop whose
-//! manifest the log came from.
+//! Handles segment files that were removed externally, while the node was running or after the
+//! clean shutdown that wrote the manifest.
 //!
-//! Where the oldest are gone the log begins at what is left, as if retention had taken them. One in
-//! between leaves a gap, which readers step over. Where the newest are gone the log is damaged:
-//! their offsets were given to records that others may have, so they are not given again before
-//! somebody gives the records up.
+//! If the oldest segments are missing, the log starts at the first remaining one, as after
+//! retention. A missing middle segment leaves a gap that reads skip. If the newest are missing, the
+//! log is damaged: clients and replicas may have seen those offsets, so they are not reassigned
+//! until the range is explicitly deleted or truncated.
 
 use super::{DamagedRange, PartitionLog};
 use crate::error::LogError;
-use crate::names::{FileMark, SegmentFile};
+use crate::file_names::{FileMark, SegmentFile};
 use crate::segment::Segment;
 use keld_env::OpenMode;
 use keld_types::Offset;
@@ -16,16 +16,16 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A file that could not be used.
+/// A record of a file that was missing or inaccessible.
 #[derive(Debug)]
-pub(super) struct Unusable {
+pub(super) struct UnusableFile {
     path: PathBuf,
-    /// It could not be opened, which may go well by now.
+    /// Whether the failed operation was an open, which may succeed on retry.
     was_opened: bool,
     reason: String,
 }
 
-impl Unusable {
+impl UnusableFile {
     pub(super) fn new(action: &str, path: &Path, error: &io::Error) -> Self {
         let reason = format!("cannot {action} {}: {}", path.display(), error.kind());
         Self { path: path.to_owned(), was_opened: action == "open", reason }
@@ -33,8 +33,8 @@ impl Unusable {
 }
 
 impl PartitionLog {
-    /// What keeps the log from being served whole, in words; `None` when nothing does. Looks whether
-    /// a file that could not be used can be now.
+    /// Describes why the log cannot be fully served, or returns `None` if it is healthy. Also
+    /// checks whether a previously inaccessible file can be opened again.
     pub fn trouble(&mut self) -> Option<String> {
         if self.shared.is_offline() {
             return None;
@@ -56,8 +56,8 @@ impl PartitionLog {
         Some(self.unusable.insert(held).reason.clone())
     }
 
-    /// Does work, and does it again without the segments whose files turn out to be gone.
-    pub(super) fn with_what_is_there<T>(
+    /// Runs `work`, retrying after dropping any segments whose files turn out to be missing.
+    pub(super) fn skipping_missing_segments<T>(
         &mut self,
         mut work: impl FnMut(&mut Self) -> Result<T, LogError>,
     ) -> Result<T, LogError> {
@@ -70,14 +70,14 @@ impl PartitionLog {
         }
     }
 
-    /// Looks which segments have their file, and forgets the others. Returns whether there were any.
+    /// Drops the segments whose `.log` file is missing. Returns whether there were any.
     pub(super) fn forget_missing(&mut self) -> Result<bool, LogError> {
         let result = self.find_missing();
         self.note(result)
     }
 
     fn find_missing(&mut self) -> Result<bool, LogError> {
-        // Names that are changing say nothing.
+        // File names are unreliable during a compaction swap.
         if !self.is_compaction_settled() {
             return Ok(false);
         }
@@ -102,7 +102,7 @@ impl PartitionLog {
         let was_active = *last == self.active_base();
         missing.iter().for_each(|base| self.forget_segment(*base));
         if was_active {
-            self.lose_end(&missing)?;
+            self.mark_tail_damaged(&missing)?;
         }
         let start = self.segments.first_key_value().map_or(self.log_end, |(base, _)| *base);
         if start > self.log_start && self.damaged.first().is_none_or(|range| range.from >= start) {
@@ -113,8 +113,8 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// The newest segments are gone: from the first of them on everything is.
-    fn lose_end(&mut self, missing: &[Offset]) -> Result<(), LogError> {
+    /// Marks the range from the first of the missing newest segments to the log end as damaged.
+    fn mark_tail_damaged(&mut self, missing: &[Offset]) -> Result<(), LogError> {
         let kept = self.segments.last_key_value().map(|(base, _)| *base);
         let from = missing.iter().copied().find(|base| kept.is_none_or(|kept| *base > kept));
         let range = DamagedRange { from: from.unwrap_or(self.log_end), to: self.log_end };

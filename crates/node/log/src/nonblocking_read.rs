@@ -1,8 +1,8 @@
-//! Reads that do not wait for the disk.
+//! Non-blocking reads that fail on a page cache miss.
 //!
-//! A look-up on a thread that serves others reads its files through [`NoWait`]; where a page is not
-//! in memory it fails with the place, as [`LogError::Cold`](crate::LogError::Cold). The caller has
-//! that place read beside the workers and looks again.
+//! Lookups on a worker thread read files through [`NonBlockingFile`]. On a cache miss they fail with
+//! [`LogError::Cold`](crate::LogError::Cold), which carries the byte range. The caller reads that
+//! range on a blocking thread and retries.
 
 use keld_env::File;
 use std::fmt;
@@ -10,17 +10,17 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
-/// What is read around a byte that was missed: index look-ups come back for its neighbours.
+/// Alignment of the range loaded after a miss. Index lookups go on to read nearby bytes.
 const BLOCK_BYTES: u64 = 64 << 10;
 
-/// A place in a file that is not in memory.
+/// A byte range of a file that is not in the page cache.
 #[derive(Clone, Debug)]
 pub struct ColdSpot {
     /// The file.
     pub file: Arc<dyn File>,
-    /// Where to begin to read.
+    /// Start of the range.
     pub position: u64,
-    /// How much.
+    /// Length of the range in bytes.
     pub length: usize,
 }
 
@@ -33,17 +33,17 @@ impl fmt::Display for ColdSpot {
 impl std::error::Error for ColdSpot {}
 
 impl ColdSpot {
-    /// The place, if that is what the error says.
+    /// Extracts the range from an error returned by [`NonBlockingFile`].
     pub(crate) fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
 }
 
-/// A file whose reads fail with a [`ColdSpot`] rather than to wait.
+/// A file wrapper whose reads fail with a [`ColdSpot`] instead of blocking on the disk.
 #[derive(Debug)]
-pub(crate) struct NoWait(pub(crate) Arc<dyn File>);
+pub(crate) struct NonBlockingFile(pub(crate) Arc<dyn File>);
 
-impl File for NoWait {
+impl File for NonBlockingFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.0.read_at_now(buffer, position).map_err(|error| {
             if error.kind() != io::ErrorKind::WouldBlock {

@@ -1,4 +1,4 @@
-//! Batches appended together: the same outcomes and the same bytes as one after the other.
+//! Tests that a coalesced append gives the same results and bytes as separate appends.
 
 use crate::support::*;
 use keld_env::Disk;
@@ -8,7 +8,7 @@ use keld_log::{AppendError, AppendInfo, AppendOrigin, LeaderAppend, LogConfig, P
 use keld_record::{RecordBatch, Validated, validate};
 use proptest::prelude::*;
 
-/// Appends them with one write if that is possible.
+/// Appends the batches with a single write if possible.
 fn append_together(
     log: &mut PartitionLog,
     batches: &[bytes::Bytes],

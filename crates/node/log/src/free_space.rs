@@ -1,55 +1,55 @@
-//! Space that records leave free on a log directory's volume, so that the metadata log, checkpoints
-//! and indexes can still be written when it is full.
+//! The free space reserve of a log directory, which keeps the metadata log, checkpoints and indexes
+//! writable when records fill the disk.
 //!
-//! The volume is not asked at each append: it grants an allowance, at most half of what is left,
-//! and is asked again when that is used up. While records are refused it is asked each time, so
-//! that they are taken again as soon as there is space, with a quarter of the reserve between the
-//! two points.
+//! Free space is not queried on every append. Each query grants an allowance of at most half of the
+//! space above the reserve, and the next query happens when that is used up. While appends are
+//! rejected, each one queries again, and they resume once free space exceeds the reserve by a
+//! quarter.
 //!
-//! Logs without a reserve, the metadata log among them, write on while records are refused: that says
-//! nothing of space for records. Only a shortage that the system itself reported ends with a write,
-//! of as many bytes as it refused.
+//! Logs without a reserve, such as the metadata log, keep writing while other appends are rejected,
+//! so their success does not end a shortage. The exception is a shortage reported by the OS, which
+//! ends when a write of at least the failed size succeeds.
 
 use keld_env::DiskSpace;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-/// The largest allowance: what others may write meanwhile is not seen before it is used up.
+/// Upper limit of the allowance. Space used by other writers goes unnoticed until it runs out.
 const ALLOWANCE_MAX: u64 = 64 << 20;
 
-/// The part of a volume that the reserve never exceeds.
-const VOLUME_PART: u64 = 20;
+/// The reserve is capped at the volume's size divided by this.
+const RESERVE_DIVISOR: u64 = 20;
 
-/// What is known of the space of one directory.
+/// Tracks the free space of one log directory.
 #[derive(Debug, Default)]
-pub(crate) struct Space {
-    /// Bytes that may be appended before the volume is asked again.
+pub(crate) struct FreeSpace {
+    /// Bytes that may be appended before free space is queried again.
     allowance: AtomicI64,
-    /// Less is left than the reserve.
+    /// Whether free space is below the reserve.
     is_full: AtomicBool,
-    /// So many bytes the system refused to write for want of space; 0 when it takes them.
+    /// Size of the largest write that failed with `ENOSPC`, or 0 if writes succeed.
     refused_bytes: AtomicU64,
 }
 
-/// Why an append must not be made.
+/// The disk space shortfall that caused an append to be rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Shortage {
+pub(crate) struct SpaceShortage {
     /// Bytes that this process could still fill.
     pub(crate) usable_bytes: u64,
-    /// How many more it takes.
+    /// Bytes that must be freed for the append to succeed.
     pub(crate) missing_bytes: u64,
 }
 
-impl Space {
-    /// Whether `bytes` more may be appended when records must leave `reserve` bytes free. `ask`
-    /// asks the volume; if it does not answer, the append itself will tell.
+impl FreeSpace {
+    /// Checks that appending `bytes` leaves `reserve` bytes free. `ask` queries the free space. If
+    /// the query fails, the append is allowed and reports any error itself.
     pub(crate) fn take(
         &self,
         dir: &Path,
         reserve: u64,
         bytes: u64,
         ask: impl FnOnce() -> Option<DiskSpace>,
-    ) -> Result<(), Shortage> {
+    ) -> Result<(), SpaceShortage> {
         let taken = i64::try_from(bytes).unwrap_or(i64::MAX);
         let was_refused = self.refused_bytes.load(Ordering::Relaxed) > 0;
         let is_full = self.is_full.load(Ordering::Relaxed) || was_refused;
@@ -57,7 +57,7 @@ impl Space {
             return Ok(());
         }
         let Some(space) = ask() else { return Ok(()) };
-        let reserve = reserve.min(space.total_bytes / VOLUME_PART);
+        let reserve = reserve.min(space.total_bytes / RESERVE_DIVISOR);
         let margin = if is_full { reserve / 4 } else { 0 };
         let needed = reserve.saturating_add(margin).saturating_add(bytes);
         let usable_bytes = space.usable_bytes;
@@ -69,7 +69,7 @@ impl Space {
                     "log directory is full: records are refused until there is space again"
                 );
             }
-            return Err(Shortage { usable_bytes, missing_bytes });
+            return Err(SpaceShortage { usable_bytes, missing_bytes });
         }
         let allowance = ((usable_bytes - needed) / 2).min(ALLOWANCE_MAX);
         self.allowance.store(i64::try_from(allowance).unwrap_or(i64::MAX), Ordering::Relaxed);
@@ -81,7 +81,7 @@ impl Space {
         Ok(())
     }
 
-    /// The system refused a write for want of space: says so once.
+    /// Records a write that failed with `ENOSPC`, logging only the first.
     pub(crate) fn note_full(&self, dir: &Path, missing_bytes: u64) {
         let refused = self.refused_bytes.fetch_max(missing_bytes.max(1), Ordering::Relaxed);
         if refused == 0 && !self.is_full.load(Ordering::Relaxed) {
@@ -92,7 +92,7 @@ impl Space {
         }
     }
 
-    /// A write of so many bytes went well without the volume having been asked.
+    /// Records a successful write of `bytes` that bypassed the reserve check.
     pub(crate) fn note_written(&self, dir: &Path, bytes: u64) {
         let refused = self.refused_bytes.load(Ordering::Relaxed);
         if refused > 0 && bytes >= refused {
@@ -103,7 +103,7 @@ impl Space {
         }
     }
 
-    /// Whether records are known to be refused.
+    /// Whether appends are currently rejected for lack of space.
     #[cfg(test)]
     fn is_short(&self) -> bool {
         self.is_full.load(Ordering::Relaxed) || self.refused_bytes.load(Ordering::Relaxed) > 0
@@ -121,8 +121,9 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// A volume of 4 GiB, with so much free; returns how often it was asked.
-    fn take(space: &Space, reserve: u64, bytes: u64, usable: u64) -> (Result<(), u64>, bool) {
+    /// Calls `take` on a 4 GiB volume with `usable` bytes free. Also returns whether space was
+    /// queried.
+    fn take(space: &FreeSpace, reserve: u64, bytes: u64, usable: u64) -> (Result<(), u64>, bool) {
         let asked = Cell::new(false);
         let ask = || {
             asked.set(true);
@@ -134,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_volume_is_asked_when_the_allowance_is_used_up() {
-        let space = Space::default();
+        let space = FreeSpace::default();
         assert_eq!(take(&space, 100 * MIB, MIB, 121 * MIB), (Ok(()), true));
         // Half of the 20 MiB that were left.
         for _ in 0..10 {
@@ -145,7 +146,7 @@ mod tests {
 
     #[test]
     fn records_are_refused_below_the_reserve_and_taken_again_well_above_it() {
-        let space = Space::default();
+        let space = FreeSpace::default();
         assert_eq!(take(&space, 100 * MIB, 2 * MIB, 101 * MIB), (Err(MIB), true));
         assert_eq!(take(&space, 100 * MIB, 2 * MIB, 126 * MIB), (Err(MIB), true));
         assert_eq!(take(&space, 100 * MIB, 2 * MIB, 127 * MIB), (Ok(()), true));
@@ -154,7 +155,7 @@ mod tests {
 
     #[test]
     fn what_is_written_without_a_reserve_says_nothing_of_space_for_records() {
-        let (space, dir) = (Space::default(), Path::new("/d"));
+        let (space, dir) = (FreeSpace::default(), Path::new("/d"));
         assert_eq!(take(&space, 100 * MIB, MIB, 50 * MIB), (Err(51 * MIB), true));
         space.note_written(dir, 100);
         space.note_full(dir, 100);
@@ -166,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_refused_write_is_made_good_by_one_as_large() {
-        let (space, dir) = (Space::default(), Path::new("/d"));
+        let (space, dir) = (FreeSpace::default(), Path::new("/d"));
         space.note_full(dir, 1000);
         space.note_written(dir, 999);
         assert!(space.is_short(), "small ones fit in what is left");
@@ -176,7 +177,7 @@ mod tests {
 
     #[test]
     fn a_small_volume_keeps_a_twentieth() {
-        let space = Space::default();
+        let space = FreeSpace::default();
         assert_eq!(take(&space, u64::MAX, MIB, 4096 * MIB / 20 + MIB), (Ok(()), true));
         assert_eq!(take(&space, u64::MAX, MIB, 4096 * MIB / 20), (Err(MIB), true));
     }

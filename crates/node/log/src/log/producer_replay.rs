@@ -1,13 +1,13 @@
-//! The producers after a start: a snapshot, and the batches after it.
+//! Rebuilds producer state from a snapshot and the batches after it.
 //!
-//! A snapshot has room for one batch a producer; the other four of the window are read from the
-//! batches just before it, as far as they lie near.
+//! A snapshot stores one batch per producer. The other four used for duplicate detection are read
+//! from the log just before the snapshot, if they are close enough.
 
 use super::PartitionLog;
 use crate::error::LogError;
+use crate::file_names::SegmentFile;
 use crate::index::{self, Index, OffsetEntry};
-use crate::names::SegmentFile;
-use crate::producers::{BatchMetadata, Marker, ProducerAppend, Rules, Window};
+use crate::producers::{BatchMetadata, Marker, ProducerAppend, ProducerChecks, RecentBatches};
 use crate::scan::{HeaderScan, ScanError, scan_window};
 use bytes::Bytes;
 use keld_record::{BatchError, BatchHeader, ControlRecord, EndTxnMarker, RecordBatch};
@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 
 /// Largest control batch that is read for its marker.
 const MARKER_BYTES_MAX: usize = 4096;
-/// How many batches of producers are replayed between two scans.
+/// Number of producer batches collected per scan during replay.
 const REPLAY_PORTION: usize = 4096;
-/// How many bytes before a snapshot are looked at for the windows.
+/// Bytes before a snapshot that are scanned for each producer's recent batches.
 const WINDOW_BYTES: u64 = 256 << 10;
 
 impl PartitionLog {
@@ -43,8 +43,8 @@ impl PartitionLog {
             self.cut_txn_index(base, from)?;
         }
         let mut found: Vec<(Offset, u64, BatchHeader)> = Vec::new();
-        // Batches without a producer change nothing; the others are few or small enough to take in
-        // portions, so that reading and applying do not borrow the log at once.
+        // Only batches with a producer ID matter. Collect them in chunks, so that scanning and
+        // applying do not borrow the log at the same time.
         let mut next = from;
         loop {
             found.clear();
@@ -63,7 +63,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Fills the windows of producers from the batches before `end`, where a snapshot was taken.
+    /// Restores each producer's recent batches from the log before the snapshot offset `end`.
     fn extend_windows(&mut self, end: Offset) -> Result<(), LogError> {
         let below = self.segments.range(..end).next_back();
         let Some(base) = below.map(|(base, _)| *base).filter(|_| !self.producers.is_empty()) else {
@@ -73,8 +73,8 @@ impl PartitionLog {
         let file = self.log_file(base)?;
         let mut buffer = scan_window(size);
         let mut scan = HeaderScan::new(file.as_ref(), start, size, &mut buffer);
-        let mut windows: BTreeMap<ProducerId, (ProducerEpoch, Window)> = BTreeMap::new();
-        // What cannot be read here only leaves a window shorter.
+        let mut windows: BTreeMap<ProducerId, (ProducerEpoch, RecentBatches)> = BTreeMap::new();
+        // A read error here only shortens a producer's batch history.
         while let Ok(Some((_, header))) = scan.next() {
             if header.base_offset >= end {
                 break;
@@ -83,23 +83,24 @@ impl PartitionLog {
                 continue;
             }
             let epoch = header.producer_epoch;
-            let slot = windows.entry(header.producer_id).or_insert((epoch, Window::EMPTY));
+            let slot = windows.entry(header.producer_id).or_insert((epoch, RecentBatches::EMPTY));
             if slot.0 != epoch {
-                *slot = (epoch, Window::EMPTY);
+                *slot = (epoch, RecentBatches::EMPTY);
             }
             slot.1.push(BatchMetadata::of(&header));
         }
         for (id, (epoch, window)) in windows {
             self.producers.set_window(id, epoch, window);
         }
-        // A quiet partition must not hold a descriptor.
+        // An idle partition must not hold a descriptor.
         if base == self.active_base() {
             self.active_file.close();
         }
         Ok(())
     }
 
-    /// The position of a batch within the last bytes of a segment, or its start.
+    /// Returns the position of an indexed batch at least `WINDOW_BYTES` before the segment's end,
+    /// or 0 for a smaller segment.
     fn position_near_end(&self, base: Offset) -> Result<u64, LogError> {
         let Some(segment) = self.segments.get(&base) else { return Ok(0) };
         let Some(wanted) = segment.size.checked_sub(WINDOW_BYTES) else { return Ok(0) };
@@ -114,7 +115,7 @@ impl PartitionLog {
                 })?,
             },
         };
-        // Without an entry the whole segment would have to be read: the windows stay short.
+        // Without an index entry the whole segment would have to be read, so skip the scan.
         Ok(entry.map_or(segment.size, |entry| entry.position.into()))
     }
 
@@ -138,7 +139,7 @@ impl PartitionLog {
         header: &BatchHeader,
     ) -> Result<(), LogError> {
         let id = header.producer_id;
-        let mut append = ProducerAppend::new(id, self.producers.get(id), Rules::Replay);
+        let mut append = ProducerAppend::new(id, self.producers.get(id), ProducerChecks::Replay);
         let replayed = if header.is_control() {
             match self.read_marker(base, position, header)? {
                 Some(marker) => append.marker(
@@ -153,7 +154,7 @@ impl PartitionLog {
         } else {
             append.data(&self.partition, header).map(|()| None)
         };
-        // Replay refuses nothing: the leader has checked.
+        // Replay rejects nothing, because the leader already validated the batch.
         let completed = replayed.ok().flatten();
         self.producers.update(&append);
         if let Some(completed) = completed {

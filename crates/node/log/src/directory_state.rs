@@ -1,12 +1,12 @@
-//! What the logs of one directory share: the disk, whether it still works, and a bounded set of
-//! open files of older segments.
+//! State shared by the logs of one log directory: the disk, the offline flag, the checkpoints and a
+//! bounded cache of open segment files.
 
 use crate::checkpoint::{self, PartitionOffsets};
-use crate::cleaned::CleanerOffsets;
+use crate::cleaner_checkpoint::CleanerOffsets;
 use crate::error::LogError;
-use crate::names;
+use crate::file_names;
+use crate::free_space::{FreeSpace, SpaceShortage};
 use crate::open_files::OpenFiles;
-use crate::space::{Shortage, Space};
 use keld_env::{Disk, File, OpenMode, Volume, is_out_of_descriptors};
 use keld_types::{Offset, TopicPartition};
 use std::collections::{BTreeSet, VecDeque};
@@ -15,21 +15,21 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// How many files of older segments one directory keeps open.
+/// Maximum number of open files of sealed segments per log directory.
 const CACHED_FILES_MAX: usize = 256;
-/// Beyond these a file takes another's place while descriptors are short.
+/// Capacity of the file cache while file descriptors are scarce.
 const CACHED_FILES_MIN: usize = 16;
 
-/// So many files that cannot be used are named in the node's log, each once.
-const TOLD_MAX: usize = 1000;
+/// Maximum number of inaccessible files that are logged. Each is logged once.
+const LOGGED_FILES_MAX: usize = 1000;
 
-/// One log directory's disk and state.
+/// State shared by all logs of one log directory.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct DirectoryState {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) path: PathBuf,
-    /// The volume it lies on, held open to be told of every failed write-back; `None` where volumes
-    /// cannot be synced as a whole.
+    /// The directory's volume, held open so that it reports every write-back error. `None` if
+    /// syncing a whole volume is not supported.
     pub(crate) volume: Option<Arc<dyn Volume>>,
     /// The files of active segments.
     pub(crate) open_files: OpenFiles,
@@ -37,31 +37,31 @@ pub(crate) struct Shared {
     cache: Mutex<VecDeque<(FileKey, Arc<dyn File>)>>,
     next_log: AtomicU64,
     checkpoints: Mutex<Checkpoints>,
-    /// Files of partitions that could not be used, as far as the node's log names them.
-    told: Mutex<BTreeSet<PathBuf>>,
-    pub(crate) space: Space,
-    /// Up to where each partition was compacted.
+    /// Inaccessible partition files that have already been logged.
+    logged_files: Mutex<BTreeSet<PathBuf>>,
+    pub(crate) space: FreeSpace,
+    /// The offset up to which each partition has been compacted.
     pub(crate) cleaned: CleanerOffsets,
 }
 
-/// What is checkpointed of the partitions of a directory.
+/// In-memory copy of a log directory's offset checkpoints.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Checkpoints {
     pub(crate) recovery_points: PartitionOffsets,
     pub(crate) log_starts: PartitionOffsets,
     pub(crate) high_watermarks: PartitionOffsets,
-    /// Whether each of the three differs from its file.
+    /// Dirty flags for the three checkpoints, in field order.
     pub(crate) changed: [bool; 3],
 }
 
-/// A cached file: which log, and the file's name in its directory.
+/// Key of the file cache: the log's ID and the file name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct FileKey {
     pub(crate) log: u64,
     pub(crate) name: String,
 }
 
-impl Shared {
+impl DirectoryState {
     pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
         Self {
             volume: disk.volume(&path).ok(),
@@ -72,8 +72,8 @@ impl Shared {
             cache: Mutex::new(VecDeque::new()),
             next_log: AtomicU64::new(0),
             checkpoints: Mutex::new(Checkpoints::default()),
-            told: Mutex::default(),
-            space: Space::default(),
+            logged_files: Mutex::default(),
+            space: FreeSpace::default(),
             cleaned: CleanerOffsets::default(),
         }
     }
@@ -97,7 +97,7 @@ impl Shared {
         )
     }
 
-    /// Takes a partition's offsets; the files follow with the next write.
+    /// Stages a partition's offsets for the next checkpoint write.
     pub(crate) fn note_offsets(
         &self,
         partition: &TopicPartition,
@@ -117,7 +117,7 @@ impl Shared {
         held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
     }
 
-    /// A partition is no longer here.
+    /// Removes a partition from all checkpoints.
     pub(crate) fn forget_offsets(&self, partition: &TopicPartition) {
         self.cleaned.forget(partition);
         let mut held = self.checkpoints();
@@ -129,7 +129,7 @@ impl Shared {
         held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
     }
 
-    /// Raises a recovery point to what is durable; the file follows with the next write.
+    /// Raises a recovery point to `durable`, to be persisted by the next checkpoint write.
     pub(crate) fn raise_recovery_point(&self, partition: &TopicPartition, durable: Offset) {
         let mut held = self.checkpoints();
         let known = held.recovery_points.get(partition).copied();
@@ -139,7 +139,7 @@ impl Shared {
         }
     }
 
-    /// Lowers a recovery point that is checkpointed above `offset`, durable when this returns.
+    /// Lowers a recovery point to `offset` if it is higher, and persists it before returning.
     pub(crate) fn lower_recovery_point(
         &self,
         partition: &TopicPartition,
@@ -163,7 +163,8 @@ impl Shared {
     /// never overwrites a newer one.
     pub(crate) fn write_checkpoints(&self) -> Result<(), LogError> {
         let mut held = self.checkpoints();
-        let files = [names::RECOVERY_POINTS, names::LOG_STARTS, names::HIGH_WATERMARKS];
+        let files =
+            [file_names::RECOVERY_POINTS, file_names::LOG_STARTS, file_names::HIGH_WATERMARKS];
         for (index, name) in files.into_iter().enumerate() {
             if !held.changed.get(index).is_some_and(|changed| *changed) {
                 continue;
@@ -182,9 +183,9 @@ impl Shared {
         Ok(())
     }
 
-    /// Writes up to where the partitions were compacted.
+    /// Writes `cleaner-offset-checkpoint` if it changed.
     pub(crate) fn write_cleaned(&self) -> Result<(), LogError> {
-        let path = self.path.join(names::CLEANER_OFFSETS);
+        let path = self.path.join(file_names::CLEANER_OFFSETS);
         self.cleaned.write(|text| self.replace_file(&path, text.as_bytes()))
     }
 
@@ -195,14 +196,14 @@ impl Shared {
         }
         let ask = || self.disk.space(&self.path).ok();
         let taken = self.space.take(&self.path, reserve, bytes, ask);
-        taken.map_err(|Shortage { usable_bytes, missing_bytes }| LogError::Full {
+        taken.map_err(|SpaceShortage { usable_bytes, missing_bytes }| LogError::Full {
             path: self.path.clone(),
             usable_bytes,
             missing_bytes,
         })
     }
 
-    /// A number for a log, unique in this directory.
+    /// Allocates a log ID that is unique within this directory.
     pub(crate) fn next_log(&self) -> u64 {
         self.next_log.fetch_add(1, Ordering::Relaxed)
     }
@@ -211,33 +212,34 @@ impl Shared {
         self.offline.load(Ordering::Acquire)
     }
 
-    /// Takes the directory offline, for good.
+    /// Takes the directory offline until the process exits.
     pub(crate) fn go_offline(&self) {
         self.offline.store(true, Ordering::Release);
         self.cache.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.open_files.close_all();
     }
 
-    /// Does what takes a descriptor; while there is none, files that can be opened again are closed.
+    /// Runs an operation that needs a file descriptor, closing cached files and retrying if none is
+    /// left.
     pub(crate) fn with_descriptor<T>(
         &self,
         mut take: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
         loop {
             match take() {
-                Err(error) if is_out_of_descriptors(&error) && self.relieve() => {}
+                Err(error) if is_out_of_descriptors(&error) && self.release_descriptors() => {}
                 result => return result,
             }
         }
     }
 
-    /// Closes files that can be opened again. Returns whether there was one.
-    fn relieve(&self) -> bool {
+    /// Closes cached files to free descriptors. Returns whether there were any.
+    fn release_descriptors(&self) -> bool {
         let cached =
             std::mem::take(&mut *self.cache.lock().unwrap_or_else(PoisonError::into_inner));
         let had_cached = !cached.is_empty();
         drop(cached);
-        had_cached || self.open_files.relieve()
+        had_cached || self.open_files.release_descriptors()
     }
 
     /// Syncs everything on the volume.
@@ -246,7 +248,7 @@ impl Shared {
         volume.sync().map_err(|error| self.failure("sync", &self.path, error))
     }
 
-    /// Refuses when the directory is offline.
+    /// Returns an error if the directory is offline.
     pub(crate) fn check(&self) -> Result<(), LogError> {
         if self.is_offline() {
             return Err(LogError::Offline { path: self.path.clone() });
@@ -254,15 +256,16 @@ impl Shared {
         Ok(())
     }
 
-    /// Turns a failed operation into the log's error; anything but a full disk or a file that somebody
-    /// changed takes the directory offline, and a failed sync whatever its cause.
+    /// Converts an I/O error to a `LogError` and takes the directory offline if it is fatal. A full
+    /// disk, a lack of descriptors and an externally changed file are not fatal, but a failed sync
+    /// is.
     pub(crate) fn failure(&self, action: &'static str, path: &Path, error: io::Error) -> LogError {
         let error = match action {
-            // Even for want of space: what could not be written back is gone from memory.
+            // Fatal even on `ENOSPC`: the kernel drops the pages that it could not write back.
             "sync" if !is_out_of_descriptors(&error) => {
                 LogError::Io { action, path: path.to_owned(), source: error }
             }
-            _ => self.spare(LogError::io(action, path)(error)),
+            _ => self.isolate_file_error(LogError::io(action, path)(error)),
         };
         if error.is_fatal() {
             tracing::error!(
@@ -274,9 +277,9 @@ impl Shared {
         error
     }
 
-    /// Spares the directory where one file of a partition is gone or not for this process's user:
-    /// a directory that is still there as a whole has not failed.
-    fn spare(&self, error: LogError) -> LogError {
+    /// Downgrades an I/O error to `Unusable` if a partition's file is missing or inaccessible but
+    /// the log directory itself is intact.
+    fn isolate_file_error(&self, error: LogError) -> LogError {
         let LogError::Io { action, path, source } = error else { return error };
         let is_changed = matches!(
             source.kind(),
@@ -288,13 +291,13 @@ impl Shared {
         let first = path.strip_prefix(&self.path).ok().and_then(|rest| rest.iter().next());
         let is_of_partition = first
             .and_then(|name| name.to_str())
-            .is_some_and(|name| names::parse_directory_name(name).is_some());
+            .is_some_and(|name| file_names::parse_directory_name(name).is_some());
         let is_spared = is_changed && is_of_partition && action != "write" && self.is_there();
         if !is_spared {
             return LogError::Io { action, path, source };
         }
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.len() < TOLD_MAX && told.insert(path.clone()) {
+        let mut logged_files = self.logged_files.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged_files.len() < LOGGED_FILES_MAX && logged_files.insert(path.clone()) {
             tracing::error!(
                 path = %path.display(), error = %source,
                 "cannot {action} a file of a partition: was it removed, or its owner changed?"
@@ -303,12 +306,12 @@ impl Shared {
         LogError::Unusable { action, path, source }
     }
 
-    /// Whether the directory can still be looked into.
+    /// Whether the directory's `meta.properties` is still accessible.
     fn is_there(&self) -> bool {
-        matches!(self.disk.stat(&self.path.join(names::META_PROPERTIES)), Ok(Some(_)))
+        matches!(self.disk.stat(&self.path.join(file_names::META_PROPERTIES)), Ok(Some(_)))
     }
 
-    /// The file by its key, opened for reading if it is not at hand; `None` when there is none.
+    /// Returns a cached file, opening it read-only on a miss. Returns `None` if it does not exist.
     pub(crate) fn cached_if_there(
         &self,
         key: FileKey,
@@ -349,7 +352,7 @@ impl Shared {
         opened.map_err(|error| self.failure("open", path, error))
     }
 
-    /// Reads a small file; `None` when it is not there.
+    /// Reads a small file. Returns `None` if it does not exist.
     pub(crate) fn read_small(
         &self,
         path: &Path,
@@ -374,7 +377,7 @@ impl Shared {
         self.disk.rename(from, to).map_err(|error| self.failure("rename", from, error))
     }
 
-    /// Renames a file that may be gone already. Returns whether it was there.
+    /// Renames a file if it exists, and returns whether it did.
     pub(crate) fn rename_if_there(&self, from: &Path, to: &Path) -> Result<bool, LogError> {
         match self.disk.rename(from, to) {
             Ok(()) => Ok(true),
@@ -383,7 +386,7 @@ impl Shared {
         }
     }
 
-    /// Removes a file that may be gone already. Returns whether it was there.
+    /// Removes a file if it exists, and returns whether it did.
     pub(crate) fn remove_if_there(&self, path: &Path) -> Result<bool, LogError> {
         match self.disk.remove_file(path) {
             Ok(()) => Ok(true),
@@ -392,14 +395,14 @@ impl Shared {
         }
     }
 
-    /// Syncs a file that need not be there.
+    /// Syncs a file if it exists.
     pub(crate) fn sync_file(&self, path: &Path) -> Result<(), LogError> {
         let file = match self.with_descriptor(|| self.disk.open(path, OpenMode::Read)) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => {
                 let error = self.failure("open", path, error);
-                // What this process's user may not open it has not written either.
+                // This process cannot have written to a file that it may not open.
                 return if error.is_unusable() { Ok(()) } else { Err(error) };
             }
         };

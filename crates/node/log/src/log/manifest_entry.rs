@@ -1,33 +1,33 @@
-//! A log as a clean stop leaves it: into the manifest, and out of it again without a look at the
-//! partition's directory.
+//! Saves a cleanly closed log to the manifest, and restores it without reading the partition
+//! directory.
 
 use super::{LogSetup, PartitionLog};
+use crate::directory_state::DirectoryState;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
+use crate::file_names::SegmentFile;
 use crate::index::Index;
 use crate::manifest::{LogEntry, PRODUCERS_MAX, SegmentEntry};
-use crate::names::SegmentFile;
 use crate::producers::Producers;
 use crate::segment::{MaxTimestamp, Segment};
-use crate::shared::Shared;
 use keld_env::File;
 use keld_types::Offset;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Where a log came from when it was opened.
+/// How a log was loaded, and whether it still matches the manifest.
 #[derive(Debug, Default)]
-pub(super) struct Origin {
-    /// The manifest, not its files.
+pub(super) struct LoadOrigin {
+    /// Whether the log was restored from the manifest instead of its files.
     is_manifest: bool,
-    /// It did, and nothing was changed since.
+    /// Whether the log was restored from the manifest and is unmodified.
     pub(super) is_unchanged: bool,
-    /// A file is not as the manifest says.
+    /// Whether a segment file was found to differ from the manifest.
     is_suspect: bool,
 }
 
 impl PartitionLog {
-    /// What the manifest says of the log, which was closed; `None` where a start must look at its
+    /// Returns the manifest entry of a closed log, or `None` if the next startup must read its
     /// files.
     pub(crate) fn manifest_entry(&self) -> Option<LogEntry> {
         let is_plain = self.damaged.is_empty()
@@ -35,7 +35,7 @@ impl PartitionLog {
             && !self.origin.is_suspect
             && self.durable == self.log_end
             && self.unsynced.sealed.is_empty()
-            && self.small_files.has_topic_id
+            && self.metadata_files.has_topic_id
             && self.is_compaction_settled()
             && super::retention::locked(&self.removed).is_empty()
             && self.producers.entries().len() <= PRODUCERS_MAX
@@ -47,7 +47,7 @@ impl PartitionLog {
             log_start: self.log_start,
             high_watermark: self.high_watermark,
             log_end: self.log_end,
-            // An epoch without records is lost with the process: the next one begins there too.
+            // Omit an epoch without records: the next epoch will start at the same offset.
             epochs: epochs.filter(|(_, start)| *start < self.log_end).copied().collect(),
             segments: self.segments.values().map(segment_entry).collect::<Option<_>>()?,
             snapshots: self.snapshots.iter().copied().collect(),
@@ -55,9 +55,10 @@ impl PartitionLog {
         })
     }
 
-    /// The log that an entry describes. Nothing is read: a file is looked at when it is opened.
+    /// Restores a log from its manifest entry without I/O. Each segment is checked when first
+    /// opened.
     pub(crate) fn from_manifest(
-        shared: &Arc<Shared>,
+        shared: &Arc<DirectoryState>,
         dir: PathBuf,
         setup: LogSetup,
         entry: LogEntry,
@@ -71,7 +72,7 @@ impl PartitionLog {
         let (now_ms, expiration_ms) = (setup.now_ms, setup.config.producer_id_expiration_ms);
         let mut log = Self::blank(shared, dir, setup);
         log.topic_id = Some(found);
-        log.small_files.has_topic_id = true;
+        log.metadata_files.has_topic_id = true;
         log.log_start = entry.log_start;
         log.log_end = entry.log_end;
         log.durable = entry.log_end;
@@ -99,7 +100,7 @@ impl PartitionLog {
             known.max_timestamp.map(|(timestamp, offset)| MaxTimestamp { timestamp, offset });
         let is_ready = known.first_timestamp.is_some() && max_timestamp.is_some();
         if known.size == 0 || (!known.has_index && is_ready) {
-            // No entry is due yet: all that the next append asks for is here.
+            // The segment has no index entries yet, so the next append needs nothing from disk.
             return Segment {
                 size: known.size,
                 has_no_index_files: true,
@@ -114,8 +115,8 @@ impl PartitionLog {
         Segment { first_timestamp, max_timestamp, ..on_disk }
     }
 
-    /// Refuses a segment's file that is not as the manifest says: somebody changed it since. The
-    /// next start then looks at the files.
+    /// Rejects a segment file whose length differs from the manifest because of an external change.
+    /// The next startup then loads the log from its files.
     pub(super) fn check_segment_file(
         &mut self,
         base: Offset,
@@ -138,7 +139,7 @@ impl PartitionLog {
     }
 }
 
-/// `None` where an index was not written: a start has to build it.
+/// Returns `None` if the segment has an unwritten index, which the next startup must rebuild.
 fn segment_entry(segment: &Segment) -> Option<SegmentEntry> {
     let has_index = match (&segment.offsets, &segment.times) {
         (Index::File, Index::File) => true,

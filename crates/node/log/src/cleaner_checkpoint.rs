@@ -1,14 +1,14 @@
-//! `cleaner-offset-checkpoint` of a log directory: up to where each partition was compacted.
+//! `cleaner-offset-checkpoint`: the offset up to which each partition has been compacted.
 //!
-//! Nothing depends on it but how much work is done twice: an offset that is missing or too low has
-//! the log read again, one outside of the log is not believed.
+//! The checkpoint only avoids repeated work. If an offset is missing or too low, the cleaner reads
+//! the log again. An offset outside the log is ignored.
 
 use crate::checkpoint::{self, PartitionOffsets};
 use crate::error::LogError;
 use keld_types::{Offset, TopicPartition};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// See the module's documentation.
+/// In-memory copy of a log directory's `cleaner-offset-checkpoint`.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerOffsets {
     held: Mutex<Held>,
@@ -25,36 +25,36 @@ impl CleanerOffsets {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes what the file says.
+    /// Replaces the offsets with those read from the file.
     pub(crate) fn load(&self, offsets: PartitionOffsets) {
         self.held().offsets = offsets;
     }
 
-    /// Up to where a partition was compacted, if it ever was.
+    /// Returns the offset up to which the partition has been compacted, if any.
     pub(crate) fn get(&self, partition: &TopicPartition) -> Option<Offset> {
         self.held().offsets.get(partition).copied()
     }
 
-    /// A partition was compacted up to `offset`, or starts anew there.
+    /// Records that the partition was compacted up to `offset`, or restarts there.
     pub(crate) fn set(&self, partition: &TopicPartition, offset: Offset) {
         let mut held = self.held();
         held.is_changed |= held.offsets.insert(partition.clone(), offset) != Some(offset);
     }
 
-    /// The log was cut to `offset`.
+    /// Lowers the partition's entry after a truncation to `offset`.
     pub(crate) fn lower(&self, partition: &TopicPartition, offset: Offset) {
         if self.get(partition).is_some_and(|known| known > offset) {
             self.set(partition, offset);
         }
     }
 
-    /// The partition is no longer here.
+    /// Removes the entry of a partition that has left this log directory.
     pub(crate) fn forget(&self, partition: &TopicPartition) {
         let mut held = self.held();
         held.is_changed |= held.offsets.remove(partition).is_some();
     }
 
-    /// Has the file written if it does not say this already.
+    /// Calls `replace_file` with the encoded checkpoint if it changed since the last write.
     pub(crate) fn write(
         &self,
         replace_file: impl FnOnce(&str) -> Result<(), LogError>,

@@ -1,11 +1,11 @@
-//! The small state beside the segments: epochs, producer snapshots, the topic's id.
+//! A log's metadata files: the leader epoch checkpoint, producer snapshots and the topic ID.
 
 use super::PartitionLog;
 use crate::checkpoint;
 use crate::error::LogError;
-use crate::names::{self, SegmentFile};
+use crate::file_names::{self, SegmentFile};
+use crate::metadata_files;
 use crate::producers::{self, Producers};
-use crate::small_files;
 use keld_env::{File, OpenMode};
 use keld_types::{LeaderEpoch, Offset, TopicId};
 use smallvec::SmallVec;
@@ -13,13 +13,13 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What a disk writes as a whole.
+/// Sector size in bytes: the unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
 impl PartitionLog {
-    /// The leader's epoch begins at the log's end, even if nothing is ever written in it: a
-    /// follower that holds a lost epoch is told by it where to cut (KAFKA-10706). An epoch that is
-    /// older than records before it is refused: it would have them belong to no epoch.
+    /// Records that `epoch` starts at `start`, even if it never gets a record, so that a follower
+    /// with a lost epoch learns where to truncate (KAFKA-10706). Rejects an epoch older than the
+    /// records before `start`, which would leave them without an epoch.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) -> Result<(), LogError> {
         self.check_usable()?;
         if let Some(newest) = self.epochs.newer_before(epoch, start) {
@@ -27,7 +27,7 @@ impl PartitionLog {
             return Err(LogError::StaleEpoch { partition, epoch, start, newest });
         }
         if self.epochs.assign(epoch, start) {
-            self.small_files.lacks_epochs = true;
+            self.metadata_files.lacks_epochs = true;
         }
         Ok(())
     }
@@ -35,27 +35,27 @@ impl PartitionLog {
     /// Writes the epoch cache, durable when this returns.
     pub(super) fn write_epochs(&mut self) -> Result<(), LogError> {
         let text = checkpoint::encode_epochs(self.epochs.entries());
-        self.shared.replace_file(&self.dir.join(names::LEADER_EPOCHS), text.as_bytes())?;
-        self.small_files.lacks_epochs = false;
+        self.shared.replace_file(&self.dir.join(file_names::LEADER_EPOCHS), text.as_bytes())?;
+        self.metadata_files.lacks_epochs = false;
         Ok(())
     }
 
-    /// Writes the epoch cache, if memory has more than the file. The next flush makes it durable:
-    /// until then the batches after the recovery point say the same.
+    /// Writes the epoch checkpoint if it is out of date. The next flush makes it durable. Until
+    /// then, recovery can rebuild it from the batches after the recovery point.
     pub(super) fn write_new_epochs(&mut self) -> Result<(), LogError> {
-        if !self.small_files.lacks_epochs {
+        if !self.metadata_files.lacks_epochs {
             return Ok(());
         }
         let text = checkpoint::encode_epochs(self.epochs.entries());
-        let path = self.dir.join(names::LEADER_EPOCHS);
+        let path = self.dir.join(file_names::LEADER_EPOCHS);
         if text.len() <= SECTOR_BYTES && self.overwrite_small(&path, text.as_bytes())? {
-            self.small_files.lacks_epochs = false;
+            self.metadata_files.lacks_epochs = false;
             return Ok(());
         }
         let temporary = path.with_added_extension("tmp");
         self.write_small(&temporary, text.as_bytes())?;
         self.shared.rename(&temporary, &path)?;
-        self.small_files.lacks_epochs = false;
+        self.metadata_files.lacks_epochs = false;
         Ok(())
     }
 
@@ -64,17 +64,17 @@ impl PartitionLog {
         let file = self.shared.open(path, OpenMode::Truncate)?;
         file.write_all_at(&mut [IoSlice::new(content)], 0)
             .map_err(|error| self.shared.failure("write", path, error))?;
-        self.small_files.writes.made += 1;
+        self.metadata_files.writes.made += 1;
         self.names.inside.made += 1;
         Ok(())
     }
 
-    /// Writes over a small file that is no longer than the new content, without renaming; false
-    /// where it is longer. What a power loss makes of one sector is the old or the new content, or
-    /// a length too short, and epochs that do not fit their count are learned from the batches.
+    /// Overwrites a small file in place. Returns false if the file is longer than the new content.
+    /// After a power loss the single sector holds the old content, the new content or a truncated
+    /// version. A checkpoint with a wrong entry count is rebuilt from the batches.
     fn overwrite_small(&mut self, path: &Path, content: &[u8]) -> Result<bool, LogError> {
         let file = match self.shared.open(path, OpenMode::Create) {
-            // Another one can be put in its place.
+            // The caller can still replace the file by renaming.
             Err(LogError::Unusable { .. }) => return Ok(false),
             opened => opened?,
         };
@@ -84,21 +84,21 @@ impl PartitionLog {
         }
         file.write_all_at(&mut [IoSlice::new(content)], 0)
             .map_err(|error| self.shared.failure("write", path, error))?;
-        self.small_files.writes.made += 1;
+        self.metadata_files.writes.made += 1;
         self.names.inside.made += u64::from(length == 0);
         Ok(true)
     }
 
-    /// The small files that are not durable, to be synced.
+    /// The paths of the metadata files that need a sync.
     pub(super) fn unsynced_small_files(&self) -> SmallVec<[PathBuf; 2]> {
-        if self.small_files.writes.are_synced() {
+        if self.metadata_files.writes.are_synced() {
             return SmallVec::new();
         }
-        let names = [names::PARTITION_METADATA, names::LEADER_EPOCHS];
+        let names = [file_names::PARTITION_METADATA, file_names::LEADER_EPOCHS];
         names.into_iter().map(|name| self.dir.join(name)).collect()
     }
 
-    /// Gives the log its topic's id, or refuses when it has another.
+    /// Sets the topic ID. Fails if the log already has a different one.
     pub fn assign_topic_id(&mut self, topic_id: TopicId) -> Result<(), LogError> {
         match self.topic_id {
             Some(found) if found != topic_id => Err(LogError::InconsistentTopicId {
@@ -117,17 +117,17 @@ impl PartitionLog {
     /// Writes `partition.metadata`, once: before the first record, and at a clean stop. The next
     /// flush makes it durable.
     pub(super) fn write_partition_metadata(&mut self) -> Result<(), LogError> {
-        if let (Some(id), false) = (self.topic_id, self.small_files.has_topic_id) {
-            let text = small_files::encode_partition_metadata(id);
-            let path = self.dir.join(names::PARTITION_METADATA);
+        if let (Some(id), false) = (self.topic_id, self.metadata_files.has_topic_id) {
+            let text = metadata_files::encode_partition_metadata(id);
+            let path = self.dir.join(file_names::PARTITION_METADATA);
             self.write_small(&path, text.as_bytes())?;
-            self.small_files.has_topic_id = true;
+            self.metadata_files.has_topic_id = true;
         }
         Ok(())
     }
 
-    /// Writes the producers as of the log's end, named by `offset`. Returns the file to sync.
-    /// When the disk is full there is none: the log can always be replayed further.
+    /// Writes a producer snapshot named after `offset` and returns the file to sync. A full disk
+    /// skips the snapshot, which only makes a later replay longer.
     pub(super) fn write_snapshot(
         &mut self,
         offset: Offset,
@@ -157,7 +157,7 @@ impl PartitionLog {
         }
     }
 
-    /// Removes the snapshots that `gone` names. Returns whether there was one.
+    /// Removes the snapshots whose offset satisfies `gone`. Returns whether there were any.
     pub(super) fn remove_snapshots(
         &mut self,
         gone: impl Fn(Offset) -> bool,
@@ -166,7 +166,7 @@ impl PartitionLog {
             self.snapshots.iter().copied().filter(|offset| gone(*offset)).collect();
         for offset in &offsets {
             match self.shared.remove_if_there(&SegmentFile::Snapshot.path(&self.dir, *offset)) {
-                // What stays is not looked at any more.
+                // A file that cannot be removed is ignored from now on.
                 Ok(_) | Err(LogError::Unusable { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -176,8 +176,8 @@ impl PartitionLog {
         Ok(!offsets.is_empty())
     }
 
-    /// Reads the newest snapshot in `(log start, end]`; a broken one is removed and the one before
-    /// it taken. Returns the offset from which the log must be replayed.
+    /// Loads the newest valid snapshot in `(log start, end]`, removing corrupt ones. Returns the
+    /// offset from which the log must be replayed.
     pub(super) fn load_snapshot(&mut self, end: Offset, now_ms: i64) -> Result<Offset, LogError> {
         self.producers = Producers::default();
         let start = self.log_start;

@@ -1,4 +1,4 @@
-//! Zeros ahead of a segment: who gets them, that they go again, and that no crash minds them.
+//! Tests of zero-fill: which logs qualify, its removal, and crash safety.
 
 use crate::descriptors::open_nth;
 use crate::support::*;
@@ -8,15 +8,15 @@ use keld_types::BrokerEpoch;
 
 const SEGMENT: &str = "00000000000000000000.log";
 
-/// One more than must have come before.
+/// The number of flushes that triggers the first zero-fill.
 const EARNING: usize = 65;
 
 fn config() -> LogConfig {
-    // So it has its space from the first byte on.
+    // Preallocate, so that the segment can be zero-filled from the start.
     LogConfig { preallocate: true, segment_bytes: 1 << 20, ..LogConfig::default() }
 }
 
-/// Appends and flushes, so many times, so many milliseconds apart.
+/// Appends and flushes `times` times, `apart_ms` apart.
 fn write(log: &mut PartitionLog, times: usize, (bytes, apart_ms): (usize, i64)) {
     for now_ms in (0..).map(|number| NOW + number * apart_ms).take(times) {
         append(log, &[&vec![b'x'; bytes]]);
@@ -25,7 +25,7 @@ fn write(log: &mut PartitionLog, times: usize, (bytes, apart_ms): (usize, i64)) 
     }
 }
 
-/// Records of the tests end in one: the count of their headers.
+/// Counts the zero-fill bytes. The last record itself ends in one zero, its header count.
 fn zeros(disk: &SimDisk) -> usize {
     disk.content(&file(SEGMENT)).unwrap().iter().rev().take_while(|byte| **byte == 0).count() - 1
 }
@@ -76,7 +76,7 @@ fn a_file_that_was_closed_behind_a_clean_start_is_not_taken_for_changed() {
     let mut log = open_log(&directory, &config()).unwrap();
     write(&mut log, EARNING, (2100, 0));
     assert!(zeros(&disk) > 0);
-    // Their files take its place.
+    // The other logs' files evict this one from the cache.
     let mut others: Vec<_> = (0..100).map(|index| open_nth(&directory, index)).collect();
     others.iter_mut().for_each(|other| write(other, 1, (1, 0)));
     write(&mut log, 1, (2100, 0));

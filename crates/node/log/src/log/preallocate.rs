@@ -1,0 +1,82 @@
+//! Preallocates disk space for a fast-growing active segment in large steps, so that appends do not
+//! allocate blocks. The file length does not change.
+//!
+//! A segment qualifies by the bytes that this process has appended to it, so idle partitions hold
+//! no extra space. Unused space is released when the segment is sealed, even after a crash.
+
+use super::PartitionLog;
+use super::zero_fill::ZeroFill;
+use crate::config::LogConfig;
+use crate::error::LogError;
+use crate::file_names::SegmentFile;
+use keld_env::File;
+use keld_types::Offset;
+
+/// Bytes that must be appended to a segment before preallocation starts.
+const THRESHOLD_BYTES: u64 = 8 << 20;
+
+/// Bytes preallocated at a time.
+const STEP_BYTES: u64 = 16 << 20;
+
+/// The preallocation state of the active segment.
+#[derive(Debug, Default)]
+pub(super) struct Preallocation {
+    base: Option<Offset>,
+    /// Bytes this process appended to the segment.
+    appended: u64,
+    /// End of the preallocated range, or 0 if there is none.
+    until: u64,
+    /// The zero-fill state of the preallocated range.
+    pub(super) zeros: ZeroFill,
+}
+
+impl Preallocation {
+    /// Whether this process has appended to the segment.
+    pub(super) fn is_of(&self, base: Offset) -> bool {
+        self.base == Some(base)
+    }
+
+    /// The file position up to which space is allocated.
+    pub(super) fn taken(&self, config: &LogConfig) -> u64 {
+        if config.preallocate { config.segment_bytes } else { self.until }
+    }
+}
+
+impl PartitionLog {
+    /// Preallocates space for an append of `bytes` at `position` and for later appends.
+    pub(super) fn preallocate(&mut self, file: &dyn File, base: Offset, position: u64, bytes: u64) {
+        if !self.preallocation.is_of(base) {
+            self.preallocation = Preallocation { base: Some(base), ..Preallocation::default() };
+        }
+        self.preallocation.appended += bytes;
+        let is_there = position + bytes <= self.preallocation.until;
+        if is_there || self.preallocation.appended < THRESHOLD_BYTES || self.config.preallocate {
+            return;
+        }
+        let until = (position + bytes + STEP_BYTES).min(self.config.segment_bytes);
+        // On failure, the append allocates its own blocks or reports a full disk.
+        if until > position && file.reserve(position, until - position).is_ok() {
+            self.preallocation.until = until;
+        } else {
+            self.preallocation.appended = 0;
+        }
+    }
+
+    /// Releases the preallocated space beyond `size`.
+    pub(super) fn release_preallocated(
+        &mut self,
+        file: &dyn File,
+        base: Offset,
+        size: u64,
+    ) -> Result<(), LogError> {
+        let Preallocation { until, zeros, .. } = &self.preallocation;
+        if self.preallocation.is_of(base) && (*until > size || zeros.extends_past(size)) {
+            file.truncate(size).map_err(|error| {
+                self.shared.failure("truncate", &SegmentFile::Log.path(&self.dir, base), error)
+            })?;
+            (self.preallocation.appended, self.preallocation.until) = (0, 0);
+            self.preallocation.zeros.note_cut();
+        }
+        Ok(())
+    }
+}
