@@ -1,12 +1,13 @@
-//! Partitions that a follower has all of need not be read for it again until something happens to them:
-//! they are left with the alarm of its fetch session, which outlives its requests.
+//! Change notification for the idle partitions of a follower's fetch session. A partition on which
+//! the follower is caught up registers with the session's [`Alarm`], which outlives single
+//! requests, and is not read again until it changes.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
-/// Tells which of the partitions that were left with it have changed; each once. As a future it is
-/// ready while there are such.
+/// Collects the registered partitions that have changed, reporting each once. As a future, it is
+/// ready while any change is pending.
 #[derive(Debug, Default)]
 pub struct Alarm(Mutex<Rung>);
 
@@ -21,7 +22,7 @@ impl Alarm {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The places of those that have changed since the last call.
+    /// Takes the tokens of the partitions that changed since the last call.
     pub fn take(&self) -> Vec<u64> {
         std::mem::take(&mut self.rung().places)
     }
@@ -40,7 +41,7 @@ impl Future for &Alarm {
     }
 }
 
-/// The alarms that one partition was left with, at most one a session.
+/// The fetch sessions to notify when a partition changes, with at most one entry per session.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms(Vec<(Weak<Alarm>, u64)>);
 
@@ -51,7 +52,7 @@ impl Alarms {
         self.0.push((Arc::downgrade(alarm), place));
     }
 
-    /// Something has happened: whoever waits for that is to be woken.
+    /// Notifies and unregisters every session, passing its waker to `wake`.
     pub(crate) fn ring(&mut self, mut wake: impl FnMut(Waker)) {
         for (alarm, place) in self.0.drain(..) {
             let Some(alarm) = alarm.upgrade() else { continue };

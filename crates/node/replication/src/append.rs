@@ -1,8 +1,8 @@
-//! Appending as the leader, and waiting until it is committed.
+//! The leader's append path, and waiting for an append to be committed.
 //!
-//! The batch is checked outside of the lock; under it sequence, offsets and the write. Where only
-//! what is durable counts, or the topic demands it (`flush.messages`), the high watermark stays
-//! below the append until a round of the directory's committer has made it durable.
+//! The batch is validated outside the partition lock. The sequence check, offset assignment and
+//! write happen under it. If only durable records count as committed, or `flush.messages` requires
+//! it, the high watermark stays below the append until a group commit round has synced it.
 
 use crate::commit::{Committer, Demand};
 use crate::error::PartitionError;
@@ -17,52 +17,53 @@ use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
-/// An append of one batch.
+/// A request to append one batch as the leader.
 #[derive(Debug)]
 pub struct Append<'a> {
-    /// The batch; it may be written anew by the topic's rules.
+    /// The batch. The topic's settings may cause it to be rewritten.
     pub batch: &'a RecordBatch,
-    /// Who asks.
+    /// Whether the append comes from a client or a coordinator.
     pub origin: AppendOrigin,
-    /// What the producer waits for.
+    /// The producer's `acks` setting.
     pub acks: RequiredAcks,
-    /// The epoch the caller leads in, if it matters to it (coordinators).
+    /// If set, the append requires this leader epoch. Used by coordinators.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// What an append did.
+/// The result of a leader append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Appended {
-    /// As the log says.
+    /// The offsets and timestamps assigned by the log.
     pub info: AppendInfo,
-    /// The high watermark that commits it.
+    /// The high watermark at which the append is committed.
     pub required: Offset,
-    /// The epoch it was written in.
+    /// The leader epoch of the append.
     pub leader_epoch: LeaderEpoch,
-    /// Whether it is committed already.
+    /// Whether the append is already committed.
     pub is_committed: bool,
     /// Whether the topic demands a flush before any acknowledgement, whatever the producer's acks.
     pub must_be_durable: bool,
 }
 
-/// Whom somebody waited for until his append was committed.
+/// The last thing that an append waited for before it was committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HeldUpBy {
-    /// Nobody: it was committed when he looked.
+    /// Nothing: the append was already committed when first polled.
     Nobody,
-    /// This node's disk, which had it last.
+    /// The local disk sync finished last.
     Disk,
-    /// Replicas, since then; before that, the disk.
+    /// Followers finished last. The local sync had completed at the given time.
     Replicas(Monotonic),
 }
 
-/// Completes when the high watermark has reached an offset, or can no longer do so here.
+/// A future that completes when the high watermark reaches an offset, and fails if leadership or
+/// the log is lost first.
 #[derive(Debug)]
 pub struct Committed {
     partition: Arc<Partition>,
     required: Offset,
     leader_epoch: LeaderEpoch,
-    /// Where it is told, once it had to wait.
+    /// The wakeup slot, allocated when the future first has to wait.
     slot: Option<Arc<CommitSlot>>,
 }
 
@@ -72,7 +73,7 @@ impl Partition {
         self.append_if(append, |_, _, _| Ok(()))
     }
 
-    /// Appends a batch as the leader, and only if the log ends at `expected`, if that is given.
+    /// Appends a batch as the leader. If `expected` is given, the log end offset must equal it.
     pub fn append_at(
         self: &Arc<Self>,
         append: &Append<'_>,
@@ -89,7 +90,7 @@ impl Partition {
         })
     }
 
-    /// Appends a batch unless `check` refuses it, which looks at what the append will meet.
+    /// Appends a batch unless `check`, which runs under the partition lock, rejects it.
     #[inline]
     pub(crate) fn append_if(
         self: &Arc<Self>,
@@ -116,8 +117,8 @@ impl Partition {
         appended
     }
 
-    /// Appends batches of clients in their order, each as [`append`](Self::append) would, with an
-    /// outcome each; where nothing is in the way, with one write.
+    /// Appends client batches in order, as [`append`](Self::append) would, and returns one result
+    /// per batch. Uses a single write when possible.
     pub fn append_each(
         self: &Arc<Self>,
         batches: &[(&RecordBatch, RequiredAcks)],
@@ -137,7 +138,7 @@ impl Partition {
                 Ok(batch) => {
                     valid.push(batch);
                     acks.push(*wanted);
-                    // Its outcome is the next of those below.
+                    // Filled in from the append results below.
                     None
                 }
                 Err(error) => Some(Err(error.into())),
@@ -158,8 +159,8 @@ impl Partition {
         outcomes.into_iter().filter_map(|outcome| outcome.or_else(|| appended.next())).collect()
     }
 
-    /// What follows from appends: the high watermark moves, and whoever waited for it is told, or
-    /// a round of the committer is asked for.
+    /// Follows up on appends: advances the high watermark, wakes waiting requests, and submits the
+    /// partition for group commit if needed.
     pub(crate) fn finish(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
@@ -208,28 +209,29 @@ impl Partition {
         Committed { partition: Arc::clone(self), required, leader_epoch, slot: None }
     }
 
-    /// Makes what is in the log durable, beside the workers: with the next round of its directory.
+    /// Schedules a background flush of the log in its directory's next group commit round.
     pub fn start_flush(&self) {
-        // The lock is given back before the round that this may begin.
+        // Release the lock before submitting, which may start a round.
         let submission = self.state().submission();
         if let Some(committer) = submission {
             self.submit_to(&committer);
         }
     }
 
-    /// Submits itself, as [`State::submission`](crate::state::State::submission) said.
+    /// Submits this partition to the committer returned by
+    /// [`State::submission`](crate::state::State::submission).
     pub(crate) fn submit_to(&self, committer: &Arc<Committer>) {
         if let Some(this) = self.this() {
             committer.submit(Some(this), Demand { appends: 1, bytes: 0, is_awaited: true });
         }
     }
 
-    /// Begins this partition's part of a round of the committer of `dir`; `None` when it has none.
-    /// `is_lone`: somebody waits for the round, and no other partition is in it.
+    /// Prepares this partition's flush for a group commit round of `dir`, if there is anything to
+    /// sync. `is_lone` means that a request waits for the round and no other partition is in it.
     pub(crate) fn prepare_commit(&self, dir: &Path, is_lone: bool) -> Option<FlushJob> {
         let mut state = self.state();
         if state.log.as_ref().is_some_and(|log| log.log_dir() != dir) {
-            // The replica moved meanwhile, and was submitted where it is now.
+            // The replica moved to another log directory and was submitted there.
             return None;
         }
         state.is_submitted = false;
@@ -254,8 +256,8 @@ impl Partition {
         }
     }
 
-    /// Ends this partition's part of a round: what became durable counts. Whoever waited for it is
-    /// to be woken when the whole round has ended.
+    /// Applies this partition's flush result and advances the high watermark. Collects wakers in
+    /// `woken`, which the caller wakes when the whole round is complete.
     pub(crate) fn complete_commit(
         &self,
         outcome: FlushOutcome,
@@ -283,7 +285,7 @@ impl Partition {
                 }
                 state.note_synced(durable, &*self.env.clock);
                 state.take_durable(woken);
-                // A flush that a truncation overtook proves nothing.
+                // A truncation during the flush invalidates it, so flush again.
                 let is_overtaken = !again && state.awaits_durability();
                 drop(state);
                 if is_overtaken {
@@ -298,7 +300,7 @@ impl Partition {
     }
 }
 
-/// What an append is done by.
+/// The settings, origin, leader epoch and time of an append.
 #[derive(Clone, Copy)]
 pub(crate) struct By<'a> {
     pub(crate) settings: &'a Settings,
@@ -315,8 +317,8 @@ impl By<'_> {
 }
 
 impl State {
-    /// The log, if this node leads in the epoch, enough replicas are in sync for the acks, and the
-    /// records do not come from elsewhere.
+    /// Returns the log if this node leads in `epoch`, the ISR is large enough for `acks`, and the
+    /// partition is not a mirror.
     fn leader_for(
         &mut self,
         acks: RequiredAcks,
@@ -337,7 +339,7 @@ impl State {
         Ok(self.leader(Some(epoch))?.0)
     }
 
-    /// What is committed is acknowledged only if enough replicas are in sync still.
+    /// A committed append is acknowledged only if the ISR still meets `min.insync.replicas`.
     fn check_min_isr_after_append(&self) -> Result<(), PartitionError> {
         let Role::Leader(leadership) = &self.role else { return Ok(()) };
         let (size, min) = (self.followers.maximal_size(&leadership.isr), self.min_isr(leadership));
@@ -348,7 +350,6 @@ impl State {
         Err(PartitionError::NotEnoughReplicasAfterAppend { partition, size, min })
     }
 
-    /// Appends one batch.
     fn append(
         &mut self,
         batch: &mut [Validated],
@@ -368,7 +369,7 @@ impl State {
         Ok(self.note(info, by))
     }
 
-    /// Appends several with one write; `None` when they must be appended singly.
+    /// Appends several batches with one write. Returns `None` if they must be appended one by one.
     fn append_together(
         &mut self,
         batches: &mut [Validated],
@@ -385,7 +386,7 @@ impl State {
         Some(infos.into_iter().map(|info| self.note(info, by)).collect())
     }
 
-    /// Notes what one append did; whether it is committed shows when all are noted.
+    /// Records the effects of one append. `Partition::finish` sets `is_committed` afterwards.
     pub(crate) fn note(&mut self, info: AppendInfo, by: By<'_>) -> Appended {
         let required = info.last_offset.next();
         let mut must_be_durable = false;
@@ -410,7 +411,7 @@ impl State {
 }
 
 impl Committed {
-    /// Whom was waited for, once it is committed.
+    /// What the append last waited for. Valid once the future has completed.
     pub fn held_up_by(&self) -> HeldUpBy {
         match self.slot.as_ref().map(|slot| slot.synced_at()) {
             None => HeldUpBy::Nobody,

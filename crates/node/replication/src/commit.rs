@@ -1,22 +1,21 @@
-//! Group commit: the appends of all partitions of a log directory that must become durable share
-//! rounds of syncs, one round at a time.
+//! Group commit: the partitions of a log directory share rounds of fsyncs, one round at a time.
 //!
-//! A round takes every partition that waits, prepares each under its lock, syncs all of them beside
-//! the workers, completes each under its lock, and only then wakes whoever waits. What is appended
-//! meanwhile is the next round's, so nobody waits for more than two rounds.
+//! A round takes every queued partition, prepares each under its lock, syncs them all off the
+//! worker threads, completes each under its lock, and then wakes the waiting requests. Appends made
+//! meanwhile go into the next round, so a request waits for at most two rounds.
 //!
-//! Appends that nobody waits for (acks=1, no consumer at the end) put a round off for a few
-//! milliseconds or a mebibyte. A round that somebody waits for lets those come first who were
-//! answered by the last one ([`pace`]): else a set of clients falls apart into two, and each round
-//! syncs half of what it could.
+//! If no request is waiting (`acks=1` and no consumer at the log end), a round is delayed by up to
+//! 5 ms or 1 MiB. Otherwise it lingers briefly for the clients that the previous round acknowledged
+//! ([`linger`]). Without that, the clients split into two alternating groups and each round syncs
+//! half of what it could.
 //!
 //! ```text
 //! Idle → Lazy → Running → Idle | Lazy
 //!    └────────────↑
 //! ```
 //!
-//! Invariants: at most one round is in flight in a directory; a partition stands at most once among
-//! those that wait; whenever one waits, the phase is not `Idle`.
+//! Invariants: a directory has at most one round in flight, a partition is queued at most once, and
+//! the phase is not `Idle` while any partition is queued.
 
 mod pace;
 
@@ -31,33 +30,33 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-/// From this many syncs on the volume is synced as a whole instead (`docs/adr/0002-group-commit.md`).
+/// With at least this many syncs, sync the whole volume instead (`docs/adr/0002-group-commit.md`).
 const VOLUME_SYNCS_MIN: usize = 16;
 
-/// How many syncs are in flight at a time; the file system lets them share its journal's commits.
+/// Maximum number of concurrent syncs. The file system lets them share journal commits.
 const SYNC_THREADS_MAX: usize = 16;
 
-/// How long, and for how many bytes, a round is put off that nobody waits for.
+/// Maximum delay, in time and bytes, of a round that no request waits for.
 const LAZY_DELAY: Duration = Duration::from_millis(5);
 const LAZY_BYTES: usize = 1 << 20;
 
-/// What one of many syncs is taken to cost before the first was measured.
+/// Initial estimate of the cost of one sync among many.
 const SYNC_COST: Duration = Duration::from_micros(100);
 
-/// A volume sync is not held to be slow below this.
+/// A volume sync faster than this never counts as slow.
 const VOLUME_COST_MIN: Duration = Duration::from_millis(4);
 
-/// At most this many rounds go without a volume sync after slow ones.
+/// Maximum backoff, in rounds, after slow volume syncs.
 const VOLUME_PAUSE_MAX: u32 = 1024;
 
-/// The committers of a node, one a log directory.
+/// A node's group committers, one per log directory.
 #[derive(Debug)]
 pub struct Committers {
     env: Env,
     by_dir: Mutex<BTreeMap<PathBuf, Arc<Committer>>>,
 }
 
-/// Makes appends to the partitions of one log directory durable together.
+/// The group committer of one log directory.
 #[derive(Debug)]
 pub(crate) struct Committer {
     env: Env,
@@ -65,21 +64,21 @@ pub(crate) struct Committer {
     /// `None` where volumes cannot be synced as a whole.
     volume: Option<Arc<dyn Volume>>,
     queue: Mutex<Queue>,
-    /// Rung when all are there that a round waits for.
+    /// Signalled when all appends that a lingering round expects have arrived.
     bell: Arc<dyn Bell>,
     /// Used by the round in flight only.
     costs: Mutex<Costs>,
-    /// The same.
+    /// Used by the round in flight only.
     pace: Mutex<Pace>,
 }
 
-/// What syncs cost here, as far as it was measured: a volume sync also writes what others have
-/// dirtied on the volume, so that it can be the dearer way.
+/// Measured sync costs. A volume sync also writes other processes' dirty data, so it can be slower
+/// than syncing each file.
 #[derive(Debug)]
 struct Costs {
-    /// One sync of a file, among others.
+    /// Moving average of the cost of one file sync among many.
     of_sync: Duration,
-    /// Rounds to go before the volume is tried again, and how many there will be next time.
+    /// Rounds left before the next volume sync is tried. `next_pause` is the next backoff.
     pause: u32,
     next_pause: u32,
 }
@@ -87,15 +86,15 @@ struct Costs {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<Arc<Partition>>,
-    /// What the next round makes durable.
+    /// The appends queued for the next round.
     demand: Demand,
-    /// How many appends the next round can expect: those of the last, and those that came
-    /// meanwhile.
+    /// Appends expected in the next round: those of the last round plus those that arrived during
+    /// it.
     expected: usize,
     phase: Phase,
-    /// The round waits for those who are expected.
+    /// Whether the round is lingering for the expected appends.
     is_gathering: bool,
-    /// A thread sleeps that starts a round if the phase is still `Lazy` when it wakes.
+    /// Whether a timer thread will start a round if the phase is still `Lazy` when it wakes.
     has_sleeper: bool,
 }
 
@@ -103,22 +102,22 @@ struct Queue {
 enum Phase {
     #[default]
     Idle,
-    /// Somebody is there, but nobody waits.
+    /// Partitions are queued, but no request waits for them.
     Lazy,
     /// A round is in flight.
     Running,
 }
 
-/// What is wanted of a round.
+/// The appends and bytes submitted to a group commit round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Demand {
     pub(crate) appends: usize,
     pub(crate) bytes: usize,
-    /// Somebody waits for it.
+    /// Whether a request is waiting for the round.
     pub(crate) is_awaited: bool,
 }
 
-/// One round, from its preparation to its completion.
+/// A group commit round whose syncs run on several threads.
 struct Round {
     committer: Arc<Committer>,
     begun: Monotonic,
@@ -129,7 +128,7 @@ struct Round {
     left: AtomicUsize,
 }
 
-/// Partitions of a round that are synced one after the other.
+/// The partitions that one thread of a round syncs sequentially.
 #[derive(Default)]
 struct Part {
     jobs: Vec<(Arc<Partition>, FlushJob)>,
@@ -137,7 +136,7 @@ struct Part {
 }
 
 impl Committers {
-    /// None yet: they are made when a partition of their directory is.
+    /// Creates an empty set. A committer is created with the first partition of its directory.
     pub fn new(env: Env) -> Arc<Self> {
         Arc::new(Self { env, by_dir: Mutex::default() })
     }
@@ -171,7 +170,8 @@ impl Committers {
 }
 
 impl Committers {
-    /// How long a round takes in each log directory, from its first sync to its end.
+    /// The typical duration of a round in each log directory, from its first sync to its
+    /// completion.
     pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
         let by_dir = locked(&self.by_dir);
         let of = |(dir, committer): (&PathBuf, &Arc<Committer>)| {
@@ -186,7 +186,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Committer {
-    /// Has a partition take part in the next round; `None` when it does already.
+    /// Queues a partition for the next round. Pass `None` if it is already queued.
     pub(crate) fn submit(self: &Arc<Self>, partition: Option<Arc<Partition>>, demand: Demand) {
         let mut queue = locked(&self.queue);
         queue.waiting.extend(partition);
@@ -214,12 +214,12 @@ impl Committer {
         }
     }
 
-    /// Somebody waits for what was submitted.
+    /// Signals that a request now waits for the queued appends.
     pub(crate) fn hurry(self: &Arc<Self>) {
         self.submit(None, Demand { is_awaited: true, ..Demand::default() });
     }
 
-    /// Starts a round after a while, unless somebody else did.
+    /// Starts a round after `LAZY_DELAY`, unless one has started by then.
     fn sleep(self: Arc<Self>) {
         self.env.spawn.pause(LAZY_DELAY);
         let mut queue = locked(&self.queue);
@@ -231,15 +231,15 @@ impl Committer {
         }
     }
 
-    /// Does rounds until nobody waits any more; at least one.
+    /// Runs one round, then further rounds while any is due.
     fn run(self: Arc<Self>) {
         if self.round() {
             self.go_on();
         }
-        // Otherwise the last of the threads that sync does.
+        // Otherwise the last sync thread to finish continues.
     }
 
-    /// After a round: does the next ones that are due.
+    /// Runs further rounds while any is due, then becomes idle or lazy.
     fn go_on(self: Arc<Self>) {
         loop {
             {
@@ -265,7 +265,7 @@ impl Committer {
         }
     }
 
-    /// One round. False when other threads still sync.
+    /// Runs one round. Returns false if other threads are still syncing.
     fn round(self: &Arc<Self>) -> bool {
         self.gather();
         let (partitions, demand) = {
@@ -283,7 +283,7 @@ impl Committer {
         self.sync(jobs, demand.appends)
     }
 
-    /// Lets those come who were answered by the last round.
+    /// Lingers for new appends from the clients that the last round acknowledged.
     fn gather(&self) {
         if locked(&self.queue).is_complete() {
             return;
@@ -297,7 +297,8 @@ impl Committer {
         locked(&self.pace).note_wait(all_came);
     }
 
-    /// Waits until all are there who are expected, or it is time; whether they are.
+    /// Waits until all expected appends have arrived or `until` passes. Returns whether they
+    /// arrived.
     fn wait(&self, until: Monotonic) -> bool {
         loop {
             let left = until.saturating_sub(self.env.clock.monotonic());
@@ -317,7 +318,7 @@ impl Committer {
         }
     }
 
-    /// Syncs and completes. False when other threads still do.
+    /// Syncs the jobs and completes the round. Returns false if other threads are still syncing.
     fn sync(self: &Arc<Self>, jobs: Vec<(Arc<Partition>, FlushJob)>, appends: usize) -> bool {
         let syncs: usize = jobs.iter().map(|(_, job)| job.syncs()).sum();
         let begun = self.env.clock.monotonic();
@@ -364,7 +365,7 @@ impl Committer {
         round.sync(0)
     }
 
-    /// Tells the partitions what became durable, then everybody who waits for it.
+    /// Applies the flush results to the partitions, then wakes the waiting requests.
     fn complete(
         &self,
         outcomes: Vec<(Arc<Partition>, FlushOutcome)>,
@@ -386,7 +387,7 @@ impl Committer {
 }
 
 impl Queue {
-    /// Whether there is nobody to wait for.
+    /// Whether the round has no reason to linger.
     fn is_complete(&self) -> bool {
         !self.demand.is_awaited || self.demand.appends >= self.expected
     }
@@ -414,7 +415,8 @@ impl Costs {
         may
     }
 
-    /// A volume sync in the place of so many syncs took so long.
+    /// Records the duration of a volume sync that replaced `syncs` file syncs, backing off if it
+    /// was slow.
     fn note_volume(&mut self, took: Duration, syncs: usize) {
         let each = self.of_sync.saturating_mul(u32::try_from(syncs).unwrap_or(u32::MAX));
         if took > each.saturating_mul(2).max(VOLUME_COST_MIN) {
@@ -425,7 +427,7 @@ impl Costs {
         }
     }
 
-    /// So many syncs took so long together.
+    /// Records the total duration of `syncs` file syncs.
     fn note_each(&mut self, took: Duration, syncs: usize) {
         let each = took / u32::try_from(syncs).unwrap_or(u32::MAX).max(1);
         self.of_sync = (self.of_sync * 7 + each) / 8;

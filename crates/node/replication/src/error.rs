@@ -1,14 +1,14 @@
-//! Why a partition cannot do what was asked, by what the client does next.
+//! Partition errors, each corresponding to a Kafka error code.
 
 use keld_log::{AppendError, LogError};
 use keld_record::ValidateError;
 use keld_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicPartition};
 use std::sync::Arc;
 
-/// A partition refuses.
+/// A rejected or failed operation on a partition.
 #[derive(Debug, thiserror::Error)]
 pub enum PartitionError {
-    /// Another node leads, or nobody. NOT_LEADER_OR_FOLLOWER.
+    /// This broker is not the leader. NOT_LEADER_OR_FOLLOWER.
     #[error("Leader not local for partition {partition} on broker {broker}")]
     NotLeader {
         /// The partition.
@@ -16,24 +16,24 @@ pub enum PartitionError {
         /// This node.
         broker: BrokerId,
     },
-    /// The client knows an older leader. FENCED_LEADER_EPOCH.
+    /// The request's leader epoch is older than this broker's. FENCED_LEADER_EPOCH.
     #[error("leader epoch {found} of {partition} is fenced: it is {current} here")]
     FencedLeaderEpoch {
         /// The partition.
         partition: TopicPartition,
-        /// The request's.
+        /// The leader epoch in the request.
         found: LeaderEpoch,
-        /// This node's.
+        /// This broker's leader epoch.
         current: LeaderEpoch,
     },
-    /// The client knows a newer leader. UNKNOWN_LEADER_EPOCH.
+    /// The request's leader epoch is newer than this broker's. UNKNOWN_LEADER_EPOCH.
     #[error("leader epoch {found} of {partition} is not known here yet: it is {current}")]
     UnknownLeaderEpoch {
         /// The partition.
         partition: TopicPartition,
-        /// The request's.
+        /// The leader epoch in the request.
         found: LeaderEpoch,
-        /// This node's.
+        /// This broker's leader epoch.
         current: LeaderEpoch,
     },
     /// The partition was deleted. UNKNOWN_TOPIC_OR_PARTITION.
@@ -42,7 +42,7 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Its log directory is offline. KAFKA_STORAGE_ERROR.
+    /// The partition's log directory is offline. KAFKA_STORAGE_ERROR.
     #[error("the log of partition {partition} is in an offline log directory")]
     Offline {
         /// The partition.
@@ -55,11 +55,11 @@ pub enum PartitionError {
     NotEnoughReplicas {
         /// The partition.
         partition: TopicPartition,
-        /// How many are in sync.
+        /// The ISR size.
         size: usize,
-        /// How many there must be.
+        /// The required minimum ISR size.
         min: usize,
-        /// Who they are.
+        /// The broker IDs in the ISR, comma-separated.
         members: String,
     },
     /// Too few replicas were in sync when the append was committed. NOT_ENOUGH_REPLICAS_AFTER_APPEND.
@@ -69,13 +69,13 @@ pub enum PartitionError {
     NotEnoughReplicasAfterAppend {
         /// The partition.
         partition: TopicPartition,
-        /// How many are in sync.
+        /// The ISR size.
         size: usize,
-        /// How many there must be.
+        /// The required minimum ISR size.
         min: usize,
     },
-    /// A fetch of a broker that has no replica, as far as the leader knows yet.
-    /// UNKNOWN_LEADER_EPOCH, or NOT_LEADER_OR_FOLLOWER where the request names no epoch.
+    /// A fetch came from a broker that the leader does not (yet) know as a replica.
+    /// UNKNOWN_LEADER_EPOCH, or NOT_LEADER_OR_FOLLOWER if the request has no leader epoch.
     #[error(
         "Replica {replica} is not recognized as a valid replica of {partition} in leader epoch {epoch} with partition epoch {partition_epoch}"
     )]
@@ -86,12 +86,12 @@ pub enum PartitionError {
         replica: BrokerId,
         /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// The registration's epoch.
+        /// The current partition epoch.
         partition_epoch: PartitionEpoch,
-        /// The request names the leader's epoch.
+        /// Whether the request included a leader epoch.
         names_epoch: bool,
     },
-    /// A fetch of an incarnation of a broker that is no more. NOT_LEADER_OR_FOLLOWER.
+    /// A follower fetched with a stale broker epoch. NOT_LEADER_OR_FOLLOWER.
     #[error(
         "Received stale fetch state update for {partition}: broker {replica} fetches with epoch {found}, which is not the one it is registered with"
     )]
@@ -100,15 +100,15 @@ pub enum PartitionError {
         partition: TopicPartition,
         /// The follower.
         replica: BrokerId,
-        /// The epoch of the fetch.
+        /// The broker epoch in the fetch.
         found: BrokerEpoch,
     },
-    /// The leader's answer cannot be right; it is not taken.
+    /// The leader's response is inconsistent and was rejected.
     #[error("the answer of the leader of {partition} is refused: {reason}")]
     RefusedAnswer {
         /// The partition.
         partition: TopicPartition,
-        /// What is wrong with it.
+        /// Why the response is invalid.
         reason: String,
     },
     /// The high watermark is behind the start of the leader's epoch. OFFSET_NOT_AVAILABLE.
@@ -118,12 +118,12 @@ pub enum PartitionError {
     OffsetNotAvailable {
         /// The partition.
         partition: TopicPartition,
-        /// Where it is.
+        /// The current high watermark.
         high_watermark: Offset,
-        /// What it must reach.
+        /// The start offset of the leader epoch, which the high watermark must reach.
         epoch_start: Offset,
     },
-    /// The offset is not one that records can be deleted up to. OFFSET_OUT_OF_RANGE.
+    /// The offset is invalid for DeleteRecords. OFFSET_OUT_OF_RANGE.
     #[error("The offset {offset} for partition {partition} is not valid")]
     InvalidOffset {
         /// The partition.
@@ -131,33 +131,33 @@ pub enum PartitionError {
         /// The offset.
         offset: Offset,
     },
-    /// The writer wanted to be the first after what it had read. OFFSET_OUT_OF_RANGE.
+    /// A conditional append expected a different log end offset. OFFSET_OUT_OF_RANGE.
     #[error("partition {partition} ends at offset {end}, not at {expected} as the writer expects")]
     EndsElsewhere {
         /// The partition.
         partition: TopicPartition,
-        /// Where the writer thinks that it ends.
+        /// The log end offset that the producer expected.
         expected: Offset,
-        /// Where it ends.
+        /// The actual log end offset.
         end: Offset,
     },
-    /// The topic's records come from another cluster. POLICY_VIOLATION.
+    /// The topic is a read-only mirror of another cluster's topic. POLICY_VIOLATION.
     #[error(
         "Partition {partition} is a mirror: its records come by link {link}, and it takes none of its own until `keld link failover {link}`"
     )]
     Mirror {
         /// The partition.
         partition: TopicPartition,
-        /// The link.
+        /// The name of the cluster link.
         link: Arc<str>,
     },
-    /// The topic is only compacted: nothing may be deleted by offset. POLICY_VIOLATION.
+    /// DeleteRecords is not allowed with `cleanup.policy=compact` alone. POLICY_VIOLATION.
     #[error("Records of partition {partition} can not be deleted due to the configured policy")]
     NotDeletable {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The batch breaks a rule.
+    /// The batch failed validation.
     #[error(transparent)]
     Invalid(#[from] ValidateError),
     /// The log refused the batch.

@@ -1,14 +1,17 @@
-//! This node as a follower: what it asks its leader for, and what it does with the answers.
+//! The follower role: the position to fetch from, and handling of the leader's responses.
 //!
 //! ```text
 //! position → Fetch → append_fetched            records, or none
-//!                  → truncate_diverging        the leader's log is another from there on
-//!                  → reset_to_leader           the leader has nothing at that offset
+//!                  → truncate_diverging        the logs diverge
+//!                  → reset_to_leader           the offset is out of the leader's range
 //! ```
 //!
-//! Invariants: an answer is taken only if the position is still the one that was asked for, in the
-//! epoch it was asked in; the log is cut only to where an epoch ended that both logs have, never to
-//! the high watermark; what a leader sends is appended as it is or not at all.
+//! Invariants:
+//!
+//! - A response is applied only if the fetch offset and leader epoch are still those of the
+//!   request.
+//! - The log is truncated to the end of an epoch that both logs share, never to the high watermark.
+//! - The leader's batches are appended unchanged or not at all.
 
 use crate::error::PartitionError;
 use crate::partition::{CountsWhen, Partition};
@@ -21,51 +24,51 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// What a follower asks its leader for.
+/// The position from which a follower fetches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerPosition {
-    /// Who leads; [`BrokerId::NONE`] when nobody does.
+    /// The leader, or [`BrokerId::NONE`] if there is none.
     pub leader: BrokerId,
-    /// In which epoch.
+    /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The first offset that is wanted: the log's end.
+    /// The offset to fetch, which is the follower's log end offset.
     pub fetch_offset: Offset,
-    /// The epoch of what is before it.
+    /// The latest leader epoch in the follower's log.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// The start of the log, which the leader waits for when records are deleted.
+    /// The follower's log start offset, which the leader tracks to complete DeleteRecords.
     pub log_start: Offset,
-    /// The position must not be told before it is durable: [`Partition::durable`].
+    /// Whether the follower must wait for [`Partition::durable`] before it reports this position.
     pub awaits_durability: bool,
 }
 
-/// A leader's answer with records, or without.
+/// One partition's data from a leader's Fetch response.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The records.
+    /// The record batches, possibly none.
     pub records: Bytes,
     /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// The start of the leader's log.
+    /// The leader's log start offset.
     pub log_start: Offset,
 }
 
-/// What an append of a leader's records did.
+/// The result of appending fetched records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerAppend {
     /// Bytes written.
     pub bytes: usize,
-    /// What is fetched of this partition counts for the throttle.
+    /// Whether these bytes count towards the follower replication throttle.
     pub is_throttled: bool,
-    /// What to ask for next.
+    /// The next position to fetch from.
     pub next: FollowerPosition,
 }
 
-/// Where a log was cut.
+/// The result of truncating a replica's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Truncated {
-    /// Its end now.
+    /// The new log end offset.
     pub log_end: Offset,
-    /// What this node held for committed was cut: there was an unclean election.
+    /// Whether committed records were removed, which indicates an unclean leader election.
     pub is_below_high_watermark: bool,
 }
 
@@ -79,17 +82,17 @@ pub struct Durable {
 }
 
 impl Partition {
-    /// What to ask the leader for; `None` unless this node follows one.
+    /// The position to fetch from, or `None` if this replica is not a follower.
     pub fn follower_position(&self) -> Result<Option<FollowerPosition>, PartitionError> {
         self.state().follower_position()
     }
 
-    /// Whether it follows at the throttled rate until it is in sync.
+    /// Whether the follower replication throttle applies to this partition until it is in sync.
     pub fn is_throttled_following(&self) -> bool {
         self.settings().throttled_following.contains(self.topic_partition().partition)
     }
 
-    /// Takes a leader's answer. `None` when it is late: nothing is done then.
+    /// Applies a leader's Fetch response. Returns `None` and does nothing if the response is stale.
     pub fn append_fetched(
         &self,
         asked: &FollowerPosition,
@@ -102,7 +105,7 @@ impl Partition {
             return Ok(None);
         }
         if fetched.log_start > asked.fetch_offset {
-            // It would have been out of range.
+            // The leader would have returned OFFSET_OUT_OF_RANGE.
             return Err(state.refused(format!(
                 "a log that begins at {} has nothing at {}",
                 fetched.log_start, asked.fetch_offset
@@ -141,9 +144,9 @@ impl Partition {
         Ok(next.map(|next| FollowerAppend { bytes, is_throttled, next }))
     }
 
-    /// The leader's log is another from the end of an epoch on: cuts what this log has more (KIP-101,
-    /// KIP-279). Where this log does not know the epoch, it is cut to the end of the one before,
-    /// and the leader is to be asked again. `None` when the answer is late. Blocks.
+    /// Truncates the log where it diverges from the leader's (KIP-101, KIP-279). If this log lacks
+    /// the diverging epoch, it is truncated to the end of the previous one and the caller fetches
+    /// again. Returns `None` if the response is stale. Blocks on I/O.
     pub fn truncate_diverging(
         &self,
         asked: &FollowerPosition,
@@ -159,8 +162,8 @@ impl Partition {
         state.cut(target, false, self.env.clock.wall_ms()).map(Some)
     }
 
-    /// The leader has nothing at the offset that was asked for: its log ends before this one's, or
-    /// begins behind its end. `None` when the answer is late. Blocks.
+    /// Handles OFFSET_OUT_OF_RANGE: the leader's log ends before this one's end, or starts after
+    /// it. Returns `None` if the response is stale. Blocks on I/O.
     pub fn reset_to_leader(
         &self,
         asked: &FollowerPosition,
@@ -187,14 +190,13 @@ impl Partition {
         Ok(Some(Truncated { log_end, is_below_high_watermark: false }))
     }
 
-    /// Completes when everything below `required` is durable, or this node follows another leader
-    /// than that of the epoch.
+    /// Completes when everything below `required` is durable or the leader epoch changes.
     pub fn durable(self: &Arc<Self>, required: Offset, leader_epoch: LeaderEpoch) -> Durable {
         Durable { partition: Arc::clone(self), required, leader_epoch, slot: None }
     }
 }
 
-/// Appends what a leader sent: with one write, or where segments are too small, batch by batch.
+/// Appends fetched batches with one write, or batch by batch if they exceed the segment size.
 pub(crate) fn append(
     log: &mut PartitionLog,
     records: &Bytes,
@@ -203,7 +205,7 @@ pub(crate) fn append(
 ) -> Result<AppendInfo, AppendError> {
     match log.append_as_follower(records, epoch, now_ms) {
         Err(AppendError::UnexpectedOffset { first, .. }) if starts_before(log, records, first) => {
-            // Records were deleted up to the middle of a batch, which is the first one here.
+            // The log start offset lies inside the first batch, after a DeleteRecords.
             log.truncate_fully_and_start_at(first, now_ms)?;
             append(log, records, epoch, now_ms)
         }
@@ -226,7 +228,7 @@ pub(crate) fn append(
     }
 }
 
-/// Whether an empty log's first batch begins before the log and reaches into it.
+/// Whether the log is empty and the first fetched batch spans its start offset.
 fn starts_before(log: &PartitionLog, records: &Bytes, first: Offset) -> bool {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     let leading = keld_record::batches(records.clone()).next().and_then(Result::ok);
@@ -262,7 +264,7 @@ impl State {
         }))
     }
 
-    /// Whether this node is where it was when it asked.
+    /// Whether the leader, epoch and fetch offset are still those of the request.
     fn is_at(&self, asked: &FollowerPosition) -> Result<bool, PartitionError> {
         Ok(self.follower_position()?.is_some_and(|now| {
             now.leader == asked.leader
@@ -271,8 +273,8 @@ impl State {
         }))
     }
 
-    /// Where to cut this log when the one it follows is another from the end of an epoch on, after
-    /// `last_fetched_epoch` was named as the last of this one.
+    /// Returns the truncation offset for the leader's `diverging` epoch, in response to a fetch
+    /// with `last_fetched_epoch`.
     pub(crate) fn diverges_at(
         &self,
         last_fetched_epoch: Option<LeaderEpoch>,
@@ -296,12 +298,12 @@ impl State {
         Ok(Some(target.min(log.log_end_offset())))
     }
 
-    /// An answer that is not taken.
+    /// Builds the error for an invalid leader response.
     pub(crate) fn refused(&self, reason: String) -> PartitionError {
         PartitionError::RefusedAnswer { partition: self.partition.clone(), reason }
     }
 
-    /// Cuts the log at `target`, or drops all of it and begins there.
+    /// Truncates the log to `target`, or with `is_full` deletes it all and restarts at `target`.
     pub(crate) fn cut(
         &mut self,
         target: Offset,
@@ -312,7 +314,7 @@ impl State {
         let Some(log) = &mut self.log else {
             return Err(PartitionError::Offline { partition: partition.clone() });
         };
-        // Looked at before the cut, which lowers it (KAFKA-19474).
+        // Read the high watermark before the truncation lowers it (KAFKA-19474).
         let high_watermark = log.high_watermark();
         let is_below_high_watermark = !is_full && target < high_watermark;
         if is_below_high_watermark {
@@ -328,7 +330,7 @@ impl State {
         };
         let log_end = log.log_end_offset();
         if log.high_watermark() != high_watermark {
-            // Who reads here waits behind the end.
+            // Consumers fetching from this replica are now waiting beyond the log end.
             self.waiters.complete();
         }
         self.note_failure();

@@ -1,5 +1,5 @@
-//! A leader's partition at one moment, for whoever wants to know what producers wait for. Nothing is kept
-//! for it: it shows in what is there anyway.
+//! A snapshot of a leader partition, for diagnosing what producers are waiting for. It is derived
+//! on demand from existing state and adds no bookkeeping.
 
 use crate::partition::{CountsWhen, Partition};
 use crate::state::{Role, State};
@@ -7,38 +7,38 @@ use keld_log::PartitionLog;
 use keld_types::{BrokerId, Offset};
 use std::sync::Arc;
 
-/// See the module.
+/// A snapshot of a leader partition's offsets, size and replication state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Glance {
-    /// The first offset that is left.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The end of the log.
+    /// The log end offset.
     pub log_end: Offset,
-    /// The log's end when this node began to lead.
+    /// The start offset of the current leader epoch.
     pub led_from: Offset,
-    /// The end of what is committed.
+    /// The high watermark.
     pub high_watermark: Offset,
-    /// The same without what open transactions hold back.
+    /// The last stable offset.
     pub last_stable: Offset,
-    /// Bytes of the log.
+    /// Size of the log in bytes.
     pub bytes: u64,
-    /// What somebody waits for who wrote here; `None` where nobody does.
+    /// What pending appends are waiting for, or `None` if none is waiting.
     pub awaited: Option<Awaited>,
-    /// Replicas that are not in sync, and for how many milliseconds, as far as that is known.
+    /// The out-of-sync replicas, each with the milliseconds since it was last caught up, if known.
     pub out_of_sync: Vec<(BrokerId, Option<i64>)>,
 }
 
-/// What appends wait for before they are committed.
+/// The disk sync and followers that keep pending appends from being committed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Awaited {
-    /// This node's disk.
+    /// Whether the appends wait for the local disk.
     pub is_disk: bool,
-    /// Replicas in sync that do not have them yet.
+    /// The in-sync replicas that have not fetched the appends yet.
     pub replicas: Vec<BrokerId>,
 }
 
 impl Partition {
-    /// `None` unless this node leads the partition and can use its log.
+    /// Returns a snapshot, or `None` unless this node is the leader and its log is usable.
     pub fn glance(&self) -> Option<Glance> {
         self.peek(|state| {
             let log = state.log.as_ref().filter(|log| !log.is_failed())?;
@@ -48,7 +48,7 @@ impl Partition {
             let out_of_sync = replicas.filter(|replica| !leadership.isr.contains(&replica.id));
             let out_of_sync = out_of_sync.map(|replica| {
                 let behind_ms = now_ms.map(|now_ms| now_ms - replica.last_caught_up_ms);
-                // One that never was has no time.
+                // A replica that was never caught up has no lag time.
                 (replica.id, behind_ms.filter(|ms| *ms < i64::MAX / 4))
             });
             Some(Glance {
@@ -64,14 +64,14 @@ impl Partition {
         })
     }
 
-    /// Bytes of its log here, whoever leads; none while its directory is offline.
+    /// Size of the local log in bytes, in any role. Zero while its directory is offline.
     pub fn size_bytes(&self) -> u64 {
         self.peek(|state| state.log.as_ref().map_or(0, PartitionLog::size_bytes))
     }
 }
 
 fn awaited(state: &State, log: &PartitionLog, isr: &[BrokerId]) -> Option<Awaited> {
-    // Whoever has given up holds his place no more.
+    // Ignore the slots of futures that were dropped.
     let waits = state.commits.iter().filter(|(_, slot)| Arc::strong_count(slot) > 1);
     let required = waits.map(|(required, _)| *required).max()?;
     let counts_durable =

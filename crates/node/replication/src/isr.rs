@@ -1,17 +1,17 @@
-//! Changes of a partition's ISR: what the leader proposes, and what becomes of it (KIP-497).
+//! ISR changes that the leader proposes to the controller, and their outcomes (KIP-497).
 //!
 //! ```text
 //! Committed → Pending expand | Pending shrink → Committed
 //! ```
 //!
-//! Invariants: one change is in flight at most; while it is, an expansion counts for the high
-//! watermark already and a shrink does not yet, so that who must have a record before it is
-//! committed (the maximal ISR) is a superset of whom the controller may elect.
+//! Invariants: at most one change is in flight. A pending expansion already counts for the high
+//! watermark and a pending shrink does not. The replicas that must have a record to commit it (the
+//! maximal ISR) therefore include every replica that the controller may elect.
 
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch};
 use keld_types::{PartitionIndex, TopicId};
 
-/// What a change does to the ISR.
+/// Whether an ISR change adds or removes replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IsrChangeKind {
     /// A replica joins.
@@ -20,63 +20,63 @@ pub enum IsrChangeKind {
     Shrink(Vec<BrokerId>),
 }
 
-/// A change of the ISR that the controller is asked for.
+/// An ISR change that the leader requests with AlterPartition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IsrChange {
     /// The topic.
     pub topic_id: TopicId,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The epoch the sender leads in.
+    /// The sender's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The registration the change is based on.
+    /// The partition epoch on which the change is based.
     pub partition_epoch: PartitionEpoch,
-    /// The ISR that is asked for, with the epochs the brokers fetched with; −1 where unknown.
+    /// The proposed ISR, with the broker epoch of each replica's fetches (−1 if unknown).
     pub isr: Vec<(BrokerId, BrokerEpoch)>,
-    /// What that changes.
+    /// The replicas that are added or removed.
     pub kind: IsrChangeKind,
 }
 
-/// What the controller answered to a change it took.
+/// The controller's response to an accepted ISR change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IsrAnswer {
     /// The leader's epoch at the controller.
     pub leader_epoch: LeaderEpoch,
-    /// The registration's epoch now.
+    /// The new partition epoch.
     pub partition_epoch: PartitionEpoch,
-    /// The ISR now.
+    /// The new ISR.
     pub isr: Vec<BrokerId>,
 }
 
-/// What the sender of a change does next.
+/// Whether an ISR change must be sent again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IsrOutcome {
-    /// Nothing.
+    /// No further action is needed.
     Settled,
-    /// Sends the same change again.
+    /// Send the same change again.
     Retry,
 }
 
-/// What a refusal means for a change.
+/// How the leader handles an AlterPartition error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
-    /// It was certainly not done: back to what was committed.
+    /// The change was definitely not applied, so revert to the committed ISR.
     Revert,
-    /// It may have been done: it stays pending until the metadata says more.
+    /// The change may have been applied, so keep it pending until the next metadata update.
     Await,
-    /// To be asked for again.
+    /// Send the change again.
     Retry,
 }
 
 impl IsrChange {
-    /// Whether a replica joins with it.
+    /// Whether this change adds replica `id` to the ISR.
     pub(crate) fn expands_by(&self, id: BrokerId) -> bool {
         self.kind == IsrChangeKind::Expand(id)
     }
 }
 
 impl Refusal {
-    /// By the controller's code for the partition.
+    /// Classifies the controller's error code for the partition.
     pub(crate) fn of(code: ErrorCode) -> Self {
         match code {
             ErrorCode::OPERATION_NOT_ATTEMPTED | ErrorCode::INELIGIBLE_REPLICA => Self::Revert,

@@ -1,5 +1,4 @@
-//! This node as the leader of several replicas: fetches of followers, who is in sync, and what all
-//! of them have deleted.
+//! The leader role of a replicated partition: follower fetches, ISR changes and DeleteRecords.
 
 use crate::alarm::Alarm;
 use crate::error::PartitionError;
@@ -18,14 +17,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// What a deletion of records did.
+/// The result of DeleteRecords on the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Deleted {
-    /// Up to where records were to be deleted.
+    /// The offset below which deletion was requested.
     pub offset: Offset,
-    /// Up to where every live replica has deleted: the answer, once it is at `offset`.
+    /// The lowest log start offset of all live replicas. The request completes when it reaches
+    /// `offset`.
     pub low_watermark: Offset,
-    /// The epoch it was done in.
+    /// The leader epoch of the deletion.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -37,13 +37,13 @@ pub struct AllDeleted {
     slot: Option<Arc<CommitSlot>>,
 }
 
-/// A change that is to be proposed, and to whom.
+/// An ISR change and the handle through which to propose it.
 type Proposal = (Arc<dyn OtherBrokers>, Arc<IsrChange>);
 
 impl Partition {
-    /// Reads for a follower, and takes note of how far it is (§ "Replica fetch" of the design). A
-    /// follower that diverged is told where, and nothing is noted. A throttled one that is not in
-    /// sync gets no more than is allowed; those in sync get everything, as else they would fall out.
+    /// Serves a follower's fetch and records its progress. A diverged follower gets the diverging
+    /// epoch, and its progress is not recorded. The throttle limits only out-of-sync followers,
+    /// because throttling an in-sync one would push it out of the ISR.
     pub fn read_as_follower(
         self: &Arc<Self>,
         request: &ReadRequest,
@@ -80,9 +80,9 @@ impl Partition {
         Ok(read)
     }
 
-    /// Has the alarm told of the next append or change of role, under the caller's `place`. Only while
-    /// the follower is in sync and has all there is, all is committed, and nothing came since `seen`;
-    /// else false.
+    /// Registers `alarm` to receive the caller's token on the next append or role change. Returns
+    /// false without registering unless the follower is in sync and fully caught up, everything is
+    /// committed, and nothing changed since `seen`.
     pub fn leave_with(
         &self,
         alarm: &Arc<Alarm>,
@@ -104,7 +104,7 @@ impl Partition {
         is_calm
     }
 
-    /// What is known of the other replicas; nothing unless this node leads.
+    /// The leader's state of each follower. Empty unless this node is the leader.
     pub fn remote_replicas(&self) -> Vec<RemoteReplica> {
         self.peek(|state| state.followers.replicas().to_vec())
     }
@@ -114,8 +114,8 @@ impl Partition {
         self.peek(|state| state.followers.pending.clone())
     }
 
-    /// Proposes that those leave the ISR who fell behind. To be called every half of
-    /// `replica.lag.time.max.ms`.
+    /// Proposes removing lagging replicas from the ISR. Call it every `replica.lag.time.max.ms` /
+    /// 2.
     pub fn shrink_isr(self: &Arc<Self>) {
         let may_shrink =
             |state: &State| !state.followers.is_empty() && state.followers.pending.is_none();
@@ -131,8 +131,8 @@ impl Partition {
         self.send(proposal);
     }
 
-    /// Brokers came, changed or went: moves the high watermark as far as it may go now. A replica
-    /// whose broker is fenced holds nothing back any more, and it will not fetch to say so.
+    /// Re-evaluates the high and low watermarks after broker metadata changed. A fenced broker's
+    /// replica no longer holds them back, and it sends no fetch that would trigger this.
     pub fn look_again(&self) {
         let mut woken = Vec::new();
         let mut state = self.state();
@@ -142,8 +142,8 @@ impl Partition {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// A broker may be in ISRs now: proposes it, if its replica has what it needs. Else the next
-    /// fetch of that replica would, which the leader may hold back for a while.
+    /// Proposes adding a newly eligible broker to the ISR if its replica is caught up. Otherwise
+    /// this would wait for the replica's next fetch, which the leader may be delaying.
     pub fn expand_isr(self: &Arc<Self>, id: BrokerId) {
         let mut state = self.state();
         let proposal = self.propose_expansion(&mut state, id);
@@ -151,8 +151,8 @@ impl Partition {
         self.send(proposal);
     }
 
-    /// Takes what became of a change of the ISR. An answer to another change than the one in flight
-    /// says nothing: the metadata was faster.
+    /// Applies the result of an ISR change. Ignores a result for any change but the pending one,
+    /// which happens when a metadata update arrived first.
     pub fn finish_isr_change(
         self: &Arc<Self>,
         change: &Arc<IsrChange>,
@@ -199,8 +199,8 @@ impl Partition {
         IsrOutcome::Settled
     }
 
-    /// A replica joins the ISR when it has all that is committed, and something of this epoch or
-    /// its beginning: else it could be elected without what a former leader committed.
+    /// A replica may join the ISR once it has reached both the high watermark and the start of this
+    /// leader epoch. Otherwise it could be elected without records that a former leader committed.
     fn propose_expansion(self: &Arc<Self>, state: &mut State, id: BrokerId) -> Option<Proposal> {
         let Role::Leader(leadership) = &state.role else { return None };
         let replica = state.followers.get(id)?;
@@ -299,7 +299,7 @@ impl Partition {
 }
 
 impl State {
-    /// Whether a fetch is one of a replica of this leader's, of the broker's newest incarnation.
+    /// Checks that the fetch comes from a known replica with a current broker epoch.
     fn check_follower(
         &mut self,
         request: &ReadRequest,
@@ -328,7 +328,7 @@ impl State {
         Ok(())
     }
 
-    /// What a throttle leaves of a follower's request.
+    /// Applies the leader replication throttle to a follower's request.
     fn throttle(
         &self,
         request: &ReadRequest,
@@ -373,7 +373,7 @@ impl State {
         }
     }
 
-    /// Up to where every live replica has deleted.
+    /// The lowest log start offset of all live replicas.
     fn low_watermark(&self) -> Offset {
         let own = self.log.as_ref().map_or(Offset::ZERO, PartitionLog::log_start_offset);
         let is_alive = |replica: &&RemoteReplica| {

@@ -1,79 +1,79 @@
-//! Whether what the metadata last said of this broker's leaderships may be acted on still.
+//! The broker's leadership lease: whether its cached metadata may still be acted on.
 //!
-//! A process that was stopped, starved or suspended goes on as if no time had passed. Its controller
-//! heard nothing of it meanwhile, may have fenced it, and others may lead what it leads. It finds out
-//! with its next metadata, but what came in before that it would answer by an office it has lost.
+//! A process that was stopped, starved or suspended resumes as if no time had passed. Meanwhile the
+//! controller may have fenced it and elected other leaders. Without a lease, it would serve
+//! requests as the leader until its next metadata update.
 //!
 //! ```text
-//! held   did not run for half a session or longer, and the heartbeat that was answered last had
-//!        been sent a session ago or longer                                              -> lost
-//! lost   the metadata here is complete as of a moment since then                        -> held
+//! held   paused for at least half a session timeout, and the last acknowledged heartbeat
+//!        was sent at least a session timeout ago                                  -> lost
+//! lost   the local metadata is complete as of a time after the loss               -> held
 //! ```
 //!
-//! Either alone loses nothing: a broker that runs and whose controller is away serves on, as in
-//! Kafka, and so does one that stood still while its session did not end. Time that the monotonic
-//! clock does not count is not seen.
+//! Both conditions are required. A running broker keeps serving while the controller is
+//! unreachable, as in Kafka, and so does a paused one whose session did not expire. A pause that
+//! the monotonic clock does not count goes undetected.
 //!
-//! [`Lease::holds`] finds a pause by itself: whoever asks first after it need not wait for the task
-//! that takes note of it.
+//! [`Lease::holds`] detects a pause by itself, so the first request after one does not depend on
+//! the background task having run.
 
 use keld_env::Monotonic;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The lease of a broker. All its partitions share it.
+/// A broker's leadership lease, shared by all its partitions.
 #[derive(Debug)]
 pub struct Lease {
     state: Mutex<State>,
-    /// Up to when it holds if nothing more is heard, in nanoseconds of the monotonic clock: what the
-    /// state says, for those who ask on every request.
+    /// Expiry time in monotonic nanoseconds, cached from `state` for the lock-free check on every
+    /// request.
     until: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct State {
     session: Duration,
-    /// When this process took note that it ran.
+    /// When the process was last known to be running.
     ran_at: Monotonic,
-    /// When the heartbeat was sent that was answered last.
+    /// The send time of the last acknowledged heartbeat.
     heard_at: Monotonic,
-    /// When it was found to be lost.
+    /// When the loss of the lease was detected.
     lost_at: Option<Monotonic>,
 }
 
 impl Lease {
-    /// One that holds from now on; a broker that is not heard of for a `session` is fenced.
+    /// Creates a lease that is valid from `now`. `session` is the broker session timeout.
     pub fn new(session: Duration, now: Monotonic) -> Self {
         let state = State { session, ran_at: now, heard_at: now, lost_at: None };
         Self { state: Mutex::new(state), until: AtomicU64::new(nanos(state.until())) }
     }
 
-    /// It holds from now on, whatever was before: a broker that begins leads nothing.
+    /// Resets the lease to valid. This is safe because a starting broker leads no partition.
     pub fn begin(&self, now: Monotonic) {
         self.change(|state| {
             *state = State { session: state.session, ran_at: now, heard_at: now, lost_at: None };
         });
     }
 
-    /// Whether it holds.
+    /// Whether the lease is valid at `now`.
     pub fn holds(&self, now: Monotonic) -> bool {
         nanos(now) < self.until.load(Ordering::Acquire)
     }
 
-    /// Whether it was found to be lost.
+    /// Whether the lease has been marked as lost.
     pub fn is_lost(&self) -> bool {
         self.state().lost_at.is_some()
     }
 
-    /// The process runs. To be called several times a session; gives for how long it did not run,
-    /// if that lost the lease.
+    /// Records that the process is running. Call it several times per session timeout. Returns the
+    /// length of the pause if it cost the lease.
     pub fn ran(&self, now: Monotonic) -> Option<Duration> {
         self.change(|state| state.ran(now))
     }
 
-    /// A heartbeat that was sent then was answered. It may have been on its way for longer than this
-    /// process stood still, so that comes first: as [`ran`](Self::ran).
+    /// Records the response to a heartbeat sent at `sent_at`. The response may have been queued
+    /// during a pause, so this first checks for one, as [`ran`](Self::ran) does.
     pub fn heard(&self, sent_at: Monotonic, now: Monotonic) -> Option<Duration> {
         self.change(|state| {
             let lost = state.ran(now);
@@ -82,7 +82,8 @@ impl Lease {
         })
     }
 
-    /// The metadata here has all that was committed `as_of` then. True when that ends the loss.
+    /// Records that the local metadata has everything committed by `as_of`. Returns true if this
+    /// restores the lease.
     pub fn complete(&self, as_of: Monotonic) -> bool {
         self.change(|state| state.lost_at.take_if(|lost_at| *lost_at <= as_of).is_some())
     }

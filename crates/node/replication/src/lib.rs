@@ -1,12 +1,11 @@
-//! A partition's replica on this node: who leads it, what of its log is committed and readable, and
-//! who waits for that to change.
+//! The local replica of a partition: its role, its high watermark, and the requests waiting on it.
 //!
 //! A [`Partition`] is a mutex around a `keld_log::PartitionLog`. As the leader (`leader`, `remote`,
-//! `isr`) it knows how far the other replicas are, and moves the high watermark to what all in-sync
-//! ones have; where a node is its own ISR it follows the log's end (or what is durable, where only
-//! that counts: [`CountsWhen`], `commit`). As a follower (`follower`) it takes the leader's batches
-//! and cuts what the leader does not have. The leader of a mirror does the same with what comes from
-//! another cluster (`mirror`). Nothing here knows of a network.
+//! `isr`), it tracks the followers and advances the high watermark to the offset that all in-sync
+//! replicas have. With an ISR of one, that is the log end offset, or the durable offset if only
+//! synced records count ([`CountsWhen`], `commit`). As a follower (`follower`), it appends the
+//! leader's batches and truncates where it diverges. The leader of a mirror does the same with
+//! batches from another cluster (`mirror`). This crate does no networking.
 
 mod alarm;
 mod append;

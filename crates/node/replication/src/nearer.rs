@@ -1,5 +1,5 @@
-//! Reading from a replica that is nearer to the consumer than the leader (KIP-392): the leader
-//! names it, and it serves what it knows to be committed.
+//! Rack-aware replica selection for follower fetching (KIP-392). The leader redirects a consumer to
+//! a nearby replica, which serves the records it knows to be committed.
 
 use crate::error::PartitionError;
 use crate::partition::Partition;
@@ -9,22 +9,22 @@ use crate::throttle::Throttled;
 use crate::waiter::Seen;
 use keld_types::BrokerId;
 
-/// What the leader answers instead of records.
+/// The preferred read replica, which the leader returns instead of records.
 #[derive(Clone, Debug)]
 pub struct NearerReplica {
-    /// Whom to read from.
+    /// The broker to fetch from.
     pub id: BrokerId,
     /// The leader's offsets, without data.
     pub read: Read,
 }
 
 impl Partition {
-    /// The replica that a consumer should read an offset from instead of from this leader: of those
-    /// in the ISR that have the offset and are near, the one that has most, then the one that was
-    /// caught up last. `None` where this node does not lead, or is near itself, or nobody else is.
+    /// Selects the preferred read replica among the nearby ISR members that have the offset: the
+    /// highest log end offset wins, then the most recently caught up. Returns `None` if this node
+    /// is not the leader or is itself nearby, or if no replica qualifies.
     ///
-    /// Out-of-sync replicas are never named: a consumer that fell behind with one would be sent
-    /// back to it for ever.
+    /// Out-of-sync replicas are never selected, because a consumer that fell behind on one would be
+    /// redirected to it forever.
     pub fn nearer_replica(
         &self,
         request: &ReadRequest,

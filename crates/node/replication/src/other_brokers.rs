@@ -1,4 +1,4 @@
-//! What a partition asks the node about the other brokers, and whom it tells of its ISR.
+//! The interface through which a partition queries broker metadata and proposes ISR changes.
 
 use crate::isr::IsrChange;
 use crate::partition::Partition;
@@ -6,28 +6,27 @@ use keld_types::{BrokerEpoch, BrokerId};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// What the metadata says of a broker.
+/// A broker's state in the cluster metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BrokerStatus {
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: BrokerEpoch,
-    /// It is fenced.
+    /// Whether the broker is fenced.
     pub is_fenced: bool,
-    /// It is about to stop.
+    /// Whether the broker is in controlled shutdown.
     pub is_shutting_down: bool,
 }
 
-/// The node, as its partitions see it. Asked under a partition's lock: it must not block, nor call
-/// a partition.
+/// The broker services that a partition needs. Methods are called under the partition lock, so they
+/// must not block or call into a partition.
 pub trait OtherBrokers: Send + Sync + Debug {
-    /// What is known of a broker; `None` when it is not registered.
+    /// The state of a broker, or `None` if it is not registered.
     fn broker(&self, id: BrokerId) -> Option<BrokerStatus>;
 
     /// This broker's epoch.
     fn local_epoch(&self) -> BrokerEpoch;
 
-    /// Whether what the metadata last said of this broker's leaderships may be acted on
-    /// ([`Lease`](crate::Lease)).
+    /// Whether this broker's leadership [`Lease`](crate::Lease) is valid.
     fn holds_lease(&self) -> bool;
 
     /// Milliseconds of the monotonic clock.
@@ -36,7 +35,7 @@ pub trait OtherBrokers: Send + Sync + Debug {
     /// `replica.lag.time.max.ms`.
     fn lag_max_ms(&self) -> i64;
 
-    /// Has the controller asked for a change of the ISR. Not called under the lock. The outcome
-    /// comes back by [`Partition::finish_isr_change`].
+    /// Sends an ISR change to the controller. Called without the partition lock. The result is
+    /// delivered to [`Partition::finish_isr_change`].
     fn propose(&self, partition: Arc<Partition>, change: Arc<IsrChange>);
 }

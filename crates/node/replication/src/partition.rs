@@ -1,4 +1,4 @@
-//! One partition's replica on this node.
+//! The local replica of one partition.
 
 use crate::commit::Committers;
 use crate::error::PartitionError;
@@ -18,8 +18,8 @@ use keld_types::{
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// When a replica counts itself among those that hold a record, which the high watermark and with
-/// it acks=all and consumers go by.
+/// When a replica counts as having a record. This determines the high watermark, and so `acks=all`
+/// and consumer visibility.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum CountsWhen {
     /// When the record is on stable storage.
@@ -28,66 +28,66 @@ pub enum CountsWhen {
     Appended,
 }
 
-/// What a topic's configuration means for its partitions.
+/// The topic settings that apply to a partition.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Settings {
-    /// What the log obeys. `flush.messages` and `flush.ms` are read from it here, and kept from the
-    /// log: flushes run beside the workers.
+    /// The log's configuration. The partition enforces `flush.messages` itself, so that flushes run
+    /// off the worker threads.
     pub log: LogConfig,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
     /// `keld.durability`.
     pub counts_when: CountsWhen,
-    /// What is sent to replicas that are not in sync at no more than the throttled rate.
+    /// The partitions subject to the leader replication throttle.
     pub throttled_leading: ThrottledPartitions,
-    /// What is fetched at no more than the throttled rate until it is in sync.
+    /// The partitions subject to the follower replication throttle.
     pub throttled_following: ThrottledPartitions,
-    /// Where the records come from, if that is another cluster.
+    /// Set if the topic mirrors a topic in another cluster.
     pub mirror: Option<Mirror>,
 }
 
-/// Where the records of a topic come from that this cluster only mirrors.
+/// The source of a mirror topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mirror {
-    /// The link that brings them.
+    /// The name of the cluster link.
     pub link: Arc<str>,
 }
 
-/// One partition's replica. All state is behind one mutex, held for memory and page-cache work only:
-/// never over a sync, never over an await.
+/// The local replica of one partition. All state is behind one mutex, which is held only for memory
+/// and page cache work and never across a sync or an await.
 #[derive(Debug)]
 pub struct Partition {
     pub(crate) env: Env,
     committers: Arc<Committers>,
-    /// Itself, for rounds of its committer.
+    /// A self-reference for submitting the partition to group commit.
     this: Weak<Partition>,
     topic_partition: TopicPartition,
     topic_id: TopicId,
-    /// Behind [`Self::state`], which puts the partition on the list of those that were touched.
+    /// Lock it through [`Self::state`], which also marks the partition as dirty.
     state: Mutex<State>,
 }
 
-/// What a registration made of this node.
+/// The effect of applying a partition registration to the local replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Applied {
-    /// Nothing: it was older than what is held.
+    /// The registration was older than the current one and was ignored.
     Stale,
-    /// The leader.
+    /// This node is the leader.
     Leader {
-        /// It leads in another epoch than before.
+        /// Whether the leader epoch changed.
         is_new_epoch: bool,
     },
-    /// A follower.
+    /// This node is a follower.
     Follower {
-        /// Who leads; [`BrokerId::NONE`] when nobody does.
+        /// The leader, or [`BrokerId::NONE`] if there is none.
         leader: BrokerId,
-        /// The leader's epoch is another than before: fetching begins anew, whoever leads.
+        /// Whether the leader epoch changed. Fetching then restarts, even with the same leader.
         is_new_epoch: bool,
     },
 }
 
 impl Settings {
-    /// What the log itself is given: it never flushes by count on its own.
+    /// The configuration passed to the log, with `flush.messages` disabled.
     fn log_config(&self) -> LogConfig {
         LogConfig { flush_messages: i64::MAX, ..self.log.clone() }
     }
@@ -99,8 +99,8 @@ impl Settings {
 }
 
 impl Partition {
-    /// A replica over its log; `None` where the log directory is offline. It leads nothing until a
-    /// registration says so.
+    /// Creates a replica that has no leader until a registration is applied. `log` is `None` if the
+    /// log directory is offline.
     pub fn new(
         committers: &Arc<Committers>,
         topic_partition: TopicPartition,
@@ -152,46 +152,45 @@ impl Partition {
         })
     }
 
-    /// Which partition.
+    /// The topic name and partition index.
     pub fn topic_partition(&self) -> &TopicPartition {
         &self.topic_partition
     }
 
-    /// Its topic's id.
+    /// The topic ID.
     pub fn topic_id(&self) -> TopicId {
         self.topic_id
     }
 
-    /// Its topic's id and its number.
+    /// The topic ID and partition index.
     pub fn id(&self) -> TopicIdPartition {
         TopicIdPartition { topic_id: self.topic_id, partition: self.topic_partition.partition }
     }
 
-    /// Itself; `None` while the last of its owners lets go of it.
+    /// A strong reference to this partition, or `None` while it is being dropped.
     pub(crate) fn this(&self) -> Option<Arc<Self>> {
         self.this.upgrade()
     }
 
-    /// What is behind the mutex, for those who may change it.
+    /// Locks the state for modification and marks the partition as dirty.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.locked();
         state.mark.set(|| self.id());
         state
     }
 
-    /// The same without a word to the node.
+    /// Locks the state without marking the partition as dirty.
     pub(crate) fn locked(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at what is behind the mutex without touching it.
+    /// Reads the state without marking the partition as dirty.
     pub(crate) fn peek<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.locked())
     }
 
-    /// The node's own look at the log, after which the partition is no longer on the list of those
-    /// that were touched. Runs under the partition's lock: it must not block. `None` while the log
-    /// directory is offline.
+    /// Runs background maintenance on the log and clears the partition's dirty flag. `work` runs
+    /// under the partition lock and must not block. Returns `None` if the log directory is offline.
     pub fn keep<T>(&self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {
         let mut state = self.locked();
         state.mark.clear();
@@ -200,14 +199,14 @@ impl Partition {
         result
     }
 
-    /// Has the partition put on the list whenever it was touched, and now.
+    /// Adds the partition to the dirty list now and whenever it is modified.
     pub fn report_to(&self, touched: &Arc<Touched>) {
         let mut state = self.locked();
         state.mark = Mark::on(Arc::clone(touched));
         state.mark.set(|| self.id());
     }
 
-    /// Lets readers that keep up be served from memory, within what all tails of the node may hold.
+    /// Enables the tail cache for caught-up consumers, within the node-wide budget of `tails`.
     pub fn keep_tail_in(&self, tails: &Arc<Tails>) {
         self.state().tail.allow(tails);
     }
@@ -225,8 +224,8 @@ impl Partition {
         })
     }
 
-    /// Takes a registration: this node becomes leader or follower, or its ISR changes. One that is
-    /// older than what is held is ignored.
+    /// Applies a partition registration, which may change the role or the ISR. Ignores a
+    /// registration with an older partition epoch.
     pub fn apply(&self, registration: &PartitionRegistration) -> Applied {
         let mut state = self.state();
         if registration.partition_epoch < state.role.partition_epoch() {
@@ -239,8 +238,8 @@ impl Partition {
             let was_leader = matches!(state.role, Role::Leader(_));
             let log_end = state.log.as_ref().map_or(Offset::ZERO, PartitionLog::log_end_offset);
             if is_new_epoch {
-                // Even if nothing is ever written in it: a follower with a lost epoch is told by
-                // it where to cut.
+                // Record the epoch even if it never gets a record, so that a follower with a lost
+                // epoch learns where to truncate.
                 let is_mirror = state.settings.mirror.is_some();
                 state.pending_epoch = (!is_mirror).then_some((registration.leader_epoch, log_end));
             }
@@ -257,8 +256,9 @@ impl Partition {
             });
             let local = state.local;
             state.followers.assign(local, &registration.replicas, log_end);
-            // What is newer settles what was asked for. The registration that was asked to change,
-            // heard late or again, does not: the controller may be making that change now.
+            // A newer partition epoch resolves the pending ISR change. A late or repeated copy of
+            // the registration it was based on does not, because the controller may be applying the
+            // change now.
             state
                 .followers
                 .pending
@@ -289,12 +289,12 @@ impl Partition {
         applied
     }
 
-    /// Has the partition replicated to and from other brokers.
+    /// Connects the partition to broker metadata and the controller, which enables replication.
     pub fn replicate_with(&self, brokers: Arc<dyn OtherBrokers>) {
         self.state().brokers = Some(brokers);
     }
 
-    /// Writes the epoch this node leads in to the disk, if that is still to be done. Blocks.
+    /// Records a pending leader epoch in the log's epoch cache. May block.
     pub fn write_epoch(&self) -> Result<(), PartitionError> {
         let mut state = self.state();
         let Some((epoch, start)) = state.pending_epoch else { return Ok(()) };
@@ -305,7 +305,7 @@ impl Partition {
         Ok(written?)
     }
 
-    /// Takes a new configuration.
+    /// Applies new topic settings.
     pub fn configure(&self, settings: Settings) {
         let mut state = self.state();
         let config = settings.log_config();
@@ -314,7 +314,7 @@ impl Partition {
         if was_mirror != is_mirror
             && let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log)
         {
-            // What is written from here on is this cluster's own, or its source's.
+            // The records from here on switch between this cluster's epochs and the source's.
             let begun = (leadership.epoch, log.log_end_offset());
             state.pending_epoch = (!is_mirror).then_some(begun);
         }
@@ -331,7 +331,7 @@ impl Partition {
         }
     }
 
-    /// What the topic's configuration means now.
+    /// The current topic settings.
     pub fn settings(&self) -> Arc<Settings> {
         self.peek(|state| Arc::clone(&state.settings))
     }
@@ -345,23 +345,23 @@ impl Partition {
         result
     }
 
-    /// The log directory it lies in; `None` while that is offline.
+    /// The replica's log directory, or `None` while it is offline.
     pub fn log_dir(&self) -> Option<PathBuf> {
         self.peek(|state| state.log.as_ref().map(|log| log.log_dir().to_owned()))
     }
 
-    /// Whether its log may be used.
+    /// Whether the log is usable.
     pub fn is_online(&self) -> bool {
         self.peek(|state| state.log.as_ref().is_some_and(|log| !log.is_failed()))
     }
 
-    /// Notes why the log could not be opened.
+    /// Records why the log could not be opened.
     pub fn set_offline(&self, reason: String) {
         self.locked().why_offline = Some(reason);
     }
 
-    /// What keeps the replica from being served whole while its log directory is well, in words. May
-    /// look at a file.
+    /// Describes why the replica cannot be fully served although its log directory is online. May
+    /// do file I/O.
     pub fn trouble(&self) -> Option<String> {
         let mut state = self.locked();
         match &mut state.log {
@@ -370,7 +370,7 @@ impl Partition {
         }
     }
 
-    /// Takes the log away for good: the partition was deleted. Who waits is told.
+    /// Marks the partition as deleted, wakes all waiting requests and returns the log.
     pub fn delete(&self) -> Option<PartitionLog> {
         let mut state = self.state();
         state.is_deleted = true;
@@ -379,7 +379,7 @@ impl Partition {
         log
     }
 
-    /// Takes the log away: the directory failed, or the node stops.
+    /// Detaches the log, after a directory failure or at shutdown.
     pub fn take_log(&self) -> Option<PartitionLog> {
         let mut state = self.state();
         let log = state.log.take();
@@ -387,8 +387,8 @@ impl Partition {
         log
     }
 
-    /// As [`with_log`](Self::with_log), for work that may put another log in the place of the
-    /// present one: a replica moves to another directory.
+    /// Like [`with_log`](Self::with_log), but `work` may replace the log with one in another log
+    /// directory.
     pub fn exchange_log<T>(&self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {
         let mut state = self.state();
         let log = state.log.as_mut()?;
@@ -403,7 +403,7 @@ impl Partition {
             *start = log_end;
         }
         state.committer = Some(self.committers.of(&now));
-        // What the committer of the other directory makes durable says nothing of this log.
+        // A round of the old directory's committer does not sync the new log.
         state.is_submitted = false;
         state.advance_high_watermark();
         state.wake_all();
@@ -415,7 +415,7 @@ impl Partition {
         Some(result)
     }
 
-    /// Tells everybody who waits to look again: the node stops.
+    /// Wakes all waiting requests, for example at shutdown.
     pub fn wake(&self) {
         self.state().wake_all();
     }

@@ -1,4 +1,4 @@
-//! Reading within what a reader may see, and questions about offsets.
+//! Partition reads, bounded by what the caller may see, and offset queries.
 
 use crate::error::PartitionError;
 use crate::partition::Partition;
@@ -10,7 +10,7 @@ use keld_log::{EpochEndOffset, FetchData, LogError, PartitionLog, ReadBounds};
 use keld_types::{IsolationLevel, LeaderEpoch, Mistake, Offset};
 use std::sync::Arc;
 
-/// Up to where a reader may read.
+/// The kind of caller, which determines the upper bound of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadFrom {
     /// A consumer: to the high watermark or the last stable offset.
@@ -22,72 +22,72 @@ pub enum ReadFrom {
 /// A read of one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
-    /// The first offset wanted.
+    /// The fetch offset.
     pub offset: Offset,
-    /// How many bytes, at most.
+    /// Maximum number of bytes to return.
     pub bytes_max: usize,
-    /// Whether the first batch comes whole even if it is larger.
+    /// Whether to return the whole first batch even if it exceeds `bytes_max`.
     pub min_one_batch: bool,
-    /// Who reads.
+    /// Whether a consumer or a replica is reading.
     pub from: ReadFrom,
-    /// The leader epoch the reader knows.
+    /// The leader epoch that the client believes to be current.
     pub current_leader_epoch: Option<LeaderEpoch>,
-    /// The epoch of the last record the reader has.
+    /// The leader epoch of the client's last record, for divergence detection.
     pub last_fetched_epoch: Option<LeaderEpoch>,
 }
 
-/// The offsets of a partition at one moment.
+/// A snapshot of a partition's offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Offsets {
-    /// The first offset that is served.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The end of what is stable.
+    /// The last stable offset.
     pub last_stable: Offset,
-    /// The end of what is committed.
+    /// The high watermark.
     pub high_watermark: Offset,
-    /// The end of the log.
+    /// The log end offset.
     pub log_end: Offset,
 }
 
-/// What a read found.
+/// The result of a partition read.
 #[derive(Clone, Debug)]
 pub struct Read {
     /// The partition's offsets, from before the read.
     pub offsets: Offsets,
-    /// The end of what this reader may read, and the epoch, for [`Partition::watch`].
+    /// The read's upper bound and leader epoch, to be passed to [`Partition::watch`].
     pub seen: Seen,
-    /// The bytes; `None` when the reader diverged, or is to read elsewhere.
+    /// The records. `None` if the client has diverged or is redirected to another replica.
     pub data: Option<FetchData>,
-    /// Where the reader's epoch ended here, when it has records that this log does not.
+    /// The diverging epoch and its end offset, if the client has records that this log lacks.
     pub diverging: Option<EpochEndOffset>,
-    /// Whether replication is throttled here, where a follower reads.
+    /// How the replication throttle affected a follower's read.
     pub throttled: Throttled,
 }
 
-/// Which replicas serve a reader.
+/// The replicas that may serve a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ServedBy {
     /// Only the leader.
     Leader,
-    /// Any one, with what it knows to be committed (KIP-392).
+    /// Any replica, up to its own high watermark (KIP-392).
     AnyReplica,
 }
 
-/// Whether a look-up may wait for the disk.
+/// Whether a lookup may block on the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Waiting {
-    /// It may.
+    /// Block on a page cache miss.
     Allowed,
-    /// It may not: [`LogError::Cold`] says what to read first.
+    /// Fail with [`LogError::Cold`], which names the range to load.
     Refused,
 }
 
-/// Which offset is asked for.
+/// The target of a ListOffsets query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetQuery {
-    /// The first one.
+    /// The log start offset.
     Earliest,
-    /// The end of what may be read.
+    /// The end of the range that the caller may read.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -95,14 +95,14 @@ pub enum OffsetQuery {
     Timestamp(i64),
 }
 
-/// An offset with its timestamp and epoch, −1 where there is none.
+/// The result of a ListOffsets query. Unknown fields are −1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetAnswer {
     /// The record's timestamp.
     pub timestamp: i64,
     /// The offset.
     pub offset: Offset,
-    /// The epoch it was written in, or in which it will be.
+    /// The leader epoch of the offset.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -130,7 +130,7 @@ fn end_for(offsets: &Offsets, from: ReadFrom) -> Offset {
 }
 
 impl State {
-    /// The log and the epoch this replica is in, if it serves the reader.
+    /// Returns the log and leader epoch if this replica may serve the read.
     fn serving(
         &mut self,
         served_by: ServedBy,
@@ -145,7 +145,7 @@ impl State {
         }
     }
 
-    /// Reads from the tail if it has the offset, else from the log.
+    /// Reads from the tail cache if it has the offset, otherwise from the log.
     fn read_data(
         &mut self,
         offset: Offset,
@@ -157,7 +157,7 @@ impl State {
         };
         let offset_max = log.check_read(offset, bounds.offset_max)?;
         if bounds.bytes_max == 0 && !bounds.min_one_batch {
-            // There is no need to know where it is.
+            // No bytes were requested, so skip the position lookup.
             return Ok(FetchData::empty(offset, bounds));
         }
         let Some(TailRead { mut data, end }) = self.tail.read(log, offset, offset_max, bounds)
@@ -182,9 +182,9 @@ impl Partition {
         self.read_in(&mut self.state(), request, ServedBy::Leader, waiting)
     }
 
-    /// Reads for a consumer as any replica: up to this one's own high watermark, which follows the
-    /// leader's. An offset between there and the log's end has no records yet; one beyond the end
-    /// is out of range, and the consumer asks the leader.
+    /// Serves a consumer from any replica, up to that replica's high watermark. An offset between
+    /// it and the log end offset returns no records. A higher one is out of range, which sends the
+    /// consumer back to the leader.
     pub fn read_anywhere(
         &self,
         request: &ReadRequest,
@@ -235,13 +235,13 @@ impl Partition {
         Ok(Read { offsets, seen, data: Some(data?), diverging: None, throttled: Throttled::No })
     }
 
-    /// Has the waiter told of what comes, under the caller's `place` for this partition. False when
-    /// something came already since `seen`: then do not wait but read again.
+    /// Registers `waiter` for new data, identifying this partition by the caller's token. Returns
+    /// false if the partition changed since `seen`, in which case the caller must read again.
     pub fn watch(&self, waiter: &Arc<Waiter>, place: u32, from: ReadFrom, seen: Seen) -> bool {
         self.watch_as(ServedBy::Leader, waiter, place, from, seen)
     }
 
-    /// As [`watch`](Self::watch), on any replica.
+    /// Like [`watch`](Self::watch), for the replicas given by `served_by`.
     pub fn watch_as(
         &self,
         served_by: ServedBy,
@@ -260,12 +260,12 @@ impl Partition {
             state.followers.waiters.push(waiter, place);
             return true;
         }
-        // Only a leader's appends are noted in the tail.
+        // Only a leader's appends go into the tail cache.
         if matches!((from, &state.role), (ReadFrom::Consumer(_), Role::Leader(_))) {
             state.tail.open();
         }
         state.waiters.push(waiter, place);
-        // What was appended and is not durable yet would have been readable.
+        // A consumer now waits for the unsynced records, so do not delay their sync.
         let committer = state.committer.clone().filter(|_| state.is_submitted);
         drop(state);
         if let Some(committer) = committer {
@@ -274,12 +274,12 @@ impl Partition {
         true
     }
 
-    /// The offsets now; `None` while the log directory is offline.
+    /// The current offsets, or `None` while the log directory is offline.
     pub fn offsets(&self) -> Option<Offsets> {
         self.peek(|state| state.log.as_ref().map(offsets_of))
     }
 
-    /// Answers which offset stands at a place or time.
+    /// Answers a ListOffsets query.
     pub fn query_offset(
         &self,
         query: OffsetQuery,
@@ -329,14 +329,14 @@ impl Partition {
                 offset: found.offset,
                 leader_epoch: found.leader_epoch.unwrap_or(LeaderEpoch::NONE),
             }),
-            // Past what may be read, or nothing: unknown as long as the bound lags.
+            // The result is unknown until the high watermark reaches the start of this epoch.
             Some(_) | None if lagging => Err(not_available()),
             Some(_) | None => Ok(OffsetAnswer::NONE),
         }
     }
 
-    /// Has the waiter told when a new leader, which does not know yet what is committed, knows more.
-    /// False when it knows all of it, or no longer leads.
+    /// Registers `waiter` while a new leader's high watermark is below the start of its epoch.
+    /// Returns false if it has caught up or this node is no longer the leader.
     pub fn watch_catching_up(&self, waiter: &Arc<Waiter>) -> bool {
         let mut state = self.state();
         let Ok((log, leadership)) = state.leader(None) else { return false };
@@ -347,7 +347,7 @@ impl Partition {
         is_behind
     }
 
-    /// Where an epoch ended in the leader's log; `None` when that cannot be told.
+    /// Returns the end offset of `epoch` in the leader's log, or `None` if unknown.
     pub fn end_offset_for_epoch(
         &self,
         epoch: LeaderEpoch,
@@ -360,7 +360,8 @@ impl Partition {
     }
 }
 
-/// Where an epoch ended, with the epoch that the log does not have yet: it began where the log ends.
+/// Finds the end offset of `epoch`, including the `pending` epoch that is not in the log's cache
+/// yet.
 fn end_of_epoch(
     log: &PartitionLog,
     pending: Option<(LeaderEpoch, Offset)>,
@@ -373,14 +374,14 @@ fn end_of_epoch(
     if epoch == pending_epoch {
         return Some(EpochEndOffset { leader_epoch: epoch, end_offset: log.log_end_offset() });
     }
-    // An epoch that began at the same offset has no records: it gives way.
+    // The pending epoch replaces any epoch without records at the same offset.
     let entries = log.epoch_entries();
     let kept = entries.partition_point(|(_, known_start)| *known_start < start);
     let kept = entries.get(..kept).unwrap_or_default();
     let above = kept.partition_point(|(known, _)| *known <= epoch);
     let end_offset = kept.get(above).map_or(start, |(_, next_start)| *next_start);
     let floor = above.checked_sub(1).and_then(|index| kept.get(index));
-    // Older than all that is known: it ended where the first one began.
+    // An epoch older than all known ones ends where the first known one starts.
     let leader_epoch = floor.map_or(epoch, |(known, _)| *known);
     Some(EpochEndOffset { leader_epoch, end_offset })
 }

@@ -1,7 +1,7 @@
-//! What a leader knows of the other replicas.
+//! The leader's view of its followers.
 //!
-//! Invariants: at most one [`RemoteReplica`] an id, none of the leader itself; what a fetch said is
-//! taken only from a broker's newest incarnation.
+//! Invariants: there is at most one [`RemoteReplica`] per broker and none for the leader itself.
+//! Fetches with a stale broker epoch do not update it.
 
 use crate::alarm::Alarms;
 use crate::isr::IsrChange;
@@ -12,59 +12,59 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
 
-/// Before any time.
+/// A timestamp earlier than any real one.
 const NEVER_MS: i64 = i64::MIN / 2;
-/// The epoch of those that do not name one.
+/// The broker epoch of a fetch that does not include one.
 const NO_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
-/// How many appends are told apart that no follower has yet.
+/// Maximum number of uncommitted appends tracked individually. Further ones are merged.
 const UNCOMMITTED_MAX: usize = 1024;
-/// Bytes of appends that nobody counted.
+/// Stands in for the size of appends that were not tracked.
 const UNCOUNTED: usize = usize::MAX >> 2;
 
-/// Another replica, as far as its fetches told.
+/// A follower's state, as learned from its fetches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteReplica {
-    /// Its broker.
+    /// The follower's broker ID.
     pub id: BrokerId,
-    /// The end of its log; [`Offset::NONE`] until it fetched.
+    /// The follower's log end offset, or [`Offset::NONE`] before its first fetch.
     pub log_end: Offset,
-    /// The start of its log; [`Offset::NONE`] until it fetched.
+    /// The follower's log start offset, or [`Offset::NONE`] before its first fetch.
     pub log_start: Offset,
-    /// The leader's log end at its last fetch.
+    /// The leader's log end offset at the follower's last fetch.
     last_fetch_leader_end: Offset,
     last_fetch_ms: i64,
-    /// When it last had all that the leader had.
+    /// When the follower was last fully caught up, in monotonic milliseconds.
     pub last_caught_up_ms: i64,
-    /// The incarnation that fetched.
+    /// The broker epoch of the follower's last fetch.
     pub broker_epoch: Option<BrokerEpoch>,
 }
 
-/// What a fetch of a follower says about it.
+/// The follower's state carried in a replica fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerFetch {
-    /// Its broker.
+    /// The follower's broker ID.
     pub id: BrokerId,
-    /// The incarnation; −1 where the request does not name one.
+    /// The follower's broker epoch, or −1 if the request has none.
     pub broker_epoch: BrokerEpoch,
-    /// The start of its log.
+    /// The follower's log start offset.
     pub log_start: Offset,
-    /// When the request came, in milliseconds of the monotonic clock; `None` when it was noted
-    /// already and is only read again.
+    /// The request's arrival time in monotonic milliseconds. `None` when a delayed fetch is read
+    /// again, so that it is recorded only once.
     pub arrived_ms: Option<i64>,
 }
 
-/// The other replicas of a partition that this node leads; empty with a replication factor of one,
-/// and while it does not lead.
+/// The followers of a partition. Empty with a replication factor of one or if this node is not the
+/// leader.
 #[derive(Debug, Default)]
 pub(crate) struct Followers {
     replicas: Vec<RemoteReplica>,
     /// The change of the ISR that is in flight.
     pub(crate) pending: Option<Arc<IsrChange>>,
-    /// Followers that wait at the log's end.
+    /// Follower fetches waiting at the log end offset.
     pub(crate) waiters: Waiters,
-    /// Followers that do not read it until something happens.
+    /// Fetch sessions that skip this partition until it changes.
     pub(crate) alarms: Alarms,
-    /// Appends above the high watermark: where each ended, and its bytes.
+    /// The end offset and size of each append above the high watermark.
     uncommitted: VecDeque<(Offset, usize)>,
 }
 
@@ -81,13 +81,13 @@ impl RemoteReplica {
         }
     }
 
-    /// Whether it has all that the leader has, or had so a short time ago.
+    /// Whether the follower is at the leader's log end, or was within the last `lag_max_ms`.
     pub(crate) fn is_caught_up(&self, leader_end: Offset, now_ms: i64, lag_max_ms: i64) -> bool {
         self.log_end == leader_end || now_ms - self.last_caught_up_ms <= lag_max_ms
     }
 
-    /// Whether it may join the ISR, as far as the metadata is concerned: not fenced, not about to
-    /// stop, and the incarnation that fetched is the one that is registered (KIP-903).
+    /// Whether the broker is eligible for the ISR: not fenced, not shutting down, and fetching with
+    /// its registered broker epoch (KIP-903).
     pub(crate) fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
         let (Some(fetched), Some(status)) = (self.broker_epoch, status) else { return false };
         !status.is_fenced
@@ -95,18 +95,18 @@ impl RemoteReplica {
             && (fetched == NO_EPOCH || fetched == status.epoch)
     }
 
-    /// The epoch to name in a change of the ISR.
+    /// The broker epoch to send in an ISR change.
     pub(crate) fn epoch_to_name(&self) -> BrokerEpoch {
         self.broker_epoch.unwrap_or(NO_EPOCH)
     }
 
-    /// Whether a fetch comes from an incarnation that is no more.
+    /// Whether a fetch has an outdated broker epoch.
     pub(crate) fn is_stale(fetch: &FollowerFetch, status: Option<BrokerStatus>) -> bool {
         let known = status.filter(|status| !status.is_fenced).map(|status| status.epoch);
         fetch.broker_epoch != NO_EPOCH && known.is_some_and(|known| known > fetch.broker_epoch)
     }
 
-    /// Takes what a fetch says; true when the end of its log changed.
+    /// Records a fetch. Returns whether the follower's log end offset changed.
     pub(crate) fn note_fetch(
         &mut self,
         fetch: &FollowerFetch,
@@ -129,14 +129,14 @@ impl RemoteReplica {
         std::mem::replace(&mut self.log_end, offset) != offset
     }
 
-    /// A new leader epoch began at `epoch_start`.
+    /// Resets the state for a new leader epoch that starts at `epoch_start`.
     fn reset(&mut self, now_ms: i64, epoch_start: Offset, is_new_leader: bool, in_sync: bool) {
         let then_ms = if in_sync { now_ms } else { NEVER_MS };
         self.last_caught_up_ms = then_ms;
         if is_new_leader {
             *self = Self { last_caught_up_ms: then_ms, ..Self::new(self.id) };
         } else {
-            // It must not come back into the ISR before it fetches.
+            // An out-of-sync follower must fetch before it can rejoin the ISR.
             self.last_fetch_leader_end = epoch_start;
             self.last_fetch_ms = then_ms;
         }
@@ -161,8 +161,8 @@ impl Followers {
         self.replicas.iter_mut().find(|replica| replica.id == id)
     }
 
-    /// Takes an assignment: replicas that stay keep what is known of them. What is between high
-    /// watermark and log end was not counted here if there was nobody to count it for.
+    /// Applies a replica assignment, keeping the state of the remaining replicas. Uncommitted
+    /// appends were not tracked while there were no followers.
     pub(crate) fn assign(&mut self, local: BrokerId, replicas: &[BrokerId], log_end: Offset) {
         let others = || replicas.iter().filter(|id| **id != local);
         let was_empty = self.is_empty();
@@ -180,14 +180,14 @@ impl Followers {
         }
     }
 
-    /// This node leads no more.
+    /// Clears the state when this node loses leadership.
     pub(crate) fn clear(&mut self) {
         self.replicas.clear();
         self.pending = None;
         self.uncommitted.clear();
     }
 
-    /// A new leader epoch began.
+    /// Resets every follower for a new leader epoch.
     pub(crate) fn reset(
         &mut self,
         now_ms: i64,
@@ -201,25 +201,24 @@ impl Followers {
         }
     }
 
-    /// The leader's own log was cut at `log_end`: what was known of the others may be about records
-    /// that are no more.
+    /// Forgets the followers' progress after the leader's own log was truncated to `log_end`.
     pub(crate) fn begin_anew(&mut self, now_ms: i64, log_end: Offset, isr: &[BrokerId]) {
         self.reset(now_ms, log_end, true, isr);
         self.uncommitted.clear();
     }
 
-    /// Whether a replica is in the ISR, or will be if a change that is in flight is taken.
+    /// Whether a replica is in the maximal ISR: the ISR plus a pending expansion.
     fn is_in_maximal(&self, isr: &[BrokerId], id: BrokerId) -> bool {
         isr.contains(&id) || self.pending.as_ref().is_some_and(|change| change.expands_by(id))
     }
 
-    /// Whether a planted mistake leaves a replica out whose leave is not confirmed.
+    /// Whether an injected bug excludes a replica whose removal from the ISR is still pending.
     fn is_left_out(&self, id: BrokerId) -> bool {
         let leaves = |change: &Arc<IsrChange>| change.isr.iter().all(|(stays, _)| *stays != id);
         Mistake::ShrinkCountsEarly.is_planted() && self.pending.as_ref().is_some_and(leaves)
     }
 
-    /// How many replicas are in the ISR, or will be.
+    /// The size of the maximal ISR.
     pub(crate) fn maximal_size(&self, isr: &[BrokerId]) -> usize {
         let joins = |replica: &&RemoteReplica| {
             !isr.contains(&replica.id) && self.is_in_maximal(isr, replica.id)
@@ -227,8 +226,8 @@ impl Followers {
         isr.len() + self.replicas.iter().filter(joins).count()
     }
 
-    /// Holds a target for the high watermark down to what every replica has that counts: those of
-    /// the maximal ISR, and those that are so near that they would never get in if it ran away.
+    /// Caps a high watermark candidate at the log end offset of each replica in the maximal ISR.
+    /// Eligible, recently caught-up replicas count too, or they could never reach it and join.
     pub(crate) fn bound(
         &self,
         target: Offset,
@@ -260,7 +259,7 @@ impl Followers {
         target
     }
 
-    /// Members of the ISR that fell behind.
+    /// The ISR members that are no longer caught up.
     pub(crate) fn out_of_sync(
         &self,
         leader_end: Offset,
@@ -274,7 +273,7 @@ impl Followers {
         self.replicas.iter().filter(behind).map(|replica| replica.id).collect()
     }
 
-    /// An append ended at `end`.
+    /// Records an uncommitted append that ends at `end`.
     pub(crate) fn note_appended(&mut self, end: Offset, bytes: usize) {
         let is_full = self.uncommitted.len() >= UNCOMMITTED_MAX;
         match self.uncommitted.back_mut().filter(|_| is_full) {
@@ -283,7 +282,7 @@ impl Followers {
         }
     }
 
-    /// Tells the followers that wait of bytes at the log's end.
+    /// Notifies waiting follower fetches and idle fetch sessions of appended bytes.
     pub(crate) fn wake(&mut self, bytes: usize, woken: &mut Vec<Waker>) {
         if !self.waiters.is_empty() {
             self.waiters.add(bytes, woken);
@@ -291,8 +290,8 @@ impl Followers {
         self.alarms.ring(|waker| woken.push(waker));
     }
 
-    /// How many bytes became readable with a high watermark, at least: an append that is partly
-    /// above it counts whole, now and when the rest follows.
+    /// Returns an upper bound on the bytes that a new high watermark makes readable. An append that
+    /// spans it counts in full, both now and later.
     pub(crate) fn take_readable(&mut self, high_watermark: Offset) -> usize {
         let mut bytes = 0_usize;
         while let Some((end, size)) = self.uncommitted.front() {

@@ -1,11 +1,11 @@
-//! What is behind a partition's mutex: its role, its log, and who waits.
+//! The state behind a partition's mutex: its role, log and waiting requests.
 //!
-//! Role transitions: `Offline -> Leader | Follower`, `Leader <-> Follower`, each by a registration of
-//! a partition epoch that is not older; any role `-> Offline` when the log directory fails.
+//! Role transitions: `Offline -> Leader | Follower` and `Leader <-> Follower` on a registration
+//! whose partition epoch is not older, and any role `-> Offline` when the log directory fails.
 //!
-//! Invariants: the high watermark never passes the log's end, nor what is durable where only that
-//! counts, nor `held_at` while a flush that the topic demands is outstanding; it moves only up while
-//! this node leads.
+//! Invariants: the high watermark never exceeds the log end offset, the durable offset (if only
+//! synced records count), or `held_at` while a required flush is outstanding. It never decreases
+//! while this node is the leader.
 
 use crate::commit::Committer;
 use crate::error::PartitionError;
@@ -24,30 +24,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 
-/// This node's part in a partition.
+/// This node's role for a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// It leads.
+    /// This node is the leader.
     Leader(Leadership),
-    /// Another node leads, or nobody ([`BrokerId::NONE`]).
+    /// Another node is the leader, or there is none.
     Follower {
-        /// Who leads.
+        /// The leader, or [`BrokerId::NONE`].
         leader: BrokerId,
-        /// Its epoch.
+        /// The leader epoch.
         epoch: LeaderEpoch,
-        /// The registration's epoch.
+        /// The partition epoch.
         partition_epoch: PartitionEpoch,
     },
 }
 
-/// What a leader knows of its office.
+/// The epochs and ISR of a partition that this node leads.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// The epoch it leads in.
+    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// The registration's epoch.
+    /// The partition epoch.
     pub partition_epoch: PartitionEpoch,
-    /// The log's end when the epoch began.
+    /// The log end offset when the leader epoch started.
     pub epoch_start: Offset,
     /// In-sync replicas.
     pub isr: Vec<BrokerId>,
@@ -80,45 +80,46 @@ pub(crate) struct State {
     pub(crate) log: Option<PartitionLog>,
     pub(crate) is_deleted: bool,
     pub(crate) settings: Arc<Settings>,
-    /// The epoch this node leads in and where it began, until the log has it on the disk: the first
-    /// append writes it, or the background does. An epoch without records that is lost in a crash
-    /// is missed by nobody: the next one begins at the same offset.
+    /// The new leader epoch and its start offset, until the first append or a background task
+    /// passes it to the log. Losing an epoch without records in a crash is harmless, because the
+    /// next one starts at the same offset.
     pub(crate) pending_epoch: Option<(LeaderEpoch, Offset)>,
-    /// Where a demanded flush holds the high watermark.
+    /// The offset at which a flush required by `flush.messages` holds the high watermark.
     pub(crate) held_at: Option<Offset>,
     /// The committer of the log's directory.
     pub(crate) committer: Option<Arc<Committer>>,
-    /// The partition takes part in the next round of its committer.
+    /// Whether the partition is queued for the next group commit round.
     pub(crate) is_submitted: bool,
-    /// Bytes that came since the last round was prepared, and those that it makes durable: what its
-    /// completion makes readable.
+    /// Bytes appended since the last round was prepared. `bytes_in_round` are those that become
+    /// readable when the current round completes.
     pub(crate) bytes_appended: usize,
     pub(crate) bytes_in_round: usize,
     pub(crate) waiters: Waiters,
     pub(crate) tail: Tail,
-    /// Who waits for the high watermark to reach an offset.
+    /// Requests waiting for the high watermark to reach an offset.
     pub(crate) commits: Vec<(Offset, Arc<CommitSlot>)>,
-    /// Who waits for all below an offset to be durable.
+    /// Requests waiting for the durable offset to reach an offset.
     pub(crate) durables: Vec<(Offset, Arc<CommitSlot>)>,
-    /// Who waits for the low watermark to reach an offset.
+    /// Requests waiting for the low watermark to reach an offset.
     pub(crate) deletions: Vec<(Offset, Arc<CommitSlot>)>,
     /// The other replicas, while this node leads.
     pub(crate) followers: Followers,
-    /// The node; absent where nothing is replicated.
+    /// Access to broker metadata and the controller. `None` without replication.
     pub(crate) brokers: Option<Arc<dyn OtherBrokers>>,
-    /// Transactions that may begin here.
+    /// Verifications of transactions that may start in this partition.
     pub(crate) verifications: Verifications,
-    /// Whether the node knows that it must look.
+    /// Whether the partition is on the node's dirty list.
     pub(crate) mark: Mark,
-    /// Why there is no log.
+    /// Why the log could not be opened.
     pub(crate) why_offline: Option<String>,
 }
 
-/// Whom to wake when an offset is committed; empty once that was done.
+/// The waker of a request that waits for an offset. Empty once it has been woken.
 #[derive(Debug, Default)]
 pub(crate) struct CommitSlot {
     waker: Mutex<Option<Waker>>,
-    /// When this node's disk had what is waited for, in nanoseconds, if it was not the last to have it.
+    /// When the local sync completed, in nanoseconds, if followers were still outstanding.
+    /// Otherwise 0.
     synced_ns: AtomicU64,
 }
 
@@ -127,19 +128,19 @@ impl CommitSlot {
         self.waker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The disk has it, and others are still waited for.
+    /// Records that the local sync completed while followers were still outstanding.
     pub(crate) fn note_synced(&self, at: Monotonic) {
         let ns = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX).max(1);
         self.synced_ns.store(ns, Ordering::Relaxed);
     }
 
-    /// When the disk had it, if others were waited for then.
+    /// When the local sync completed, if followers were still outstanding then.
     pub(crate) fn synced_at(&self) -> Option<Monotonic> {
         let ns = self.synced_ns.load(Ordering::Relaxed);
         (ns > 0).then(|| Monotonic::from_nanos(ns))
     }
 
-    /// Takes whom to wake; true when the slot was empty and is to be put among those that wait.
+    /// Stores the waker. Returns true if the slot was empty and must be added to a wait list.
     pub(crate) fn arm(&self, context: &mut Context<'_>) -> bool {
         let mut waker = self.waker();
         match &mut *waker {
@@ -156,7 +157,7 @@ impl CommitSlot {
 }
 
 impl State {
-    /// The log, if this node leads in an epoch the caller agrees with.
+    /// Returns the log and leadership if this node is the leader and the caller's epoch matches.
     pub(crate) fn leader(
         &mut self,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -179,7 +180,7 @@ impl State {
         }
     }
 
-    /// The log and the epoch it is in, whoever leads, if the caller agrees with the epoch.
+    /// Returns the log and leader epoch in any role, if the caller's epoch matches.
     pub(crate) fn replica(
         &mut self,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -190,7 +191,7 @@ impl State {
             return Err(PartitionError::Deleted { partition: partition.clone() });
         }
         if epoch == LeaderEpoch::NONE || self.has_lost_lease() {
-            // No registration came yet, or there may be a newer one.
+            // There is no registration yet, or the current one may be outdated.
             let broker = self.local;
             return Err(PartitionError::NotLeader { partition: partition.clone(), broker });
         }
@@ -200,8 +201,8 @@ impl State {
         }
     }
 
-    /// Whether this node stood still for so long since it was told to lead that another may do so
-    /// now. Nobody else can lead where nobody else has a replica.
+    /// Whether this leader was paused for so long that another broker may have taken over. That
+    /// cannot happen without other replicas.
     fn has_lost_lease(&self) -> bool {
         matches!(self.role, Role::Leader(_))
             && !self.followers.is_empty()
@@ -222,7 +223,7 @@ impl State {
         }
     }
 
-    /// How many replicas must be in sync: the topic's demand, at most as many as there are.
+    /// `min.insync.replicas`, capped at the number of replicas.
     pub(crate) fn min_isr(&self, leadership: &Leadership) -> usize {
         if Mistake::MinIsrIgnored.is_planted() {
             return 1;
@@ -230,7 +231,7 @@ impl State {
         self.settings.min_insync_replicas.min(leadership.replicas.max(1))
     }
 
-    /// Moves the high watermark up as far as it may; true when it moved.
+    /// Advances the high watermark as far as allowed. Returns whether it moved.
     pub(crate) fn advance_high_watermark(&mut self) -> bool {
         let Role::Leader(leadership) = &self.role else { return false };
         if leadership.isr.len() < self.min_isr(leadership) {
@@ -257,14 +258,14 @@ impl State {
         true
     }
 
-    /// Notes what an append wrote, for readers that keep up.
+    /// Adds appended batches to the tail cache.
     pub(crate) fn note_appended(&mut self, batches: &[Validated]) {
         if let Some(log) = &mut self.log {
             self.tail.push(log, batches);
         }
     }
 
-    /// All who wait must look again: role, log or start changed.
+    /// Wakes every waiting request, after a change of role, log or log start offset.
     pub(crate) fn wake_all(&mut self) {
         self.waiters.complete();
         self.followers.waiters.complete();
@@ -277,20 +278,20 @@ impl State {
         }
     }
 
-    /// Takes those out who wait for no more than the high watermark.
+    /// Collects the wakers of the requests whose offset is now committed.
     pub(crate) fn take_committed(&mut self, woken: &mut Vec<Waker>) {
         let Some(log) = &self.log else { return };
         take_reached(&mut self.commits, log.high_watermark(), woken);
     }
 
-    /// Whether this node's disk is waited for before what ends there is committed.
+    /// Whether committing offset `required` still depends on a local sync.
     pub(crate) fn awaits_disk(&self, required: Offset) -> bool {
         let counts_durable =
             self.settings.counts_when == CountsWhen::Durable || self.held_at.is_some();
         counts_durable && self.log.as_ref().is_some_and(|log| log.durable_offset() < required)
     }
 
-    /// Notes with those who go on waiting for replicas since when that is.
+    /// Records the sync time for the requests that are now durable but still wait for followers.
     pub(crate) fn note_synced(&self, durable: Offset, clock: &dyn Clock) {
         let mut now = None;
         for (required, slot) in &self.commits {
@@ -300,13 +301,14 @@ impl State {
         }
     }
 
-    /// Takes those out who wait for no more than what is durable.
+    /// Collects the wakers of the requests whose offset is now durable.
     pub(crate) fn take_durable(&mut self, woken: &mut Vec<Waker>) {
         let Some(log) = &self.log else { return };
         take_reached(&mut self.durables, log.durable_offset(), woken);
     }
 
-    /// How many bytes the high watermark made readable, of so many that came since it last moved.
+    /// The bytes that the new high watermark made readable, given `bytes` appended since it last
+    /// moved.
     pub(crate) fn readable(&mut self, bytes: usize) -> usize {
         match &self.log {
             Some(log) if !self.followers.is_empty() => {
@@ -316,8 +318,7 @@ impl State {
         }
     }
 
-    /// Moves the high watermark as far as the followers let it; whoever waited for that is to be
-    /// woken.
+    /// Advances the high watermark after follower progress and collects the wakers to notify.
     pub(crate) fn advance_for_followers(&mut self, woken: &mut Vec<Waker>) {
         if self.advance_high_watermark() {
             let bytes = self.readable(self.bytes_appended);
@@ -326,14 +327,14 @@ impl State {
         }
     }
 
-    /// The committer, where the partition is still to be submitted to its next round.
+    /// Marks the partition as queued and returns its committer, unless it is already queued.
     pub(crate) fn submission(&mut self) -> Option<Arc<Committer>> {
         let committer = self.committer.as_ref().filter(|_| !self.is_submitted)?;
         self.is_submitted = true;
         Some(Arc::clone(committer))
     }
 
-    /// Whether the next round of the committer must make something durable that only then counts.
+    /// Whether this leader has unsynced records that hold back the high watermark.
     pub(crate) fn awaits_durability(&self) -> bool {
         let only_durable = self.settings.counts_when == CountsWhen::Durable;
         let is_leader = matches!(self.role, Role::Leader(_));
@@ -342,7 +343,7 @@ impl State {
         only_durable && is_leader && self.log.as_ref().filter(usable).is_some_and(is_behind)
     }
 
-    /// Gives the log up after its directory failed.
+    /// Wakes all waiting requests if the log has failed.
     pub(crate) fn note_failure(&mut self) {
         if self.log.as_ref().is_some_and(PartitionLog::is_failed) {
             self.wake_all();
@@ -350,7 +351,7 @@ impl State {
     }
 }
 
-/// Takes those out who wait for no more than `reached`.
+/// Removes the entries at or below `reached` and collects their wakers.
 pub(crate) fn take_reached(
     waiting: &mut Vec<(Offset, Arc<CommitSlot>)>,
     reached: Offset,

@@ -1,16 +1,20 @@
-//! The end of a partition in memory, for readers that keep up.
+//! The tail cache, which serves caught-up consumers from memory.
 //!
-//! Where somebody waits at a partition's end, every append notes where its batches lie in the active
-//! segment, and the bytes of small ones are kept. A reader that keeps up is then answered without a
-//! look at the index or the file: short answers from the bytes, longer ones as a range of the
-//! segment, because `sendfile` is cheaper than the copy from 32 KiB up (`keld-net`, `output.rs`).
+//! While a consumer waits at the log end, each append records the file positions of its batches and
+//! keeps the bytes of small ones. A fetch then needs no index or file read. Small responses are
+//! copied from the cache. From 32 KiB on they are file ranges, because `sendfile` is cheaper than
+//! the copy (`keld-net`, `output.rs`).
 //!
-//! Invariants: what a tail answers equals what the log would (`tests.rs` compares them); it is
-//! dropped as soon as the log's end is not the one that was noted, so a cut, another log or another
-//! active segment needs no call here. A tail that was not read while 4 MiB came is dropped; all
-//! tails together hold at most the bytes of [`Tails`], and those that were read longest ago go
-//! first. Answers that are copies hold as much again at most, however many consumers do not take
-//! theirs; beyond it an answer is a range of the file. Catch-up readers never touch a tail.
+//! Invariants:
+//!
+//! - The cache returns what the log would (`tests.rs` compares them).
+//! - It is ignored once the log's end mark differs from the recorded one, so truncation, rolling
+//!   and replacing the log need no invalidation call.
+//! - A partition's cache is dropped after 4 MiB of appends without a read.
+//! - All caches share the budget of [`Tails`], with LRU eviction.
+//! - Unsent responses copied from caches have a second budget of the same size, however many
+//!   consumers stall. Beyond it, responses are file ranges.
+//! - Lagging consumers never use the cache.
 
 use bytes::Bytes;
 use keld_env::File;
@@ -21,29 +25,29 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// How far behind the end a reader may be to be answered from the tail.
+/// Maximum distance from the log end, in bytes, that the cache serves.
 const SPAN_BYTES: u64 = 4 << 20;
-/// How many batches a tail knows.
+/// Maximum number of batches per partition cache.
 const BATCHES_MAX: usize = 4096;
-/// How many bytes of one partition are kept.
+/// Maximum record bytes cached per partition.
 const KEPT_BYTES_MAX: usize = 64 << 10;
-/// Answers of at least this many bytes are ranges of the file; batches of this size are not kept.
+/// Responses of at least this size are file ranges, and the bytes of such batches are not cached.
 const RANGE_BYTES_MIN: usize = 32 << 10;
-/// The least that a batch of a tail costs.
+/// The memory cost of one batch entry.
 const BATCH_COST: usize = size_of::<Batch>();
 
-/// The bound of all tails of a node, and which of them were used last.
+/// The node-wide memory budget and LRU state of the partitions' tail caches.
 #[derive(Debug)]
 pub struct Tails {
     bytes_max: usize,
     bytes: AtomicUsize,
-    /// Bytes of answers that are copies of tails and not yet sent.
+    /// Bytes of unsent responses that were copied from tail caches.
     copied: AtomicUsize,
     clock: AtomicU64,
     slots: Mutex<Vec<Weak<Slot>>>,
 }
 
-/// Bytes of an answer, counted as long as it lives.
+/// A response buffer that counts against the copy budget until it is dropped.
 struct Copied {
     tails: Arc<Tails>,
     bytes: Vec<u8>,
@@ -62,7 +66,7 @@ impl Drop for Copied {
     }
 }
 
-/// One partition's tail, as all of them know it. Locked last, after the partition's state.
+/// One partition's cache, shared with the evictor. Lock it after the partition's state.
 #[derive(Debug)]
 struct Slot {
     tails: Arc<Tails>,
@@ -70,35 +74,36 @@ struct Slot {
     kept: Mutex<Kept>,
 }
 
-/// A partition's access to its tail; empty while nobody reads at the end.
+/// A partition's handle to its tail cache, which is allocated only while a consumer reads at the
+/// end.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     tails: Option<Arc<Tails>>,
     slot: Option<Arc<Slot>>,
 }
 
-/// What is kept of a partition.
+/// The cached batches of a partition.
 #[derive(Debug, Default)]
 struct Kept {
-    /// The end of the log behind the last batch; `None` when nothing is kept.
+    /// The log's end mark after the last cached batch, or `None` if the cache is empty.
     end: Option<EndMark>,
     file: Option<Arc<dyn File>>,
-    /// Batches that lie one behind the other and end at `end`.
+    /// Contiguous batches that end at `end`.
     batches: VecDeque<Batch>,
     /// The file's last bytes before `end`.
     bytes: VecDeque<u8>,
-    /// What was appended since the last read.
+    /// Bytes appended since the last read.
     unread: u64,
-    /// What of this is counted in [`Tails::bytes`].
+    /// This cache's contribution to [`Tails::bytes`].
     counted: usize,
 }
 
-/// What a tail answers.
+/// The result of a read from the tail cache.
 #[derive(Debug)]
 pub(crate) struct TailRead {
-    /// As the log would have it, without the aborted transactions.
+    /// The data as the log would return it, without the aborted transactions.
     pub(crate) data: FetchData,
-    /// The segment, and the position in it where the bytes end; `None` without bytes.
+    /// The segment's base offset and the end position of the data, or `None` if there is no data.
     pub(crate) end: Option<(Offset, u64)>,
 }
 
@@ -111,7 +116,7 @@ struct Batch {
 }
 
 impl Tails {
-    /// Room for `bytes_max` bytes; with 0 there are no tails.
+    /// Creates a budget of `bytes_max` bytes. Zero disables tail caching.
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
             bytes_max,
@@ -122,17 +127,17 @@ impl Tails {
         })
     }
 
-    /// Bytes that all tails hold.
+    /// Bytes held by all tail caches.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes that answers hold in memory until they are sent.
+    /// Bytes held by unsent responses that were copied from tail caches.
     pub fn copied_bytes(&self) -> usize {
         self.copied.load(Ordering::Relaxed)
     }
 
-    /// Room for a copy, unless answers that wait hold as much as tails may.
+    /// Reserves `length` bytes of the copy budget, or returns `None` if it is exhausted.
     fn copy(self: &Arc<Self>, length: usize) -> Option<Copied> {
         let before = self.copied.fetch_add(length, Ordering::Relaxed);
         let copied = Copied { tails: Arc::clone(self), bytes: Vec::new(), length };
@@ -157,7 +162,7 @@ impl Tails {
         slot
     }
 
-    /// Empties those that were read longest ago until a quarter of the room is free.
+    /// Evicts the least recently read caches until a quarter of the budget is free.
     fn evict(&self) {
         let mut slots = self.slots();
         slots.retain(|slot| slot.strong_count() > 0);
@@ -184,7 +189,7 @@ impl Slot {
         self.count(&mut kept);
     }
 
-    /// Brings the count of all tails up to date.
+    /// Updates the node-wide byte count with this cache's current size.
     fn count(&self, kept: &mut Kept) {
         let cost = kept.bytes.capacity() + kept.batches.capacity() * BATCH_COST;
         if cost > kept.counted {
@@ -204,12 +209,12 @@ impl Drop for Slot {
 }
 
 impl Tail {
-    /// Allows a tail, within what all of them may hold.
+    /// Enables caching within the budget of `tails`.
     pub(crate) fn allow(&mut self, tails: &Arc<Tails>) {
         self.tails = (tails.bytes_max > 0).then(|| Arc::clone(tails));
     }
 
-    /// Somebody waits at the end: what comes is kept.
+    /// Starts caching, because a consumer is waiting at the log end.
     pub(crate) fn open(&mut self) {
         match (&self.slot, &self.tails) {
             (Some(slot), _) => slot.used_at.store(slot.tails.tick(), Ordering::Relaxed),
@@ -218,7 +223,7 @@ impl Tail {
         }
     }
 
-    /// Notes batches that now stand at the end of the log.
+    /// Adds batches that were just appended to the log.
     pub(crate) fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) {
         let Some(slot) = &self.slot else { return };
         let mut kept = slot.kept();
@@ -234,8 +239,8 @@ impl Tail {
         }
     }
 
-    /// What [`PartitionLog::read`] would answer, if that is known here. `offset_max` is what
-    /// [`PartitionLog::check_read`] allows.
+    /// Returns what [`PartitionLog::read`] would, or `None` on a cache miss. `offset_max` is the
+    /// result of [`PartitionLog::check_read`].
     pub(crate) fn read(
         &self,
         log: &PartitionLog,
@@ -259,7 +264,7 @@ impl Tail {
 }
 
 impl Kept {
-    /// False when nobody reads any more.
+    /// Adds batches. Returns false if the cache should be dropped.
     fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) -> bool {
         let size = batches.iter().map(|batch| batch.header.size()).sum();
         let end = log.end_mark();
@@ -310,7 +315,7 @@ impl Kept {
         let first = self.batches.partition_point(|batch| batch.last_offset < offset);
         let batch = *self.batches.get(first)?;
         if first == 0 && offset < batch.first_offset {
-            // It may lie before what is known.
+            // The offset may precede the cached range.
             return None;
         }
         let stop = self.batches.partition_point(|batch| batch.last_offset < offset_max);
@@ -325,7 +330,7 @@ impl Kept {
         let mut length = wanted.min(available);
         data.has_more = length < available;
         if length < available && length > batch.size {
-            // A piece of a batch at the end helps nobody.
+            // Trim a trailing partial batch, which the consumer would discard.
             let limit = batch.position + length as u64;
             let fits = |batch: &Batch| batch.position + batch.size as u64 <= limit;
             let last = self.batches.get(self.batches.partition_point(fits).checked_sub(1)?)?;

@@ -1,10 +1,9 @@
-//! How fast throttled replicas may be copied: Kafka's replication quotas, as a state and the time.
+//! Kafka's replication quotas, as a pure state machine that is given the time.
 //!
-//! A rate is what was counted in a window of samples, over the time since the oldest of them began,
-//! and at least over the length of one (Kafka's `SimpleRate`). As long as it is not above the limit
-//! something may pass. Kafka then lets pass whatever is asked for, so that one answer can be many
-//! seconds' worth of a low limit; here it is what is left of the limit, or a tenth of a second's
-//! worth if that is more.
+//! The rate is the bytes in a window of samples, divided by the age of the oldest sample or at
+//! least one sample length (Kafka's `SimpleRate`). Data may be sent while the rate is within the
+//! limit. Kafka then allows a full response, which can be many seconds' worth of a low limit. Keld
+//! allows the remaining quota or a tenth of a second's worth, whichever is larger.
 
 use keld_env::Monotonic;
 use keld_types::PartitionIndex;
@@ -12,34 +11,34 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What may pass at least when anything may, as a part of a second's worth of the limit.
+/// The minimum nonzero allowance is the per-second limit divided by this.
 const QUANTUM_DIVISOR: u64 = 10;
 
-/// Over which time a rate is taken.
+/// The sampling window of a replication quota.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ThrottleWindow {
-    /// How many samples are remembered (`replication.quota.window.num`).
+    /// Number of samples (`replication.quota.window.num`).
     pub samples: u32,
-    /// How long one is (`replication.quota.window.size.seconds`).
+    /// Length of one sample (`replication.quota.window.size.seconds`).
     pub sample: Duration,
 }
 
-/// What a throttle lets pass at one moment.
+/// The number of bytes that a throttle currently allows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Allowance {
-    /// As much as there is.
+    /// No limit applies.
     Unlimited,
-    /// So many bytes.
+    /// Up to this many bytes.
     Bytes(u64),
-    /// Nothing for so long.
+    /// No bytes for this duration.
     Nothing(Duration),
 }
 
-/// Bytes counted over a window.
+/// A byte rate measured over a sliding window of samples.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RateWindow {
     window: ThrottleWindow,
-    /// Oldest first; one more than the window has, because the oldest reaches out of it.
+    /// Oldest first. There can be one extra sample, because the oldest extends beyond the window.
     samples: VecDeque<Sample>,
 }
 
@@ -54,28 +53,28 @@ struct Sample {
 /// (`leader.replication.throttled.replicas`, `follower.replication.throttled.replicas`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum ThrottledPartitions {
-    /// None.
+    /// No partition.
     #[default]
     None,
-    /// Every one.
+    /// All partitions.
     All,
-    /// These.
+    /// The listed partitions.
     Some(Arc<BTreeSet<PartitionIndex>>),
 }
 
-/// What a throttle means for one read or append.
+/// The effect of the replication throttle on one read or append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Throttled {
-    /// Nothing: the replica is not throttled.
+    /// The replica is not throttled.
     No,
-    /// Its bytes count.
+    /// The bytes count towards the quota.
     Counted,
-    /// It got nothing now, because the limit is used up.
+    /// No data was returned because the quota is exhausted.
     HeldBack,
 }
 
 impl ThrottledPartitions {
-    /// Whether a partition is among them.
+    /// Whether the partition is throttled.
     pub fn contains(&self, partition: PartitionIndex) -> bool {
         match self {
             Self::None => false,
@@ -86,17 +85,17 @@ impl ThrottledPartitions {
 }
 
 impl Allowance {
-    /// What is left after so many bytes passed.
+    /// The allowance that remains after sending `bytes`.
     pub fn less(self, bytes: u64) -> Self {
         match self {
             Self::Bytes(left) if left > bytes => Self::Bytes(left - bytes),
-            // To be asked anew.
+            // Used up. The caller must request a new allowance.
             Self::Bytes(_) => Self::Nothing(Duration::ZERO),
             Self::Unlimited | Self::Nothing(_) => self,
         }
     }
 
-    /// How many bytes may pass.
+    /// The maximum number of bytes to send.
     pub fn bytes_max(self) -> usize {
         match self {
             Self::Unlimited => usize::MAX,
@@ -105,7 +104,7 @@ impl Allowance {
         }
     }
 
-    /// How long nothing may pass.
+    /// How long to wait before sending, if the quota is exhausted.
     pub fn pause(self) -> Option<Duration> {
         match self {
             Self::Nothing(pause) => Some(pause),
@@ -115,17 +114,17 @@ impl Allowance {
 }
 
 impl RateWindow {
-    /// Nothing counted yet.
+    /// Creates a window with no samples.
     pub fn new(window: ThrottleWindow) -> Self {
         Self { window, samples: VecDeque::new() }
     }
 
-    /// Forgets what was counted.
+    /// Discards all samples.
     pub fn restart(&mut self) {
         self.samples.clear();
     }
 
-    /// How long a sample is remembered after its last bytes.
+    /// How long a sample is kept after its last update.
     fn memory(&self) -> Duration {
         self.window.sample.saturating_mul(self.window.samples)
     }
@@ -137,7 +136,7 @@ impl RateWindow {
         }
     }
 
-    /// Counts bytes that passed.
+    /// Records transferred bytes.
     pub fn record(&mut self, bytes: u64, now: Monotonic) {
         self.forget(now);
         let open = |sample: &&mut Sample| now.saturating_sub(sample.began) < self.window.sample;
@@ -150,7 +149,7 @@ impl RateWindow {
         }
     }
 
-    /// Bytes, and the time that they are the rate of.
+    /// The total bytes in the window and the time span they cover.
     fn measure(&mut self, now: Monotonic) -> (u64, Duration) {
         self.forget(now);
         let began = self.samples.front().map_or(now, |oldest| oldest.began);
@@ -159,13 +158,13 @@ impl RateWindow {
         (bytes, now.saturating_sub(began).max(self.window.sample))
     }
 
-    /// Bytes a second.
+    /// The current rate in bytes per second.
     pub fn rate(&mut self, now: Monotonic) -> f64 {
         let (bytes, time) = self.measure(now);
         bytes as f64 / time.as_secs_f64()
     }
 
-    /// What may pass of `limit` bytes a second; without one, all.
+    /// The current allowance under `limit` bytes per second, or unlimited for `None`.
     pub fn allowance(&mut self, limit: Option<u64>, now: Monotonic) -> Allowance {
         let Some(limit) = limit else { return Allowance::Unlimited };
         let (bytes, time) = self.measure(now);
@@ -179,8 +178,8 @@ impl RateWindow {
         }
     }
 
-    /// How long until the rate is at the limit again. Looked at after a sample's length at the
-    /// latest: by then the oldest may be forgotten.
+    /// The time until the rate falls to the limit. Capped at one sample length, because the oldest
+    /// sample may expire by then.
     fn pause(&self, limit: u64, bytes: u64, time: Duration) -> Duration {
         let needed = u128::from(bytes).saturating_mul(1_000_000).checked_div(u128::from(limit));
         let needed = needed.and_then(|micros| u64::try_from(micros).ok()).unwrap_or(u64::MAX);

@@ -1,35 +1,34 @@
-//! Which partitions something may have happened to since the node last looked at them.
+//! The list of partitions that may have changed since their last background maintenance.
 //!
-//! Whoever takes a partition's mutex to do more than look puts it on the list, once until the node
-//! has looked ([`Partition::keep`](crate::Partition::keep)): nobody can change a log and forget to say
-//! so, and the node need not go over partitions that nothing happens to.
-//! The list's own lock is held for one push, once a look of the node.
+//! Locking a partition for modification adds it to the list, at most once until maintenance clears
+//! its flag ([`Partition::keep`](crate::Partition::keep)). No change can therefore be missed, and
+//! maintenance skips idle partitions. The list's own lock is held only for that one push.
 
 use keld_types::TopicIdPartition;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The partitions of a node that are to be looked at.
+/// A node's list of partitions that need background maintenance.
 #[derive(Debug, Default)]
 pub struct Touched {
-    /// Each at most once: as many as the node has partitions.
+    /// Each partition appears at most once, which bounds the list.
     partitions: Mutex<Vec<TopicIdPartition>>,
 }
 
-/// A partition's own part in it.
+/// A partition's dirty flag and the list that it reports to.
 #[derive(Debug, Default)]
 pub(crate) struct Mark {
     list: Option<Arc<Touched>>,
-    /// It is on the list, or nobody wants to know.
+    /// Whether the partition is already listed, or has no list to report to.
     is_listed: bool,
 }
 
 impl Touched {
-    /// Takes the list.
+    /// Takes all listed partitions.
     pub fn take(&self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.partitions.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Whether there is none.
+    /// Whether no partition is listed.
     pub fn is_empty(&self) -> bool {
         self.partitions.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
@@ -40,17 +39,17 @@ impl Touched {
 }
 
 impl Mark {
-    /// The mark of a partition that is not on the list yet.
+    /// Creates a cleared flag that reports to `list`.
     pub(crate) const fn on(list: Arc<Touched>) -> Self {
         Self { list: Some(list), is_listed: false }
     }
 
-    /// The node has looked.
+    /// Clears the flag after maintenance.
     pub(crate) const fn clear(&mut self) {
         self.is_listed = false;
     }
 
-    /// Something may happen to the partition now.
+    /// Sets the flag, adding the partition to the list if the flag was clear.
     pub(crate) fn set(&mut self, partition: impl FnOnce() -> TopicIdPartition) {
         if !std::mem::replace(&mut self.is_listed, true)
             && let Some(list) = &self.list

@@ -1,10 +1,11 @@
-//! What a leader demands of transactional writes, beyond what holds for all.
+//! The leader's checks on transactional appends and markers.
 //!
-//! A transaction that is open here and unknown to its coordinator would be ended by nobody, and hold
-//! back the last stable offset for ever. So its first batch is appended only if the coordinator said
-//! that the partition is part of it, and if since the question was asked no marker came here: the
-//! answer may be about a transaction that is over. [`VerificationGuard`] stands for the question.
-//! Guards are this leader's, in this epoch; nothing of them is on the disk.
+//! A transaction that is open in the log but unknown to its coordinator would never end, and would
+//! block the last stable offset forever. Its first batch is therefore appended only if the
+//! coordinator verified that the partition is in the transaction and no marker has arrived since
+//! the verification started. After a marker, the verification may refer to a finished transaction.
+//! A [`VerificationGuard`] identifies one verification. Guards are in memory only and are valid for
+//! one leader epoch.
 
 use crate::append::{Append, Appended};
 use crate::error::PartitionError;
@@ -16,18 +17,18 @@ use keld_record::{BatchBuilder, BatchHeader, BatchProducer, Compression, EndTxnM
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RequiredAcks};
 use std::sync::Arc;
 
-/// The end of a transaction in one partition.
+/// A commit or abort marker that ends a transaction in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionMarker {
-    /// Whose it was.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
-    /// The epoch of the marker.
+    /// The producer epoch of the marker.
     pub producer_epoch: ProducerEpoch,
-    /// Whether its records count.
+    /// True for a commit, false for an abort.
     pub committed: bool,
-    /// The epoch in which the coordinator leads.
+    /// The transaction coordinator's epoch.
     pub coordinator_epoch: i32,
-    /// The marker's epoch is newer than that of the records (`transaction.version` 2).
+    /// Whether the marker's epoch is bumped above that of the records (`transaction.version` 2).
     pub has_own_epoch: bool,
 }
 
@@ -36,8 +37,8 @@ fn is_open(producer: &ProducerInfo, epoch: ProducerEpoch) -> bool {
 }
 
 impl Partition {
-    /// To be called before the coordinator is asked whether this partition is part of a producer's
-    /// transaction. `None` when the transaction is open here, and nobody needs to be asked.
+    /// Starts verifying that this partition is in the producer's transaction. Call it before asking
+    /// the coordinator. Returns `None` if the transaction is already open here.
     pub fn begin_verification(
         &self,
         first: FirstBatch,
@@ -62,8 +63,8 @@ impl Partition {
         Ok(Some(state.verifications.begin(epoch, first)))
     }
 
-    /// Appends a transactional batch: to the open transaction, or as the first of one that the
-    /// coordinator was asked about under `guard`.
+    /// Appends a transactional batch to the open transaction, or starts one that was verified under
+    /// `guard`.
     pub fn append_in_transaction(
         self: &Arc<Self>,
         append: &Append<'_>,
@@ -74,8 +75,8 @@ impl Partition {
         })
     }
 
-    /// What is told of the end of a transaction in a mirror, which has none of this cluster: those of
-    /// its source end there.
+    /// For a mirror, returns a no-op result for a marker. A mirror has no local transactions, and
+    /// the source's transactions end at the source.
     fn nothing_to_end(&self) -> Result<Option<Appended>, PartitionError> {
         let mut state = self.state();
         if state.check_writable().is_ok() {
@@ -100,8 +101,8 @@ impl Partition {
         }))
     }
 
-    /// Ends a producer's transaction here. A marker that was written before is written again: the
-    /// coordinator asks until it hears of it.
+    /// Appends a transaction marker. A duplicate is written again, because the coordinator retries
+    /// until it gets a response.
     pub fn append_marker(
         self: &Arc<Self>,
         marker: &TransactionMarker,
@@ -156,7 +157,7 @@ impl State {
                 reason: "the batch was not part of an ongoing transaction",
             }));
         };
-        // A batch that was sent later must not arrive first: those before it would be refused.
+        // A later batch must not start the transaction, or the earlier ones would be rejected.
         let found = header.base_sequence;
         let has_batches = known.is_some_and(|known| known.last_sequence >= 0);
         let last = if asked.has_own_epoch && !has_batches { 0 } else { asked.lowest_sequence };
@@ -171,9 +172,9 @@ impl State {
         Ok(())
     }
 
-    /// The log refuses older epochs. Where each transaction has its own, a marker that is as old as
-    /// the records is one of the transaction before: it must not end this one (KAFKA-19446). With
-    /// nothing open it is a repeated one (KAFKA-19999).
+    /// Rejects a stale marker. The log already rejects older epochs. With per-transaction epochs, a
+    /// marker with the open transaction's own epoch belongs to the previous transaction
+    /// (KAFKA-19446). If no transaction is open, it is a harmless retry (KAFKA-19999).
     fn check_marker(
         &mut self,
         marker: &TransactionMarker,
@@ -193,7 +194,7 @@ impl State {
                 current: known.producer_epoch,
             }));
         }
-        // Whoever is asked now is asked about a transaction that is over.
+        // Invalidate a verification in flight, because its transaction has ended.
         self.verifications.of(epoch).remove(&marker.producer_id);
         Ok(())
     }

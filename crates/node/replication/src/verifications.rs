@@ -1,30 +1,30 @@
-//! Questions to the coordinators of transactions, as a leader remembers them.
+//! The leader's state for verifying transactions with their coordinators.
 
 use keld_types::{LeaderEpoch, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 
-/// Questions that are remembered; the oldest is forgotten first, and its append refused. Far more
-/// than are ever under way: one is there from a producer's first batch to its marker.
+/// Maximum number of tracked verifications. Beyond it the oldest is dropped and its append
+/// rejected. Each lasts from a producer's first batch to its marker, so real counts are far lower.
 const VERIFICATIONS_MAX: usize = 10_000;
 
-/// Proof that the coordinator was asked about the transaction that is to begin here now.
+/// A token that ties a coordinator's verification to the transaction that is about to start.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct VerificationGuard(u64);
 
-/// The batch that a transaction may begin with.
+/// The producer and sequence of a batch that would start a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FirstBatch {
     /// The producer.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
     /// The sequence of the first record, −1 for none.
     pub base_sequence: i32,
-    /// Each transaction of the producer has an epoch of its own (`transaction.version` 2).
+    /// Whether the producer epoch is bumped for each transaction (`transaction.version` 2).
     pub has_own_epoch: bool,
 }
 
-/// Questions that are under way, or whose transaction is open.
+/// The verifications that are in flight or whose transaction is open.
 #[derive(Debug, Default)]
 pub(crate) struct Verifications {
     epoch: Option<LeaderEpoch>,
@@ -36,13 +36,13 @@ pub(crate) struct Verifications {
 pub(crate) struct Verification {
     pub(crate) guard: VerificationGuard,
     pub(crate) producer_epoch: ProducerEpoch,
-    /// The lowest sequence that was asked about: what comes after it must not begin.
+    /// The lowest sequence number being verified. A later batch must not start the transaction.
     pub(crate) lowest_sequence: i32,
     pub(crate) has_own_epoch: bool,
 }
 
 impl Verifications {
-    /// What was asked in an epoch; whatever was asked in another one is void.
+    /// Returns the verifications of a leader epoch, discarding those of any other epoch.
     pub(crate) fn of(&mut self, epoch: LeaderEpoch) -> &mut BTreeMap<ProducerId, Verification> {
         if self.epoch != Some(epoch) {
             self.epoch = Some(epoch);

@@ -1,4 +1,4 @@
-//! Waiting for records: one waiter of a fetch, watched by all partitions it names.
+//! Delayed fetches: one waiter per fetch request, registered with each of its partitions.
 
 use keld_types::{LeaderEpoch, Offset};
 use std::pin::Pin;
@@ -6,18 +6,19 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
-/// What a fetch had seen of a partition when it decided to wait.
+/// The partition state that a fetch observed before it decided to wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Seen {
-    /// The end of what it may read: high watermark or last stable offset.
+    /// The fetch's upper bound, such as the high watermark or last stable offset.
     pub end: Offset,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Waits until enough bytes came to the partitions that watch it, or one of them changed.
+/// A delayed fetch, which completes when its partitions have received enough bytes or one of them
+/// changes state.
 ///
-/// It may complete too early (bytes that cannot be read yet count), never too late.
+/// It may complete early, because bytes that are not yet readable can count, but never late.
 #[derive(Debug)]
 pub struct Waiter {
     missing: AtomicI64,
@@ -31,18 +32,17 @@ struct Inner {
     changes: Changes,
 }
 
-/// What changed while a waiter waited.
+/// The partition changes that a delayed fetch has accumulated.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changes {
-    /// Partitions to which bytes came, by the place they were watched under, in the order it
-    /// happened.
+    /// The tokens of the partitions that received bytes, in order of arrival.
     pub places: Vec<u32>,
-    /// Something else than bytes came to one of them: all must be looked at.
+    /// Whether a partition changed in another way, so that all partitions must be read again.
     pub all: bool,
 }
 
 impl Waiter {
-    /// Waits for `bytes` more bytes; at least one.
+    /// Creates a waiter for `bytes` more bytes, or at least one.
     pub fn new(bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             missing: AtomicI64::new(i64::try_from(bytes).unwrap_or(i64::MAX).max(1)),
@@ -55,12 +55,12 @@ impl Waiter {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What changed so far.
+    /// Takes the changes accumulated so far.
     pub fn take_changes(&self) -> Changes {
         std::mem::take(&mut self.inner().changes)
     }
 
-    /// Bytes came to the partition at a place. Returns whom to wake when that is enough.
+    /// Records new bytes for a partition. Returns the waker if the fetch now has enough.
     fn add(&self, bytes: usize, place: u32) -> Option<Waker> {
         {
             let places = &mut self.inner().changes.places;
@@ -73,13 +73,13 @@ impl Waiter {
         if is_enough { self.finish() } else { None }
     }
 
-    /// Completes it. Returns whom to wake.
+    /// Marks the waiter as done and returns its waker.
     fn finish(&self) -> Option<Waker> {
         self.is_done.store(true, Ordering::Release);
         self.inner().waker.take()
     }
 
-    /// Completes it: all must be looked at.
+    /// Completes the waiter and requests a new read of all partitions.
     pub fn complete(&self) {
         self.inner().changes.all = true;
         if let Some(waker) = self.finish() {
@@ -100,19 +100,19 @@ impl Future for &Waiter {
             return Poll::Ready(());
         }
         self.inner().waker = Some(context.waker().clone());
-        // Completed between the look and the waker: seen here.
+        // Check again, in case the waiter completed before the waker was stored.
         if self.is_done() { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
-/// The waiters of one partition. Those that are gone are swept when as many came again as live.
+/// The delayed fetches of one partition. Dead entries are purged whenever the list has doubled.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     waiters: Vec<(Weak<Waiter>, u32)>,
     sweep_at: usize,
 }
 
-/// Fewer entries are never worth a sweep.
+/// Minimum list length for a purge.
 const SWEEP_MIN: usize = 16;
 
 impl Waiters {
@@ -125,12 +125,12 @@ impl Waiters {
         self.waiters.push((Arc::downgrade(waiter), place));
     }
 
-    /// Whether nobody waits, as far as that shows without looking at each.
+    /// Whether the list is empty. Dead entries count until they are purged.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }
 
-    /// Bytes became readable. Those whom that is enough for are to be woken by the caller.
+    /// Reports newly readable bytes and collects the wakers of the satisfied fetches.
     pub(crate) fn add(&mut self, bytes: usize, woken: &mut Vec<Waker>) {
         self.waiters.retain(|(waiter, place)| {
             waiter.upgrade().is_some_and(|waiter| {
@@ -140,7 +140,7 @@ impl Waiters {
         });
     }
 
-    /// Something else changed: all must look again.
+    /// Completes all waiters after a state change.
     pub(crate) fn complete(&mut self) {
         for (waiter, _) in self.waiters.drain(..) {
             if let Some(waiter) = waiter.upgrade() {

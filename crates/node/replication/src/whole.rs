@@ -1,17 +1,18 @@
-//! Answers that are cut to whole batches.
+//! Trims a trailing partial batch from a throttled fetch response.
 //!
-//! A read ends where its bytes are used up, in the middle of a batch mostly, and the reader drops
-//! that piece. Where an answer is small because it is throttled, pieces would be much of it.
+//! A size-limited read usually ends inside a batch, and the follower discards that part. In a small
+//! throttled response, this would waste much of the quota.
 
 use keld_log::FetchData;
 
-/// Of more batches than these one that is cut is too small a part to be looked for.
+/// Maximum number of batches scanned. Beyond that, one partial batch is negligible.
 const BATCHES_MAX: usize = 256;
 
-/// Base offset and length: what is before a batch's length is counted.
+/// Size of a batch's base offset and length fields, which the length does not include.
 const PREFIX_BYTES: usize = 12;
 
-/// Leaves a cut-off last batch out, unless it is the only one. What is not in memory stays as it is.
+/// Removes a trailing partial batch unless it is the only one. Does nothing if the batch headers
+/// are not in the page cache.
 pub(crate) fn cut_to_whole_batches(data: &mut FetchData) {
     if let Some(bytes) = &mut data.bytes {
         let prefix = |at: usize| {
@@ -23,7 +24,7 @@ pub(crate) fn cut_to_whole_batches(data: &mut FetchData) {
         data.length = length;
         return;
     }
-    // A read is of one segment.
+    // A read covers only one segment.
     let [range] = &mut data.ranges[..] else { return };
     let prefix = |at: usize| {
         let mut prefix = [0; PREFIX_BYTES];
@@ -35,7 +36,7 @@ pub(crate) fn cut_to_whole_batches(data: &mut FetchData) {
     data.length = range.length;
 }
 
-/// How many of `length` bytes are whole batches; all of them if none is, or it cannot be told.
+/// Returns the length of the complete batches, or `length` if there are none or it is unknown.
 fn whole(length: usize, prefix: impl Fn(usize) -> Option<[u8; PREFIX_BYTES]>) -> usize {
     let mut end = 0;
     for _ in 0..BATCHES_MAX {
@@ -79,7 +80,7 @@ mod tests {
         {
             assert_eq!(kept(&bytes[..length]), expected, "of {length}");
         }
-        // The first one is all there is.
+        // A partial first batch is kept.
         assert_eq!((kept(&bytes[..99]), kept(&bytes[..5]), kept(&[])), (99, 5, 0));
     }
 

@@ -1,29 +1,29 @@
-//! How long a round lets those come who are expected: the clients that the last one answered.
+//! Adaptive linger for group commit: how long a round waits for the clients that the previous round
+//! acknowledged.
 //!
-//! Clients with a bounded number of requests under way come back soon after they are answered. A
-//! round that begins without them leaves them to the next one, and so a set of clients falls apart
-//! into two, each of whose rounds syncs half of what it could. To wait for them costs less than the
-//! round it saves as long as it takes no longer than one. Where they do not come in time, because
-//! they have nothing more to send, or because making it takes them longer, a wait is in vain: it is
-//! then left out for ever more rounds, and tried again.
+//! Clients with a bounded number of in-flight requests send again soon after a response. If a round
+//! starts without them, the clients split into two alternating groups and each round syncs half of
+//! what it could. Lingering pays off as long as it is shorter than the round it saves. If the
+//! clients do not arrive in time, because they are idle or slow, lingering backs off exponentially
+//! and is retried later.
 
 use std::time::Duration;
 
-/// How long a round waits at most, whatever it takes.
+/// Upper limit of the linger time.
 const PATIENCE_MAX: Duration = Duration::from_millis(1);
 
-/// At most this many rounds go without a wait after waits in vain.
+/// Maximum backoff, in rounds, after lingering timed out.
 const PAUSE_MAX: u32 = 64;
 
-/// An odd round is one that takes this much longer than twice the usual.
+/// A measured round is capped at twice the average plus this.
 const SLACK: Duration = Duration::from_micros(30);
 
-/// What was learned of rounds and of those who come to them.
+/// The average round duration and the linger backoff state.
 #[derive(Debug)]
 pub(super) struct Pace {
-    /// A round, from its first sync to its end.
+    /// Moving average of a round's duration, from its first sync to its completion.
     of_round: Duration,
-    /// Rounds to go before the next wait, and how many there will be after one in vain.
+    /// Rounds left before lingering again. `next_pause` is the backoff after the next timeout.
     pause: u32,
     next_pause: u32,
 }
@@ -35,8 +35,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// How long the round that begins now may wait for those who are expected and not there; asked
-    /// only where there are such.
+    /// Returns how long the next round may linger. Call it only if expected appends are missing.
     pub(super) fn patience(&mut self) -> Duration {
         if self.pause > 0 {
             self.pause -= 1;
@@ -45,12 +44,12 @@ impl Pace {
         self.of_round.min(PATIENCE_MAX)
     }
 
-    /// How long rounds take.
+    /// The average duration of a round.
     pub(super) fn round(&self) -> Duration {
         self.of_round
     }
 
-    /// A wait is over: all came, or not.
+    /// Records whether all expected appends arrived while lingering.
     pub(super) fn note_wait(&mut self, all_came: bool) {
         if all_came {
             self.next_pause = (self.next_pause / 2).max(1);
@@ -60,7 +59,7 @@ impl Pace {
         }
     }
 
-    /// A round took so long; an odd one does not count for more than twice the usual.
+    /// Records a round's duration, capping outliers at about twice the average.
     pub(super) fn note_round(&mut self, took: Duration) {
         let took = took.min(self.of_round * 2 + SLACK);
         self.of_round = (self.of_round * 7 + took) / 8;

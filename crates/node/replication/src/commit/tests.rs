@@ -1,5 +1,5 @@
-//! Tests of the group commit: what was committed is on the disk in every state that a crash can
-//! leave, however the partitions shared their rounds.
+//! Group commit tests: committed records survive every possible crash, however the partitions
+//! shared their rounds.
 
 use super::*;
 use crate::{Append, CountsWhen, PartitionError, Settings};
@@ -29,7 +29,7 @@ struct World {
 }
 
 fn settings() -> Settings {
-    // Segments so small that rounds meet rolled ones.
+    // Use small segments, so that rounds include rolled ones.
     let log = LogConfig { segment_bytes: 1500, ..LogConfig::default() };
     Settings {
         log,
@@ -99,7 +99,7 @@ fn world(seed: u64, partitions: usize) -> World {
     World { simulation, process, directory, partitions }
 }
 
-/// A record that tells where it belongs.
+/// Builds a record whose value names its partition and offset.
 fn batch(partition: usize, offset: i64) -> RecordBatch {
     let mut builder = BatchBuilder::new(Compression::None);
     let value = format!("partition {partition} offset {offset} {}", "x".repeat(90));
@@ -118,7 +118,7 @@ fn append(world: &[Arc<Partition>], index: usize) -> Result<crate::Appended, Par
     })
 }
 
-/// Lets others go first.
+/// Yields to other tasks once.
 async fn yield_once() {
     let mut has_yielded = false;
     std::future::poll_fn(move |context| {
@@ -131,10 +131,10 @@ async fn yield_once() {
     .await;
 }
 
-/// What was committed after so many changes of the disk.
+/// Pairs of a disk operation count and each partition's committed offset at that point.
 type Committed = Vec<(usize, Vec<i64>)>;
 
-/// Appends in bursts of `burst` partitions, while rounds run and now and then all is waited for.
+/// Appends to `burst` partitions at a time while rounds run, occasionally awaiting all commits.
 fn run(world: &World, appends: usize, burst: usize, seed: u64) -> Committed {
     let disk = world.process.disk().clone();
     disk.record();
@@ -265,7 +265,7 @@ fn fail(world: &World, operation: DiskOperation) {
     });
 }
 
-/// Appends to every partition, and waits for all of them: what each is told.
+/// Appends to every partition and returns the result of awaiting each commit.
 fn outcomes(world: &World) -> Vec<Result<(), PartitionError>> {
     let waits: Vec<_> = (0..world.partitions.len())
         .map(|index| {
@@ -291,7 +291,7 @@ fn a_failed_sync_tells_everybody_in_the_directory_and_is_not_tried_again() {
         let world = world(9, partitions);
         fail(&world, operation);
         for outcome in outcomes(&world) {
-            // Those whose file was synced before the failure may have been told so.
+            // A partition that was synced before the failure may have succeeded.
             assert!(
                 matches!(outcome, Err(PartitionError::Offline { .. }) | Ok(())),
                 "{operation:?}: {outcome:?}"
@@ -334,7 +334,7 @@ fn slow_volume_syncs_are_avoided_for_ever_longer_and_tried_again() {
         pauses.push(rounds);
     }
     assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 1024]);
-    // Where single syncs are that slow too, it is the better way.
+    // If file syncs are just as slow, the volume sync is preferred.
     for _ in 0..50 {
         costs.note_each(Duration::from_secs(2), 100);
     }

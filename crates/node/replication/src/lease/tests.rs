@@ -1,4 +1,4 @@
-//! The lease beside a controller that fences whom it has not heard of for a session.
+//! Tests the lease against a model controller that fences a broker after a session timeout.
 
 use super::*;
 use proptest::prelude::*;
@@ -29,7 +29,7 @@ fn a_pause_of_a_session_loses_it_before_anybody_takes_note() {
 fn it_comes_back_with_metadata_of_a_later_moment_only() {
     let lease = lease();
     lease.ran(ms(15_000));
-    // A heartbeat that is answered, metadata that was asked for before, or in the pause.
+    // Neither a heartbeat response nor metadata from before the loss restores the lease.
     lease.heard(ms(15_001), ms(15_002));
     assert!(!lease.holds(ms(15_002)));
     assert!(!lease.complete(ms(14_999)));
@@ -42,7 +42,7 @@ fn it_comes_back_with_metadata_of_a_later_moment_only() {
 #[test]
 fn an_answer_that_waited_through_the_pause_does_not_hide_it() {
     let lease = lease();
-    // Sent and answered after the pause, and heard before the task took note of the pause.
+    // A heartbeat is sent and answered after the pause, before the background task detects it.
     assert_eq!(lease.heard(ms(20_000), ms(20_001)), Some(ms(20_001)));
     assert!(!lease.holds(ms(20_001)));
     assert_eq!(lease.ran(ms(20_002)), None);
@@ -77,13 +77,13 @@ fn a_broker_that_begins_late_has_lost_nothing() {
 
 #[derive(Clone, Debug)]
 enum Event {
-    /// It runs for so many ticks.
+    /// The broker runs for this many ticks.
     Run(u64),
-    /// It does not run for so many milliseconds.
+    /// The broker is paused for this many milliseconds.
     Pause(u64),
     /// Whether the controller can be reached.
     Reach(bool),
-    /// It gets metadata.
+    /// The broker receives current metadata.
     Learn,
 }
 
@@ -97,14 +97,13 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A broker whose heartbeats were answered until it stood still, and whose session ended meanwhile,
-/// serves nothing before it has metadata of a later moment. One that never stood still for half a
-/// session always serves.
+/// A broker whose session expired during a pause serves nothing until it has newer metadata. A
+/// broker that was never paused for half a session timeout always serves.
 fn check(events: Vec<Event>) {
     let lease = lease();
     let (mut now, mut heard, mut beat) = (0, 0, 0);
     let (mut is_reached, mut must_refuse) = (true, false);
-    // How long it stands still, and the longest that was.
+    // The current pause and the longest so far.
     let (mut still, mut longest) = (0, 0);
     for event in events {
         match event {

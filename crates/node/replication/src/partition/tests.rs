@@ -196,7 +196,7 @@ fn an_epoch_not_yet_written_answers_as_one_that_is() {
             append(partition, &batch(&[NOW])).unwrap();
         }
     }
-    // Without the background's help the first append writes it.
+    // Without the background task, the first append writes the epoch.
     partition.apply(&registration(1, 8, 8, &[1]));
     append(partition, &batch(&[NOW])).unwrap();
     let latest = partition.with_log(|log| log.latest_epoch());

@@ -1,4 +1,4 @@
-//! A tail answers what the log would, whatever happens to the log.
+//! Tests that the tail cache returns what the log would, across all log operations.
 
 use super::*;
 use crate::partition::tests::{World, append, batch_of_sizes, registration, settings, world};
@@ -8,15 +8,15 @@ use proptest::prelude::*;
 
 const CONSUMER: ReadFrom = ReadFrom::Consumer(IsolationLevel::ReadUncommitted);
 
-/// What happens to a partition.
+/// An operation on the partition.
 #[derive(Clone, Debug)]
 enum Step {
-    /// A batch with so many bytes in its one record.
+    /// Append a single-record batch of this size.
     Append(usize),
     Truncate(i64),
     DeleteRecords(i64),
     Roll,
-    /// Records are appended behind the tail's back, as a copy of another replica's.
+    /// Append directly to the log as a follower, bypassing the cache.
     AppendAsFollower(usize),
     ReplaceAll,
     Evict,
@@ -78,7 +78,7 @@ fn perform(world: &World, tails: &Tails, step: &Step) {
             partition.delete_records(Some(to)).unwrap();
         }
         Step::Roll => {
-            // A segment can be no longer than what it holds already: the next append begins another.
+            // Lower the segment size, so that the next append rolls.
             let settings = partition.settings();
             let mut small = (*settings).clone();
             small.log.segment_bytes = 50_000;
@@ -114,7 +114,7 @@ fn whole(bytes: &Bytes) -> usize {
     batches.map(|batch| batch.header().size()).sum()
 }
 
-/// Reads by way of the tail and from the files, and compares. Whether the tail had it.
+/// Compares a read through the cache with one from the files. Returns whether the cache had it.
 fn compare(world: &World, offset: Offset, bytes_max: usize, min_one_batch: bool) -> bool {
     let request = request(offset, bytes_max, min_one_batch);
     let by_tail = world.partition.read(&request, Waiting::Allowed).map(|read| read.data.unwrap());
@@ -138,8 +138,8 @@ fn compare(world: &World, offset: Offset, bytes_max: usize, min_one_batch: bool)
             // Who asks for no bytes is not told.
             assert!(bytes_max == 0 || tail.has_more == log.has_more);
             let (tail, log) = (tail.read_all().unwrap(), log.read_all().unwrap());
-            // Where a read ends because it is long enough, the log may end it some batches earlier,
-            // or with a piece of one: it does not know of each where it begins.
+            // The log does not know every batch boundary, so a size-limited read may end a few
+            // batches earlier or with a partial batch.
             let (by_tail, by_log) = (whole(&tail), whole(&log));
             assert!(by_log <= by_tail && by_tail - by_log <= bytes_max / 8);
             assert_eq!(tail[..by_log], log[..by_log]);
@@ -241,7 +241,7 @@ fn answers_hold_no_more_copies_than_tails_may_hold_bytes() {
         let request = request(Offset::ZERO, 1 << 20, true);
         world.partition.read(&request, Waiting::Allowed).unwrap().data.unwrap()
     };
-    // A thousand consumers that do not take their answers.
+    // A thousand stalled consumers hold their responses.
     let answers: Vec<_> = (0..1000).map(|_| read()).collect();
     let copies = answers.iter().filter(|data| data.bytes.is_some()).count();
     assert!(tails.copied_bytes() <= 1 << 20, "{} bytes", tails.copied_bytes());

@@ -1,4 +1,4 @@
-//! Tests of the rate over a window: what passes, when, and that any limit is held.
+//! Tests of the windowed rate, the allowance, and that every limit is enforced.
 
 use super::*;
 use proptest::prelude::*;
@@ -9,7 +9,8 @@ fn ms(ms: u64) -> Monotonic {
     Duration::from_millis(ms)
 }
 
-/// Lets pass what may, whenever it may, in pieces of at most `piece` bytes; bytes by millisecond.
+/// Sends as much as allowed, in chunks of at most `piece` bytes. Returns (millisecond, bytes)
+/// pairs.
 fn copy(limit: u64, piece: u64, until_ms: u64) -> Vec<(u64, u64)> {
     let mut window = RateWindow::new(WINDOW);
     let (mut now_ms, mut passed) = (0, Vec::new());
@@ -33,7 +34,7 @@ fn the_rate_is_over_the_time_since_the_oldest_sample_and_at_least_over_one() {
     let mut window = RateWindow::new(WINDOW);
     assert!(window.rate(ms(500)).abs() < f64::EPSILON);
     window.record(1000, ms(500));
-    // As over a whole second.
+    // The rate is averaged over at least one second.
     assert!((window.rate(ms(600)) - 1000.0).abs() < f64::EPSILON);
     window.record(1000, ms(2500));
     assert!((window.rate(ms(2500)) - 1000.0).abs() < f64::EPSILON);
@@ -57,10 +58,10 @@ fn nothing_passes_above_the_limit_until_the_rate_is_down_to_it() {
     assert_eq!(window.allowance(Some(1000), ms(1250)), Allowance::Nothing(ms(250)));
     assert_eq!(window.allowance(Some(1000), ms(1500)), Allowance::Bytes(100));
     assert_eq!(window.allowance(Some(1000), ms(3500)), Allowance::Bytes(2000));
-    // Another limit counts at once.
+    // A changed limit applies immediately.
     assert_eq!(window.allowance(Some(100), ms(3500)), Allowance::Nothing(ms(1000)));
     assert_eq!(window.allowance(None, ms(3500)), Allowance::Unlimited);
-    // A limit of nothing is asked about every sample.
+    // A zero limit is rechecked after every sample length.
     assert_eq!(window.allowance(Some(0), ms(3500)), Allowance::Nothing(ms(1000)));
     window.restart();
     assert_eq!(window.allowance(Some(100), ms(3500)), Allowance::Bytes(100));
@@ -85,11 +86,11 @@ fn partitions_are_throttled_by_name_or_all() {
 }
 
 proptest! {
-    /// Over half a minute, and over any eleven seconds in it, within a tenth of the limit.
+    /// The rate is within 10 % of the limit over 30 s, and over every 11 s window.
     #[test]
     fn a_limit_is_held_within_a_tenth(limit in 10_000_u64..1_000_000_000, piece in 1_u64..20_000_000) {
         let until_ms = 30_000;
-        // Pieces that are enough to reach the limit at all, one a millisecond.
+        // Make chunks large enough to reach the limit at one per millisecond.
         let piece = piece.max(limit / 500);
         let passed = copy(limit, piece, until_ms);
         let total: u64 = passed.iter().map(|(_, bytes)| *bytes).sum();
@@ -103,7 +104,7 @@ proptest! {
         }
     }
 
-    /// Never more samples than the window has and one, however it is used.
+    /// The number of samples never exceeds the window size plus one.
     #[test]
     fn memory_is_bounded(steps in prop::collection::vec((0_u64..5000, 0_u64..1_000_000), 1..200)) {
         let mut window = RateWindow::new(WINDOW);

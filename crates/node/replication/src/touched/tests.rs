@@ -1,4 +1,4 @@
-//! Tests of the list of touched partitions: who gets onto it, and who does not.
+//! Tests of which operations put a partition on the dirty list.
 
 use super::*;
 use crate::partition::tests::{append, batch_of_sizes, registration, settings, world};

@@ -1,4 +1,4 @@
-//! Who may begin a transaction in a partition, and who may end it.
+//! Tests of transaction verification and marker checks.
 
 use super::*;
 use crate::partition::tests::{World, registration, settings, world};
@@ -70,7 +70,7 @@ fn a_transaction_begins_only_where_its_coordinator_was_asked() {
     assert!(guard.is_some());
     let appended = append(&world, &batch(0, 0), guard).unwrap();
     assert_eq!((appended.info.first_offset, last_stable(&world)), (Offset::ZERO, 0));
-    // From here on it is open, and the log knows by itself.
+    // The transaction is now open in the log, so no verification is needed.
     assert_eq!(world.partition.begin_verification(first(0, 1)).unwrap(), None);
     append(&world, &batch(0, 1), None).unwrap();
     end(&world, 1, true).unwrap();
@@ -121,7 +121,7 @@ fn a_marker_of_the_transaction_before_does_not_end_this_one() {
     assert!(is_fenced(end(&world, 3, true)));
     assert_eq!(last_stable(&world), 0);
     end(&world, 5, false).unwrap();
-    // The coordinator did not hear of it, and asks again.
+    // The coordinator missed the response and retries.
     end(&world, 5, false).unwrap();
     assert_eq!(last_stable(&world), 3);
 }

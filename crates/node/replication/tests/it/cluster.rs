@@ -1,5 +1,5 @@
-//! Brokers with a replica each of one partition, on disks of their own, and what they know of each
-//! other. Requests are calls; the test says who asks whom, and when an answer comes.
+//! A simulated cluster in which each broker has its own disk and one replica of a partition.
+//! Requests are function calls, so the test controls when each is sent and answered.
 
 use bytes::Bytes;
 use keld_env::sim::{Crash, Process, SimClock, SimDisk, Simulation};
@@ -25,12 +25,12 @@ use std::time::Duration;
 
 pub(crate) const LAG_MAX_MS: i64 = 30_000;
 
-/// What all brokers know of each other, and what their leaders asked the controller for.
+/// The shared broker metadata, and the ISR changes proposed to the controller.
 #[derive(Debug, Default)]
 pub(crate) struct World {
     pub(crate) brokers: Mutex<BTreeMap<i32, BrokerStatus>>,
     pub(crate) proposals: Mutex<Vec<(Arc<Partition>, Arc<IsrChange>)>>,
-    /// Those of brokers that may stand still.
+    /// The leases of brokers that the test may pause.
     pub(crate) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
 }
 
@@ -79,11 +79,11 @@ pub(crate) struct Cluster {
     pub(crate) world: Arc<World>,
     pub(crate) brokers: BTreeMap<i32, Broker>,
     settings: Settings,
-    /// Broker epochs given so far.
+    /// The number of broker epochs assigned so far.
     epochs: i64,
 }
 
-/// What came back to a follower.
+/// A fetch response for a follower.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) asked: FollowerPosition,
@@ -168,13 +168,13 @@ impl Cluster {
         self.brokers.insert(id, broker);
     }
 
-    /// Kills a broker and starts it again; with `power` its disk loses what was not synced. It knows
-    /// no leader until it is told.
+    /// Kills and restarts a broker. With `power`, its disk loses unsynced writes. The broker has no
+    /// leader until it receives metadata.
     pub(crate) fn restart(&mut self, id: i32, power: bool) {
         self.restart_without(id, power, &[]);
     }
 
-    /// The same; meanwhile its disk loses some files, if it has them.
+    /// Like `restart`, but also removes the `lost` files from the broker's disk.
     pub(crate) fn restart_without(&mut self, id: i32, power: bool, lost: &[String]) {
         let mut broker = self.brokers.remove(&id).unwrap();
         broker.partition.delete();
@@ -206,7 +206,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Lets committers do what they were asked for.
+    /// Runs the simulation until pending group commits finish.
     pub(crate) fn settle(&self) {
         self.simulation.run_for(Duration::from_millis(10)).unwrap();
     }
@@ -230,7 +230,8 @@ impl Cluster {
         Ok((appended, partition.committed(appended.required, appended.leader_epoch)))
     }
 
-    /// A follower's request to its leader, and what came back. `None` while it has none.
+    /// Sends a follower's fetch and returns the response, or `None` if the broker is not a
+    /// follower.
     pub(crate) fn ask(&self, id: i32) -> Option<Result<Answer, PartitionError>> {
         let mut asked = self.partition(id).follower_position().unwrap()?;
         if asked.awaits_durability {
@@ -245,7 +246,7 @@ impl Cluster {
         Some(self.ask_as(&leader.partition, id, epoch, asked))
     }
 
-    /// The same, in the name of any incarnation.
+    /// Like `ask`, with an explicit broker epoch.
     pub(crate) fn ask_as(
         &self,
         leader: &Arc<Partition>,

@@ -1,5 +1,6 @@
-//! Random histories of three replicas: elections, lost metadata, late answers, kills. What was
-//! acknowledged stays, and logs are equal up to the high watermark (I2, I3, I4, I10).
+//! Random histories of three replicas with elections, lost metadata, late responses and kills.
+//! Acknowledged records are never lost, and logs are equal up to the high watermark (I2, I3, I4,
+//! I10).
 
 use crate::cluster::{Answer, Cluster, registration};
 use keld_replication::{CountsWhen, Fetched, IsrAnswer, IsrChangeKind, Role};
@@ -18,9 +19,9 @@ enum Step {
     Alter,
     LoseAlter,
     Shrink,
-    /// Somebody of the ISR is elected; the broker that is named does not hear of it.
+    /// Elects an ISR member. The given broker misses the metadata update.
     Elect(u8, i32),
-    /// Everybody hears what the metadata is.
+    /// All brokers receive the current metadata.
     Tell,
     Restart(i32),
 }
@@ -41,7 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The controller: what it has registered, one epoch each.
+/// The controller's registration of the partition.
 struct Controller {
     leader: i32,
     leader_epoch: i32,
@@ -186,8 +187,8 @@ impl History {
         self.check();
     }
 
-    /// A process dies and comes back with another epoch. The controller fences it first: it leaves
-    /// the ISR, unless it is the last one there.
+    /// Restarts a broker with a new broker epoch. The controller fences it first, which removes it
+    /// from the ISR unless it is the last member.
     fn restart(&mut self, id: i32) {
         self.held.remove(&id);
         self.cluster.restart(id, false);
@@ -216,7 +217,7 @@ impl History {
                 }
             }
         });
-        // Whoever may be elected has all that was acknowledged.
+        // Every electable replica has all acknowledged records.
         for id in &self.controller.isr {
             let values = self.cluster.values(*id);
             for (offset, value) in &self.acknowledged {
@@ -239,7 +240,7 @@ impl History {
         }
     }
 
-    /// With nothing in the way all replicas come to the same log.
+    /// Checks that all replicas converge on the same log once faults stop.
     fn converge(&mut self) {
         self.held.clear();
         for _ in 0..12 {

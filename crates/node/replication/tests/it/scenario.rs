@@ -17,12 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 mod futures {
-    //! Futures that are looked at, not waited for.
+    //! Polls futures once instead of awaiting them.
     use std::pin::Pin;
     use std::task::{Context, Poll, Waker};
 
     pub(super) trait Wait: Future {
-        /// What came, if it did.
+        /// Returns the future's output if it is ready.
         fn look(&mut self) -> Option<Self::Output>;
     }
 
@@ -49,9 +49,9 @@ struct Runner {
     produced: Vec<(usize, keld_replication::Committed)>,
     deletions: Vec<(Arc<Partition>, Deleted, keld_replication::AllDeleted)>,
     count: usize,
-    /// Answers on their way.
+    /// Fetch responses in flight, by follower.
     held: BTreeMap<i32, Answer>,
-    /// The answers that each took last.
+    /// The last response that each follower applied.
     last: BTreeMap<i32, Answer>,
     /// Proposals that were taken out to be answered later.
     taken: Vec<(Arc<Partition>, Arc<IsrChange>)>,
@@ -223,7 +223,7 @@ impl Runner {
         self.cluster().settle();
     }
 
-    /// What became of produce requests since the last look, and of deletions.
+    /// Prints the results of the produce and delete requests that completed since the last call.
     fn acks(&mut self) {
         for (number, mut committed) in std::mem::take(&mut self.produced) {
             match committed.look() {
@@ -261,7 +261,7 @@ impl Runner {
         self.cluster().settle();
     }
 
-    /// As a fetcher does: asks for both ends of the leader's log.
+    /// Resets to the leader's log start or end offset, as a fetcher does.
     fn reset(&mut self, id: i32) {
         let partition = Arc::clone(self.cluster().partition(id));
         let asked = partition.follower_position().unwrap().unwrap();
@@ -315,7 +315,7 @@ impl Runner {
         self.cluster().settle();
     }
 
-    /// Changes the answer on its way.
+    /// Corrupts a fetch response in flight.
     fn spoil(&mut self, command: &Given<'_>) {
         let answer = self.held.get_mut(&broker(command)).expect("an answer on its way");
         let mut bytes = BytesMut::from(answer.records.as_ref());
@@ -345,7 +345,7 @@ impl Runner {
         answer.records = Bytes::from(bytes);
     }
 
-    /// A fetch in somebody's name, with any offset and epochs.
+    /// Sends a fetch with an arbitrary replica ID, offset and epochs.
     fn fetch_as(&mut self, command: &Given<'_>) {
         let to: i32 = command.number("to").unwrap();
         let id = broker(command);
@@ -483,8 +483,7 @@ impl Runner {
         }
     }
 
-    /// What a broker's lease is told: that it runs, that a heartbeat was answered that it just sent,
-    /// that its metadata is complete.
+    /// Feeds an event to a broker's lease: a tick, a heartbeat response or complete metadata.
     fn notes(&mut self, command: &Given<'_>) {
         let now = self.cluster().simulation.clock().monotonic();
         let lease = Arc::clone(&self.cluster().world.leases.lock().unwrap()[&broker(command)]);

@@ -1,4 +1,4 @@
-//! Tests of the pace, among them clients and disks in a model of their times.
+//! Tests of the adaptive linger, including a timing model of clients and a disk.
 
 use super::*;
 
@@ -44,29 +44,29 @@ fn waits_in_vain_are_left_out_for_ever_longer_and_others_make_up_for_them() {
     assert_eq!(std::iter::from_fn(|| pace.patience().is_zero().then_some(())).count(), 4);
 }
 
-/// One connection with so many requests under way and a disk that syncs; times in microseconds.
+/// A model of one connection with `depth` requests in flight and a disk. Times are in microseconds.
 #[derive(Clone, Copy)]
 struct Loop {
     depth: u64,
-    /// The client makes one request after the other, each in so long.
+    /// The time that the client needs to produce one request.
     making: u64,
-    /// A round, and what each append adds to it.
+    /// The fixed cost of a round. `each` is the added cost per append.
     sync: u64,
     each: u64,
 }
 
-/// What came of a [`Loop`]: appends a round, and microseconds an append.
+/// The result of a [`Loop`]: appends per round and microseconds per append.
 struct Outcome {
     appends: f64,
     micros: f64,
 }
 
 impl Loop {
-    /// Runs ten thousand rounds; without a pace no round waits.
+    /// Runs ten thousand rounds. With `None`, no round lingers.
     fn run(self, mut pace: Option<Pace>) -> Outcome {
         const ROUNDS: u64 = 10_000;
-        // When each of the requests that are under way arrives; the client makes the next one when
-        // it is answered.
+        // Arrival times of the in-flight requests. The client produces a new one after each
+        // response.
         let mut arrivals: Vec<u64> = (1..=self.depth).map(|n| n * self.making).collect();
         let (mut client_free, mut now, mut expected, mut appended) =
             (self.depth * self.making, 0, 0, 0);
