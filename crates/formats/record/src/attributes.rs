@@ -2,13 +2,13 @@
 
 use crate::compression::Compression;
 
-/// Who set the timestamps of a batch's records.
+/// Whether the producer or the broker set the timestamps of a batch's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TimestampType {
-    /// The producer: each record has its own.
+    /// Set by the producer, individually for each record.
     #[default]
     CreateTime,
-    /// The broker: every record has the batch's max timestamp.
+    /// Set by the broker. Every record has the batch's max timestamp.
     LogAppendTime,
 }
 
@@ -40,31 +40,31 @@ const LOG_APPEND_TIME: i16 = 0x08;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
-/// The bits that have a meaning; Kafka drops the others whenever it rewrites the field.
+/// Mask of the defined bits. Kafka clears the others whenever it rewrites the field.
 const KNOWN: i16 = 0x7f;
 
 impl Attributes {
-    /// Wraps the bits as they stand in a batch.
+    /// Wraps the raw attribute bits of a batch.
     pub const fn new(bits: i16) -> Self {
         Self(bits)
     }
 
-    /// The bits.
+    /// The raw attribute bits.
     pub const fn bits(self) -> i16 {
         self.0
     }
 
-    /// The compression's number, known or not (0–7).
+    /// The raw codec ID (0–7), which may be unassigned.
     pub const fn compression_id(self) -> u8 {
         (self.0 & COMPRESSION) as u8
     }
 
-    /// The codec; `None` for the unassigned numbers 5–7.
+    /// The codec, or `None` for the unassigned IDs 5–7.
     pub const fn compression(self) -> Option<Compression> {
         Compression::from_id(self.compression_id())
     }
 
-    /// Who set the timestamps.
+    /// Whether the timestamps are `CreateTime` or `LogAppendTime`.
     pub const fn timestamp_type(self) -> TimestampType {
         if self.0 & LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -83,7 +83,8 @@ impl Attributes {
         self.0 & CONTROL != 0
     }
 
-    /// Whether the base timestamp is the time from which tombstones may go (KIP-534).
+    /// Whether the base timestamp is the delete horizon, after which tombstones may be removed
+    /// (KIP-534).
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & DELETE_HORIZON != 0
     }
@@ -93,7 +94,7 @@ impl Attributes {
         Self((self.0 & !COMPRESSION) | compression.id() as i16)
     }
 
-    /// These attributes with another timestamp type; meaningless bits are dropped, as Kafka does.
+    /// These attributes with another timestamp type. Undefined bits are cleared, as in Kafka.
     pub const fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         Self(match timestamp_type {
             TimestampType::CreateTime => self.0 & KNOWN & !LOG_APPEND_TIME,

@@ -5,10 +5,10 @@ use crate::error::BatchError;
 use crate::header::{BatchHeader, CRC_START, HEADER_LENGTH};
 use bytes::Bytes;
 
-/// One batch: exactly its bytes, and its header parsed.
+/// A record batch: its raw bytes and parsed header.
 ///
 /// Invariant: `bytes.len() == header.size() >= HEADER_LENGTH` and the magic is 2. The CRC and the
-/// records are not checked until asked for.
+/// records are checked only on request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordBatch {
     header: BatchHeader,
@@ -16,7 +16,7 @@ pub struct RecordBatch {
 }
 
 impl RecordBatch {
-    /// Takes the first batch of `bytes`; what follows is left out.
+    /// Parses the first batch in `bytes`, ignoring what follows it.
     pub fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let size = header.size();
@@ -36,7 +36,7 @@ impl RecordBatch {
         &self.bytes
     }
 
-    /// All bytes of the batch, without keeping the view.
+    /// Converts the batch into its raw bytes.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
@@ -46,7 +46,7 @@ impl RecordBatch {
         self.bytes.slice(HEADER_LENGTH..)
     }
 
-    /// The checksum of the bytes as they are.
+    /// Computes the CRC-32C of the batch's bytes.
     pub fn computed_crc(&self) -> u32 {
         crc32c(&self.bytes[CRC_START..])
     }

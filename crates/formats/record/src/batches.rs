@@ -1,37 +1,40 @@
-//! Cutting bytes into batches.
+//! Splits a byte buffer into record batches.
 
 use crate::batch::RecordBatch;
 use crate::error::BatchError;
-use crate::old::batch_of_old;
+use crate::legacy::batch_of_old;
 use bytes::Bytes;
 
-/// Cuts `bytes` into batches. A batch cut off at the end ends the iteration silently, as a Fetch
-/// response may end with one; anything else wrong is one error, then the end.
+/// Iterates over the batches in `bytes`. A truncated last batch ends the iteration without an
+/// error, because a Fetch response may end with one. Any other problem yields one error and then
+/// ends.
 pub fn batches(bytes: Bytes) -> Batches {
-    Batches { rest: bytes, consumed: 0, failed: false, takes_old: false }
+    Batches { rest: bytes, consumed: 0, failed: false, accepts_legacy: false }
 }
 
-/// Cuts what a log has stored into batches; messages of old formats come as batches of magic 2 that
-/// have the same records. Otherwise as [`batches`].
+/// Like [`batches`], but also accepts legacy messages (magic 0 and 1) and converts them to magic 2
+/// batches. Use it for data read from a log.
 pub fn stored_batches(bytes: Bytes) -> Batches {
-    Batches { takes_old: true, ..batches(bytes) }
+    Batches { accepts_legacy: true, ..batches(bytes) }
 }
 
-/// See [`batches`].
+/// An iterator over record batches, created by [`batches`] or [`stored_batches`].
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,
     consumed: usize,
     failed: bool,
-    /// Messages of old formats are made batches, not refused.
-    takes_old: bool,
+    /// Whether legacy messages are converted instead of rejected.
+    accepts_legacy: bool,
 }
 
 impl Batches {
     /// The next batch, and how many bytes it took.
     fn parse_next(&self) -> Result<(RecordBatch, usize), BatchError> {
         match RecordBatch::parse(&self.rest) {
-            Err(BatchError::OldMagic { .. }) if self.takes_old => batch_of_old(&self.rest, false),
+            Err(BatchError::OldMagic { .. }) if self.accepts_legacy => {
+                batch_of_old(&self.rest, false)
+            }
             parsed => parsed.map(|batch| {
                 let size = batch.bytes().len();
                 (batch, size)
@@ -39,8 +42,8 @@ impl Batches {
         }
     }
 
-    /// How many bytes the batches so far took: the position of the first byte that is no whole
-    /// batch once the iteration has ended.
+    /// The bytes consumed by the batches returned so far. After the iteration, this is the position
+    /// of the first byte that is not part of a complete batch.
     pub fn consumed(&self) -> usize {
         self.consumed
     }

@@ -1,4 +1,4 @@
-//! Making batches.
+//! Builds record batches.
 
 use crate::attributes::{Attributes, TimestampType};
 use crate::batch::RecordBatch;
@@ -19,16 +19,16 @@ pub enum BuildError {
     /// A length or count does not fit Kafka's 32 bits.
     #[error("the record batch grows beyond 2147483647 bytes")]
     TooLarge,
-    /// An offset that does not follow the ones before, or is too far from the first.
+    /// The offset does not increase, or is too far from the base offset.
     #[error(
         "offset {offset} cannot follow in a batch from {base_offset} whose last is {last_offset}"
     )]
     Offset {
-        /// The refused offset.
+        /// The rejected offset.
         offset: Offset,
-        /// The batch's first.
+        /// The batch's base offset.
         base_offset: Offset,
-        /// The batch's last so far.
+        /// The batch's last offset so far.
         last_offset: Offset,
     },
     /// The codec failed.
@@ -36,7 +36,7 @@ pub enum BuildError {
     Compress {
         /// The codec.
         codec: Compression,
-        /// What it said.
+        /// The codec's error message.
         reason: String,
     },
 }
@@ -44,18 +44,18 @@ pub enum BuildError {
 /// The idempotent producer of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchProducer {
-    /// Its id.
+    /// The producer ID.
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// Sequence of the batch's first record.
     pub base_sequence: i32,
 }
 
-/// Collects records and makes one batch of them.
+/// Builds one record batch from individual records.
 ///
-/// Offsets count up from the base offset; [`append_at`](Self::append_at) leaves gaps. The base
-/// timestamp is the first record's.
+/// Offsets increase by one from the base offset, unless [`append_at`](Self::append_at) leaves gaps.
+/// The base timestamp is that of the first record.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     compression: CompressionWithLevel,
@@ -65,7 +65,7 @@ pub struct BatchBuilder {
     producer: BatchProducer,
     log_append_time: Option<i64>,
     delete_horizon_ms: Option<i64>,
-    /// Room for the header, then the records.
+    /// Space for the header, followed by the encoded records.
     buffer: BytesMut,
     base_timestamp: i64,
     max_timestamp: i64,
@@ -74,7 +74,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch from offset 0 of no producer.
+    /// Creates an empty batch with base offset 0 and no producer ID.
     pub fn new(compression: impl Into<CompressionWithLevel>) -> Self {
         let compression = compression.into();
         Self {
@@ -97,7 +97,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Sets the first offset; before the first record only.
+    /// Sets the base offset. Call it before appending records.
     #[must_use]
     pub fn base_offset(mut self, base_offset: Offset) -> Self {
         self.base_offset = base_offset;
@@ -118,21 +118,21 @@ impl BatchBuilder {
         self
     }
 
-    /// Makes the batch part of a transaction, or not.
+    /// Sets whether the batch is transactional.
     #[must_use]
     pub fn transactional(mut self, transactional: bool) -> Self {
         self.attributes = self.attributes.with_transactional(transactional);
         self
     }
 
-    /// Makes the batch one of control records, or not.
+    /// Sets whether this is a control batch.
     #[must_use]
     pub fn control(mut self, control: bool) -> Self {
         self.attributes = self.attributes.with_control(control);
         self
     }
 
-    /// Gives every record this timestamp, set by the broker; before the first record only.
+    /// Gives every record this `LogAppendTime` timestamp. Call it before appending records.
     #[must_use]
     pub fn log_append_time(mut self, timestamp: i64) -> Self {
         self.attributes = self.attributes.with_timestamp_type(TimestampType::LogAppendTime);
@@ -140,7 +140,8 @@ impl BatchBuilder {
         self
     }
 
-    /// Sets the time from which tombstones may go; before the first record only.
+    /// Sets the delete horizon, after which tombstones may be removed. Call it before appending
+    /// records.
     #[must_use]
     pub fn delete_horizon_ms(mut self, horizon_ms: i64) -> Self {
         self.attributes = self.attributes.with_delete_horizon(true);
@@ -163,7 +164,7 @@ impl BatchBuilder {
         )
     }
 
-    /// Appends a record at the next offset; the record's own offset is not looked at.
+    /// Appends a record at the next offset, ignoring the record's own offset.
     pub fn append_record(&mut self, record: &Record) -> Result<(), BuildError> {
         self.append(
             record.timestamp,
@@ -195,7 +196,7 @@ impl BatchBuilder {
         self.append_parts(record.timestamp, parts)
     }
 
-    /// Appends a control record at the next offset; the batch must be one of control records.
+    /// Appends a control record at the next offset. The batch must be a control batch.
     pub fn append_control(
         &mut self,
         timestamp: i64,
@@ -231,7 +232,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// How many records were appended.
+    /// The number of records appended so far.
     pub fn record_count(&self) -> i32 {
         self.record_count
     }
@@ -246,7 +247,7 @@ impl BatchBuilder {
         self.buffer.len()
     }
 
-    /// Compresses, writes the header and the checksum.
+    /// Compresses the records, writes the header and checksum, and returns the encoded batch.
     pub fn finish(mut self) -> Result<Bytes, BuildError> {
         if self.record_count == 0 {
             return Err(BuildError::Empty);
@@ -281,7 +282,7 @@ impl BatchBuilder {
         Ok(self.buffer.freeze())
     }
 
-    /// As [`finish`](Self::finish), as a batch.
+    /// Like [`finish`](Self::finish), but returns a [`RecordBatch`].
     pub fn finish_batch(self) -> Result<RecordBatch, BuildError> {
         let bytes = self.finish()?;
         Ok(RecordBatch::parse(&bytes).expect("finish wrote a whole header and the right length"))

@@ -1,10 +1,10 @@
-//! The four codecs of Kafka, both ways.
+//! Compression and decompression for Kafka's four codecs.
 //!
-//! Writing gives what Kafka's Java client writes: gzip, Snappy in Xerial framing, LZ4 frames of
-//! independent 64 KiB blocks, zstd. Reading takes those, and raw Snappy. A [`Decoder`] is a stream
-//! of pieces that never holds more than one block of a codec beyond its input, and fails once its
-//! output passes a bound, so that a small hostile batch cannot grow without end. Pieces are
-//! decompressed to where they are wanted: there is no copy in between.
+//! The output formats are those of Kafka's Java client: gzip, Snappy with Xerial framing, LZ4
+//! frames of independent 64 KiB blocks, and zstd. Raw Snappy is also accepted as input. A
+//! [`Decoder`] streams chunks and holds at most one codec block besides its input. It fails once
+//! the output exceeds a limit, which stops decompression bombs. Chunks are decompressed directly
+//! into the destination.
 
 mod bound;
 mod gzip;
@@ -20,27 +20,27 @@ use std::fmt;
 use std::io::{self, Write as _};
 use std::ops::RangeInclusive;
 
-/// A codec by its number in a batch's attributes.
+/// A compression codec, as identified in a batch's attributes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum Compression {
-    /// 0: records as they are.
+    /// No compression (ID 0).
     #[default]
     None,
-    /// 1
+    /// gzip (ID 1).
     Gzip,
-    /// 2
+    /// Snappy (ID 2).
     Snappy,
-    /// 3
+    /// LZ4 (ID 3).
     Lz4,
-    /// 4
+    /// Zstandard (ID 4).
     Zstd,
 }
 
 impl Compression {
-    /// Every codec, in the order of their numbers.
+    /// Every codec, in ID order.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec of a number in the attributes.
+    /// Looks up a codec by its ID in the batch attributes.
     pub const fn from_id(id: u8) -> Option<Self> {
         match id {
             0 => Some(Self::None),
@@ -52,7 +52,7 @@ impl Compression {
         }
     }
 
-    /// The number in the attributes.
+    /// The codec's ID in the batch attributes.
     pub const fn id(self) -> u8 {
         match self {
             Self::None => 0,
@@ -74,7 +74,7 @@ impl Compression {
         }
     }
 
-    /// The codec of a configuration's name.
+    /// Looks up a codec by its `compression.type` name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
     }
@@ -89,7 +89,7 @@ impl Compression {
         }
     }
 
-    /// The levels besides the default one; `None` for codecs without levels.
+    /// The range of valid levels besides the default, or `None` if the codec has no levels.
     pub const fn levels(self) -> Option<RangeInclusive<i32>> {
         match self {
             Self::None | Self::Snappy => None,
@@ -99,13 +99,13 @@ impl Compression {
         }
     }
 
-    /// An LZ4 frame as messages of magic 0 have it: their writers took the checksum of its header
-    /// over too much, so that is set right first.
-    pub(crate) fn mend_old_lz4(frame: &[u8]) -> Vec<u8> {
-        lz4::with_right_header(frame)
+    /// Repairs the LZ4 frame header checksum of a magic 0 message. Old writers computed it over the
+    /// wrong byte range.
+    pub(crate) fn repair_legacy_lz4(frame: &[u8]) -> Vec<u8> {
+        lz4::with_fixed_header_checksum(frame)
     }
 
-    /// A stream of the decompressed bytes that fails after `bytes_max` of them.
+    /// Creates a streaming decoder that fails after `bytes_max` bytes of output.
     pub(crate) fn decoder(self, input: Bytes, bytes_max: u64) -> io::Result<Decoder> {
         let codec = match self {
             Self::None => Codec::None(input),
@@ -117,7 +117,7 @@ impl Compression {
         Ok(Decoder { codec, left: bytes_max, bytes_max })
     }
 
-    /// Decompresses a whole payload; an error once it is longer than `bytes_max`.
+    /// Decompresses a whole payload. Fails if the output exceeds `bytes_max`.
     pub fn decompress(self, input: Bytes, bytes_max: u64) -> io::Result<Bytes> {
         if self == Self::None {
             return Ok(input);
@@ -128,9 +128,9 @@ impl Compression {
         Ok(out.into())
     }
 
-    /// Decompresses a whole payload over the start of `scratch`, which grows as needed, and returns
-    /// how many bytes there are; an error once they are more than `bytes_max`. A `scratch` that is
-    /// used again costs no allocation, and is not cleared in between.
+    /// Decompresses a whole payload into the start of `scratch` and returns its length. Fails if
+    /// the output exceeds `bytes_max`. `scratch` grows as needed and is not cleared, so reusing it
+    /// avoids allocations.
     pub fn decompress_over(
         self,
         input: &[u8],
@@ -140,9 +140,9 @@ impl Compression {
         self.decompress_over_in_pieces(input, scratch, bytes_max, &mut Vec::new())
     }
 
-    /// The same, and says where each piece ends that
-    /// [`decompress_pieces_over`](Self::decompress_pieces_over) could leave out: for LZ4 its blocks,
-    /// for other codecs the whole.
+    /// Like [`decompress_over`](Self::decompress_over), and also writes to `ends` the end position
+    /// of each block that [`decompress_pieces_over`](Self::decompress_pieces_over) can skip. Only
+    /// LZ4 has several blocks.
     pub fn decompress_over_in_pieces(
         self,
         input: &[u8],
@@ -166,11 +166,10 @@ impl Compression {
         Ok(length)
     }
 
-    /// Decompresses those pieces of a payload that are wanted, each to where it lies in the whole.
-    /// The pieces are those that
-    /// [`decompress_over_in_pieces`](Self::decompress_over_in_pieces) found in the same payload: one
-    /// that has another length is an error. What is in `scratch` where a piece was left out means
-    /// nothing.
+    /// Decompresses only the wanted blocks of a payload, each at its position in the full output.
+    /// The blocks must be those that [`decompress_over_in_pieces`](Self::decompress_over_in_pieces)
+    /// reported for this payload, and a length mismatch is an error. The bytes of `scratch` at
+    /// skipped blocks are unspecified.
     pub fn decompress_pieces_over(
         self,
         input: &[u8],
@@ -196,12 +195,12 @@ impl Compression {
     }
 }
 
-/// A piece of a payload; see [`Compression::decompress_pieces_over`].
+/// A compression block of a payload, for [`Compression::decompress_pieces_over`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Piece {
-    /// Where it ends in the decompressed payload; it begins where the one before it ends.
+    /// The block's end position in the decompressed payload. It starts where the previous one ends.
     pub end: usize,
-    /// Whether it is to be decompressed.
+    /// Whether to decompress the block.
     pub is_wanted: bool,
 }
 
@@ -211,7 +210,7 @@ impl fmt::Display for Compression {
     }
 }
 
-/// A level that its codec does not have.
+/// An error for a compression level that the codec does not support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{codec} has no compression level {level}")]
 pub struct CompressionLevel {
@@ -221,7 +220,7 @@ pub struct CompressionLevel {
     pub level: i32,
 }
 
-/// A codec and how hard it tries.
+/// A codec and its compression level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompressionWithLevel {
     codec: Compression,
@@ -229,7 +228,8 @@ pub struct CompressionWithLevel {
 }
 
 impl CompressionWithLevel {
-    /// Takes a level within the codec's range, or its default; codecs without levels take any.
+    /// Validates that `level` is the codec's default or within its range. Codecs without levels
+    /// accept any.
     pub fn new(codec: Compression, level: i32) -> Result<Self, CompressionLevel> {
         let fits = match codec.levels() {
             Some(levels) => levels.contains(&level) || level == codec.level_default(),
@@ -243,9 +243,9 @@ impl CompressionWithLevel {
         self.codec
     }
 
-    /// Compresses `input` onto the end of `out`.
+    /// Compresses `input` and appends the result to `out`.
     ///
-    /// LZ4 levels are accepted and give one speed: the compressor has no slow levels.
+    /// LZ4 levels are accepted but have no effect, because the compressor has only its fast mode.
     pub fn compress(self, input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         match self.codec {
             Compression::None => out.extend_from_slice(input),
@@ -274,7 +274,7 @@ impl From<Compression> for CompressionWithLevel {
     }
 }
 
-/// A stream of decompressed bytes with a bound.
+/// A streaming decompressor with an output size limit.
 pub(crate) struct Decoder {
     codec: Codec,
     left: u64,
@@ -289,17 +289,17 @@ enum Codec {
     Zstd(zstd::ZstdReader),
 }
 
-/// What is copied at once when there is no codec.
-const PIECE_BYTES: usize = 64 << 10;
+/// Chunk size for copying uncompressed data.
+const CHUNK_BYTES: usize = 64 << 10;
 
 impl Decoder {
-    /// Decompresses the next piece to `out[at..]`, which grows as needed and is not cleared; how
-    /// long the piece is, 0 at the end.
+    /// Decompresses the next chunk into `out[at..]`, growing `out` as needed. Returns the chunk's
+    /// length, or 0 at the end.
     pub(crate) fn fill(&mut self, out: &mut Vec<u8>, at: usize) -> io::Result<usize> {
         let filled = match &mut self.codec {
             Codec::None(input) => {
-                let length = input.len().min(PIECE_BYTES);
-                make_room(out, at, length);
+                let length = input.len().min(CHUNK_BYTES);
+                ensure_len(out, at, length);
                 let room = out.get_mut(at..at + length).unwrap_or_default();
                 input.copy_to_slice(room);
                 length
@@ -316,7 +316,7 @@ impl Decoder {
         Ok(filled)
     }
 
-    /// All pieces over the start of `out`; how many bytes there are.
+    /// Decompresses everything into the start of `out` and returns the length.
     fn fill_all(&mut self, out: &mut Vec<u8>) -> io::Result<usize> {
         let mut filled = 0;
         loop {
@@ -329,7 +329,7 @@ impl Decoder {
 }
 
 /// Makes `out` at least `at + length` long.
-fn make_room(out: &mut Vec<u8>, at: usize, length: usize) {
+fn ensure_len(out: &mut Vec<u8>, at: usize, length: usize) {
     if out.len() < at + length {
         out.resize(at + length, 0);
     }
@@ -348,7 +348,7 @@ impl fmt::Debug for Decoder {
     }
 }
 
-/// An `io::Error` for bytes that are not what their codec says.
+/// Builds an `io::Error` for malformed compressed data.
 fn invalid(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }

@@ -1,10 +1,11 @@
-//! Control records: what brokers and controllers write between clients' records.
+//! Control records: transaction markers and KRaft records that brokers and controllers write to a
+//! log.
 
 use crate::record::Record;
 use bytes::{BufMut, Bytes, BytesMut};
 use keld_types::Offset;
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ControlRecordType {
     /// 0: a producer's transaction was aborted.
@@ -17,16 +18,16 @@ pub enum ControlRecordType {
     SnapshotHeader,
     /// 4: the last record of a snapshot.
     SnapshotFooter,
-    /// 5: the version of the quorum's own format.
+    /// 5: the `kraft.version` of the quorum.
     KRaftVersion,
     /// 6: the set of voters.
     KRaftVoters,
-    /// A type of a later release: skipped.
+    /// A type from a later Kafka release, which is skipped.
     Unknown(i16),
 }
 
 impl ControlRecordType {
-    /// The number in the key.
+    /// The type's ID in the record key.
     pub const fn id(self) -> i16 {
         match self {
             Self::Abort => 0,
@@ -40,7 +41,7 @@ impl ControlRecordType {
         }
     }
 
-    /// The type of a number in a key.
+    /// Looks up a type by its ID in the record key.
     pub const fn from_id(id: i16) -> Self {
         match id {
             0 => Self::Abort,
@@ -75,10 +76,10 @@ impl ControlRecordType {
     }
 }
 
-/// A control record: its type and the value's bytes, which the type's schema describes.
+/// A control record: its type and its encoded value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ControlRecord {
-    /// What it says.
+    /// The type, which determines the value's schema.
     pub record_type: ControlRecordType,
     /// The value, with its version in front.
     pub value: Bytes,
@@ -100,12 +101,12 @@ impl ControlRecord {
 pub struct EndTxnMarker {
     /// Whether the transaction was committed.
     pub committed: bool,
-    /// Epoch of the transaction coordinator that decided.
+    /// The epoch of the transaction coordinator that wrote the marker.
     pub coordinator_epoch: i32,
 }
 
 impl EndTxnMarker {
-    /// The control record.
+    /// Encodes the marker as a control record.
     pub fn to_control_record(self) -> ControlRecord {
         let mut value = BytesMut::with_capacity(6);
         value.put_i16(0);

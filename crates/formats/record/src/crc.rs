@@ -1,5 +1,4 @@
-//! CRC-32C (Castagnoli), the checksum of record batches, and CRC-32, that of the messages before
-//! them.
+//! Checksums: CRC-32C (Castagnoli) for record batches and CRC-32 for legacy messages.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
@@ -13,7 +12,7 @@ pub(crate) fn crc32(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iso_hdlc(bytes)
 }
 
-/// CRC-32C of slices as if they stood one after the other.
+/// CRC-32C of the concatenation of `parts`.
 pub fn crc32c_of_parts(parts: &[&[u8]]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     for part in parts {

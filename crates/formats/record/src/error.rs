@@ -1,14 +1,15 @@
-//! What can be wrong with bytes that claim to be a batch, or records inside one.
+//! Errors from parsing batches and records.
 
 use crate::compression::{Compression, OutputBound};
 
-/// The frame of a batch is wrong: nothing behind it can be trusted. Kafka's CORRUPT_MESSAGE.
+/// A batch's framing or checksum is invalid, so the following bytes cannot be trusted. Maps to
+/// CORRUPT_MESSAGE.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchError {
     /// The bytes end inside the batch.
     #[error("record batch is cut off: {available} bytes of {needed}")]
     Incomplete {
-        /// Bytes that are there.
+        /// Bytes available.
         available: usize,
         /// Bytes that the batch needs.
         needed: usize,
@@ -31,24 +32,24 @@ pub enum BatchError {
         /// The header's length.
         minimum: usize,
     },
-    /// A magic that never existed.
+    /// An unknown magic byte.
     #[error("Invalid magic found in record: {magic}")]
     InvalidMagic {
         /// The magic byte.
         magic: i8,
     },
-    /// Message formats 0 and 1, where only magic 2 is taken.
+    /// A legacy message (magic 0 or 1) where only magic 2 is accepted.
     #[error("record batch has the old magic {magic}, only 2 is supported")]
     OldMagic {
         /// The magic byte.
         magic: i8,
     },
-    /// What is inside of a message of format 0 or 1 cannot be read.
+    /// The content of a legacy message (magic 0 or 1) is malformed.
     #[error("a message of the old format {magic} cannot be read: {reason}")]
     OldRecords {
         /// The magic byte.
         magic: i8,
-        /// What is wrong.
+        /// Why the message is malformed.
         reason: String,
     },
     /// The checksum does not match the bytes.
@@ -61,27 +62,27 @@ pub enum BatchError {
     },
 }
 
-/// The records of a batch whose frame is good cannot be read.
+/// A batch has valid framing, but its records cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
-    /// The compression number 5, 6 or 7.
+    /// The codec ID is one of the unassigned values 5 to 7.
     #[error("Unknown compression type id: {id}")]
     UnknownCompression {
-        /// The number in the attributes.
+        /// The codec ID in the attributes.
         id: u8,
     },
-    /// The codec refused the bytes.
+    /// Decompression failed.
     #[error("Failed to decompress record stream: {codec}: {reason}")]
     Decompress {
         /// The codec.
         codec: Compression,
-        /// What the codec said.
+        /// The codec's error message.
         reason: String,
     },
-    /// The records grow beyond the bound when decompressed.
+    /// The decompressed records exceed the size limit.
     #[error("the records decompress to more than {bytes_max} bytes")]
     TooLarge {
-        /// The bound.
+        /// The limit in bytes.
         bytes_max: u64,
     },
     /// The record count in the header is negative.
@@ -103,17 +104,17 @@ pub enum RecordError {
     Size {
         /// The record's length field.
         expected: i64,
-        /// What its fields take.
+        /// The bytes that the record's fields occupy.
         read: i64,
     },
-    /// A record's length is larger than what is left.
+    /// A record's length exceeds the remaining bytes.
     #[error(
         "Invalid record size: expected {expected} bytes in record payload, but instead the buffer has only {available} remaining bytes."
     )]
     SizeBeyondEnd {
         /// The record's length field.
         expected: i64,
-        /// What is left.
+        /// The remaining bytes.
         available: usize,
     },
     /// A negative or impossible number of headers.
@@ -128,13 +129,13 @@ pub enum RecordError {
         /// The size.
         size: i32,
     },
-    /// A number that never ends, or a field that runs beyond its record.
+    /// A varint is too long, or a field extends beyond its record.
     #[error("Found invalid record structure")]
     Structure,
 }
 
 impl RecordError {
-    /// A codec's refusal; a breach of the bound keeps its own variant.
+    /// Converts a codec error, mapping an exceeded output limit to `TooLarge`.
     pub(crate) fn from_codec(codec: Compression, error: &std::io::Error) -> Self {
         let breach = error.get_ref().and_then(|inner| inner.downcast_ref::<OutputBound>());
         match breach {

@@ -1,4 +1,4 @@
-//! The 61 bytes in front of a batch's records.
+//! The 61-byte record batch header.
 
 use crate::attributes::{Attributes, TimestampType};
 use crate::compression::Compression;
@@ -6,22 +6,22 @@ use crate::error::BatchError;
 use crate::varint::increment_sequence;
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-/// Bytes of the header of a magic-2 batch.
+/// Size of a magic 2 batch header in bytes.
 pub const HEADER_LENGTH: usize = 61;
-/// Bytes of base offset and length: what the length field does not count.
+/// Size of the base offset and length fields, which the length field does not include.
 pub const LOG_OVERHEAD: usize = 12;
-/// The magic that is written, and that clients may send.
+/// The only magic that Keld writes and accepts from clients.
 pub const MAGIC: i8 = 2;
 /// The first byte the CRC covers.
 pub const CRC_START: usize = 21;
 
-/// Where the magic byte stands, in every message format.
+/// Position of the magic byte in every message format.
 pub(crate) const MAGIC_POSITION: usize = 16;
 pub(crate) const CRC_POSITION: usize = 17;
 pub(crate) const ATTRIBUTES_POSITION: usize = 21;
 pub(crate) const LEADER_EPOCH_POSITION: usize = 12;
 pub(crate) const MAX_TIMESTAMP_POSITION: usize = 35;
-/// The smallest length field Kafka's reader lets through (magic 0).
+/// The smallest length field that Kafka accepts (that of magic 0).
 pub(crate) const SIZE_MIN: i32 = 14;
 
 /// The header of a batch, parsed.
@@ -56,27 +56,27 @@ pub struct BatchHeader {
     pub crc: u32,
     /// Codec, timestamp type and flags.
     pub attributes: Attributes,
-    /// Offset of the last record, less the base offset.
+    /// Offset of the last record, minus the base offset.
     pub last_offset_delta: i32,
-    /// What the records' timestamp deltas count from; the delete horizon if that flag is set.
+    /// The base of the records' timestamp deltas. It is the delete horizon if that flag is set.
     pub base_timestamp: i64,
     /// Largest timestamp of the records, or the append time.
     pub max_timestamp: i64,
     /// The idempotent producer, or [`ProducerId::NONE`].
     pub producer_id: ProducerId,
-    /// Its epoch, or [`ProducerEpoch::NONE`].
+    /// The producer epoch, or [`ProducerEpoch::NONE`].
     pub producer_epoch: ProducerEpoch,
     /// Sequence of the first record, or −1.
     pub base_sequence: i32,
-    /// How many records there are (fewer than offsets after compaction).
+    /// The number of records, which after compaction may be less than the offset range.
     pub record_count: i32,
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`; more bytes may follow, the records need not.
+    /// Parses the header at the start of `bytes`. The records need not be present.
     ///
-    /// Checks, in Kafka's order: the length field against the smallest of any format, the magic,
-    /// the length field against this header. The CRC is not checked.
+    /// Checks, in Kafka's order: the length against the minimum of any format, the magic, and the
+    /// length against the header size. The CRC is not checked.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let incomplete = |needed: usize| BatchError::Incomplete { available: bytes.len(), needed };
         let Some(length) = int_at::<4>(bytes, 8).map(i32::from_be_bytes) else {
@@ -119,7 +119,7 @@ impl BatchHeader {
         })
     }
 
-    /// The 61 bytes, with the CRC as it stands in `self`.
+    /// Encodes the header, using the stored `crc` unchanged.
     pub fn encode(&self) -> [u8; HEADER_LENGTH] {
         let mut raw = [0; HEADER_LENGTH];
         put(&mut raw, 0, self.base_offset.get().to_be_bytes());
@@ -172,12 +172,12 @@ impl BatchHeader {
         self.producer_id > ProducerId::NONE
     }
 
-    /// The codec; `None` for the unassigned numbers.
+    /// The codec, or `None` for an unassigned ID.
     pub fn compression(&self) -> Option<Compression> {
         self.attributes.compression()
     }
 
-    /// Who set the timestamps.
+    /// Whether the timestamps are `CreateTime` or `LogAppendTime`.
     pub fn timestamp_type(&self) -> TimestampType {
         self.attributes.timestamp_type()
     }
@@ -192,7 +192,7 @@ impl BatchHeader {
         self.attributes.is_control()
     }
 
-    /// The time from which tombstones and markers in the batch may go, if it was set.
+    /// The delete horizon, after which the batch's tombstones and markers may be removed, if set.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.attributes.has_delete_horizon().then_some(self.base_timestamp)
     }

@@ -6,19 +6,18 @@ use crate::compression::Compression;
 use crate::error::RecordError;
 use crate::header::BatchHeader;
 use crate::record::{Record, RecordBody, record_length};
-use crate::source::{SliceSource, Source, StreamSource};
+use crate::source::{ByteSource, SliceSource, StreamSource};
 use bytes::{Buf, Bytes};
 
-/// How far a batch may grow when decompressed, unless the caller says otherwise: far above what any
-/// client produces (1 MiB of the most repetitive log lines grows to some 100 MiB), far below what
-/// would stall a broker.
+/// Default limit on a batch's decompressed size. It is far above real batches (1 MiB of highly
+/// repetitive log lines expands to about 100 MiB) and far below what would stall a broker.
 pub const DECOMPRESSED_BYTES_MAX: u64 = 512 << 20;
 
-/// The records of one batch, in order. Control records come as plain records; see
-/// [`ControlRecord`](crate::ControlRecord). After an error the iteration ends.
+/// An iterator over the records of one batch. Control records are returned as plain records (see
+/// [`ControlRecord`](crate::ControlRecord)). An error ends the iteration.
 ///
-/// Uncompressed records are slices of the batch. Of a compressed batch one record at a time is
-/// decompressed, so memory grows with the records that are kept.
+/// Uncompressed records are slices of the batch. Compressed ones are decompressed one at a time, so
+/// memory grows only with the records that the caller keeps.
 #[derive(Debug)]
 pub struct RecordIterator {
     source: RecordSource,
@@ -33,12 +32,12 @@ enum RecordSource {
 }
 
 impl RecordBatch {
-    /// The records, decompressed as they are asked for, up to [`DECOMPRESSED_BYTES_MAX`].
+    /// Iterates over the records, decompressing lazily up to [`DECOMPRESSED_BYTES_MAX`].
     pub fn records(&self) -> Result<RecordIterator, RecordError> {
         RecordIterator::new(self, DECOMPRESSED_BYTES_MAX)
     }
 
-    /// As [`records`](Self::records) with another bound on decompressed bytes.
+    /// Like [`records`](Self::records), with a custom limit on the decompressed size.
     pub fn records_bounded(&self, bytes_max: u64) -> Result<RecordIterator, RecordError> {
         RecordIterator::new(self, bytes_max)
     }

@@ -1,10 +1,10 @@
-//! Record batches, magic 2: the bytes that Kafka keeps in its logs and sends in Produce and Fetch.
+//! Record batches (magic 2): the format that Kafka stores in logs and sends in Produce and Fetch.
 //!
-//! Sans-IO. [`batches`] cuts bytes into [`RecordBatch`]es, [`BatchHeader`] is the 61 bytes in front,
-//! [`RecordBatch::records`] iterates records (decompressing as it goes, never beyond a bound),
-//! [`BatchBuilder`] makes batches, [`validate`] applies the rules for a client's batch, and the
-//! `stamp_*` functions write what the leader assigns. Clients may send magic 2 only; what old logs
-//! have of magic 0 and 1 is read by [`stored_batches`].
+//! The crate does no I/O. [`batches`] splits bytes into [`RecordBatch`]es, each with a 61-byte
+//! [`BatchHeader`]. [`RecordBatch::records`] iterates over the records with bounded, lazy
+//! decompression. [`BatchBuilder`] builds batches, [`validate`] checks a produced batch, and the
+//! `stamp_*` functions write the fields that the leader assigns. Clients may send only magic 2.
+//! [`stored_batches`] also reads the magic 0 and 1 messages in old logs.
 
 mod attributes;
 mod batch;
@@ -14,10 +14,10 @@ mod compression;
 mod control;
 mod crc;
 mod error;
+mod fast_scan;
 mod header;
 mod iterate;
-mod old;
-mod quick;
+mod legacy;
 mod record;
 mod source;
 mod stamp;
@@ -35,7 +35,7 @@ pub use crc::{crc32c, crc32c_of_parts};
 pub use error::{BatchError, RecordError};
 pub use header::{BatchHeader, CRC_START, HEADER_LENGTH, LOG_OVERHEAD, MAGIC};
 pub use iterate::{DECOMPRESSED_BYTES_MAX, RecordIterator};
-pub use old::batch_of_old;
+pub use legacy::batch_of_old;
 pub use record::{Header, Record};
 pub use stamp::{stamp_base_offset, stamp_leader_epoch, stamp_max_timestamp};
 pub use stored_crc::{StoredCrc, stored_crc};

@@ -1,17 +1,17 @@
-//! One record: fields, bytes, and the quick look that skips keys and values.
+//! The encoding of a single record, and a metadata scan that skips keys and values.
 //!
 //! | field | type |
 //! |---|---|
 //! | length of the rest | varint |
 //! | attributes, unused | i8 |
-//! | timestamp, less the batch's base timestamp | varlong |
-//! | offset, less the batch's base offset | varint |
+//! | timestamp, minus the batch's base timestamp | varlong |
+//! | offset, minus the batch's base offset | varint |
 //! | key length (negative: null), key | varint, bytes |
 //! | value length (negative: null), value | varint, bytes |
 //! | header count, and for each: key length, key, value length (negative: null), value | varint, bytes |
 
 use crate::error::RecordError;
-use crate::source::{SliceSource, Source};
+use crate::source::{ByteSource, SliceSource};
 use crate::varint::{put_varint, put_varlong, varint_length, varlong_length};
 use bytes::{BufMut, Bytes, BytesMut};
 use keld_types::Offset;
@@ -20,11 +20,11 @@ use std::borrow::Cow;
 /// A record as a consumer sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// Its position in the partition.
+    /// The record's offset in the partition.
     pub offset: Offset,
     /// Milliseconds since 1970, or −1.
     pub timestamp: i64,
-    /// The key; `None` is null, which is not empty.
+    /// The key. `None` is a null key, which differs from an empty one.
     pub key: Option<Bytes>,
     /// The value; `None` is a tombstone.
     pub value: Option<Bytes>,
@@ -35,7 +35,7 @@ pub struct Record {
 /// A header of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// The key's bytes. Kafka takes them for UTF-8 and never checks; kept as they came.
+    /// The key's raw bytes. Kafka assumes UTF-8 but never validates it.
     pub key: Bytes,
     /// The value; `None` is null.
     pub value: Option<Bytes>,
@@ -53,9 +53,9 @@ impl Header {
     }
 }
 
-/// What the validator needs to know of a record.
+/// The record metadata that validation needs.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RecordOutline {
+pub(crate) struct RecordMetadata {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
     pub(crate) key_size: i32,
@@ -64,8 +64,8 @@ pub(crate) struct RecordOutline {
     pub(crate) size: u64,
 }
 
-/// Reads over one record without keeping anything of it.
-pub(crate) fn read_outline(source: &mut impl Source) -> Result<RecordOutline, RecordError> {
+/// Parses one record's metadata, skipping its key, value and headers.
+pub(crate) fn read_metadata(source: &mut impl ByteSource) -> Result<RecordMetadata, RecordError> {
     let record_start = source.position();
     let length = source.varint()?;
     let expected = record_length(length, source.remaining())?;
@@ -86,10 +86,10 @@ pub(crate) fn read_outline(source: &mut impl Source) -> Result<RecordOutline, Re
     }
     check_size(expected, source.position() - start)?;
     let size = source.position() - record_start;
-    Ok(RecordOutline { timestamp_delta, offset_delta, key_size, value_size, size })
+    Ok(RecordMetadata { timestamp_delta, offset_delta, key_size, value_size, size })
 }
 
-fn skip_field(source: &mut impl Source) -> Result<i32, RecordError> {
+fn skip_field(source: &mut impl ByteSource) -> Result<i32, RecordError> {
     let size = source.varint()?;
     if let Ok(size) = u64::try_from(size) {
         source.skip(size)?;
@@ -97,7 +97,7 @@ fn skip_field(source: &mut impl Source) -> Result<i32, RecordError> {
     Ok(size)
 }
 
-/// Checks a record's length field against what is left, as far as that is known.
+/// Checks a record's length field against the remaining bytes, if known.
 pub(crate) fn record_length(length: i32, remaining: Option<u64>) -> Result<u64, RecordError> {
     let expected = u64::try_from(length).map_err(|_| RecordError::Structure)?;
     match remaining {
@@ -133,7 +133,7 @@ pub(crate) struct RecordBody {
 }
 
 impl RecordBody {
-    /// Reads the record that `body` (without the length field) is, slicing it without copying.
+    /// Parses a record from `body`, which excludes the length field, without copying.
     pub(crate) fn parse(body: &Bytes) -> Result<Self, RecordError> {
         let mut source = SliceSource::new(body);
         source.byte()?;
@@ -174,7 +174,7 @@ pub(crate) struct RecordParts<'a> {
 }
 
 impl RecordParts<'_> {
-    /// Bytes of the record without its length field; `None` when a size does not fit Kafka's ints.
+    /// The record's size without its length field, or `None` if it does not fit in an `i32`.
     pub(crate) fn body_length(&self) -> Option<i32> {
         let mut length = 1
             + varlong_length(self.timestamp_delta)
@@ -190,7 +190,7 @@ impl RecordParts<'_> {
         i32::try_from(length).ok()
     }
 
-    /// Writes the record; `body_length` is what the method of that name gave.
+    /// Encodes the record. `body_length` must be the result of the method of that name.
     pub(crate) fn write(&self, body_length: i32, out: &mut BytesMut) {
         put_varint(out, body_length);
         out.put_i8(0);

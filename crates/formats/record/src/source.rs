@@ -1,4 +1,4 @@
-//! Where record bytes come from: a slice, or a stream that decompresses as it is read.
+//! Byte sources for record parsing: a slice, or a decompressing stream.
 
 use crate::compression::{Compression, Decoder};
 use crate::error::RecordError;
@@ -6,18 +6,18 @@ use crate::varint::{unzigzag32, unzigzag64};
 use bytes::{Bytes, BytesMut};
 use std::cell::Cell;
 
-/// Bytes read front to back, never beyond the end.
-pub(crate) trait Source {
+/// A sequential, bounds-checked source of record bytes.
+pub(crate) trait ByteSource {
     /// The next byte.
     fn byte(&mut self) -> Result<u8, RecordError>;
 
-    /// Leaves out `count` bytes.
+    /// Skips `count` bytes.
     fn skip(&mut self, count: u64) -> Result<(), RecordError>;
 
-    /// The next bytes, as far as they are there without reading on.
-    fn at_hand(&self) -> &[u8];
+    /// The bytes that are available without decompressing more.
+    fn buffered(&self) -> &[u8];
 
-    /// Leaves out `count` bytes of those at hand.
+    /// Skips `count` of the buffered bytes.
     fn advance(&mut self, count: u64);
 
     /// How many bytes were read or skipped so far.
@@ -56,7 +56,7 @@ pub(crate) trait Source {
     }
 }
 
-/// Bytes that are all there.
+/// A byte source over an uncompressed slice.
 #[derive(Debug)]
 pub(crate) struct SliceSource<'a> {
     bytes: &'a [u8],
@@ -79,7 +79,7 @@ impl<'a> SliceSource<'a> {
     }
 }
 
-impl Source for SliceSource<'_> {
+impl ByteSource for SliceSource<'_> {
     fn byte(&mut self) -> Result<u8, RecordError> {
         let byte = *self.bytes.get(self.position).ok_or(RecordError::Structure)?;
         self.position += 1;
@@ -92,13 +92,13 @@ impl Source for SliceSource<'_> {
     }
 
     #[inline]
-    fn at_hand(&self) -> &[u8] {
+    fn buffered(&self) -> &[u8] {
         self.bytes.get(self.position..).unwrap_or_default()
     }
 
     #[inline]
     fn advance(&mut self, count: u64) {
-        // At most what is at hand.
+        // `count` is at most the buffered length.
         self.position += count as usize;
     }
 
@@ -115,23 +115,22 @@ impl Source for SliceSource<'_> {
     }
 }
 
-/// A window that has grown larger than this is not kept for the next batch.
-const KEPT_BYTES: usize = 1 << 20;
-/// How much is reserved at once for record bytes that are kept.
+/// A larger decompression buffer is not reused for the next batch.
+const CACHED_BYTES_MAX: usize = 1 << 20;
+/// Allocation step for copied record bytes.
 const CHUNK_BYTES: usize = 64 << 10;
 
 thread_local! {
-    /// The window of this thread's last batch, when no batch is using it: memory that was touched
-    /// already, and need not be cleared.
+    /// This thread's idle decompression buffer. Reusing it avoids page faults and zeroing.
     static WINDOW: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Bytes that come out of a codec, a piece at a time.
+/// A byte source that decompresses chunk by chunk.
 #[derive(Debug)]
 pub(crate) struct StreamSource {
     codec: Compression,
     decoder: Decoder,
-    /// The current piece is `start..end`; what is behind it is left of earlier ones.
+    /// The current chunk is `start..end`. Bytes after it are stale.
     window: Vec<u8>,
     start: usize,
     end: usize,
@@ -159,7 +158,7 @@ impl StreamSource {
         })
     }
 
-    /// Reads into the empty window; false at the end of the stream.
+    /// Refills the buffer if it is empty. Returns false at the end of the stream.
     fn fill(&mut self) -> Result<bool, RecordError> {
         if self.start == self.end {
             self.start = 0;
@@ -171,7 +170,7 @@ impl StreamSource {
         Ok(self.start < self.end)
     }
 
-    /// The next `count` bytes, copied out; memory grows only with bytes that are really there.
+    /// Copies out the next `count` bytes. Memory grows only as the bytes actually arrive.
     pub(crate) fn take(&mut self, count: usize) -> Result<Bytes, RecordError> {
         let mut left = count;
         while left > 0 {
@@ -192,7 +191,7 @@ impl StreamSource {
     }
 }
 
-impl Source for StreamSource {
+impl ByteSource for StreamSource {
     fn byte(&mut self) -> Result<u8, RecordError> {
         if !self.fill()? {
             return Err(RecordError::Truncated);
@@ -219,13 +218,13 @@ impl Source for StreamSource {
     }
 
     #[inline]
-    fn at_hand(&self) -> &[u8] {
+    fn buffered(&self) -> &[u8] {
         self.window.get(self.start..self.end).unwrap_or_default()
     }
 
     #[inline]
     fn advance(&mut self, count: u64) {
-        // At most what is at hand.
+        // `count` is at most the buffered length.
         self.start += count as usize;
         self.position += count;
     }
@@ -245,7 +244,7 @@ impl Source for StreamSource {
 
 impl Drop for StreamSource {
     fn drop(&mut self) {
-        if self.window.capacity() <= KEPT_BYTES {
+        if self.window.capacity() <= CACHED_BYTES_MAX {
             WINDOW.set(std::mem::take(&mut self.window));
         }
     }

@@ -1,8 +1,8 @@
-//! What the leader writes into a batch that a client sent, in place.
+//! In-place updates of the batch fields that the leader assigns.
 //!
-//! Base offset and leader epoch lie outside the CRC; the timestamp lies inside, so changing it
-//! computes the CRC anew. Each takes the bytes of one whole batch (as [`crate::RecordBatch`] has
-//! checked it) and does nothing on fewer bytes than a header.
+//! The CRC does not cover the base offset or leader epoch. It covers the timestamp, so changing
+//! that recomputes it. Each function takes the bytes of one complete batch (as checked by
+//! [`crate::RecordBatch`]) and does nothing if they are shorter than a header.
 
 use crate::attributes::{Attributes, TimestampType};
 use crate::crc::crc32c;

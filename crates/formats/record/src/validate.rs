@@ -1,10 +1,10 @@
-//! The rules a leader applies to a batch before it appends it, and what it changes.
+//! The leader's validation of a batch before it is appended.
 //!
-//! The checks, their order and their texts are those of Kafka's `ProduceRequest`, `UnifiedLog` and
-//! `LogValidator`. Keys and values are skipped over, and nothing is allocated per record unless a
-//! record is refused or the batch must be written anew (another codec, offsets that do not count
-//! up). The result keeps header and payload apart, so that the log stamps base offset and epoch
-//! into 61 bytes and writes the payload where it lies.
+//! The checks, their order and their messages match Kafka's `ProduceRequest`, `UnifiedLog` and
+//! `LogValidator`. Keys and values are skipped. Nothing is allocated per record unless a record is
+//! rejected or the batch must be rewritten, for a different codec or non-consecutive offsets. The
+//! result keeps the header and payload separate, so the log can update the 61-byte header and write
+//! the payload without copying.
 
 use crate::attributes::TimestampType;
 use crate::batch::RecordBatch;
@@ -12,16 +12,16 @@ use crate::batches::batches;
 use crate::builder::{BatchBuilder, BatchProducer, BuildError};
 use crate::compression::{Compression, CompressionWithLevel};
 use crate::error::{BatchError, RecordError};
+use crate::fast_scan::scan_metadata;
 use crate::header::{BatchHeader, HEADER_LENGTH};
 use crate::iterate::DECOMPRESSED_BYTES_MAX;
-use crate::quick::quick_outline;
-use crate::record::{RecordOutline, read_outline};
-use crate::source::{SliceSource, Source, StreamSource};
+use crate::record::{RecordMetadata, read_metadata};
+use crate::source::{ByteSource, SliceSource, StreamSource};
 use bytes::{Bytes, BytesMut};
 use keld_types::{LeaderEpoch, Offset, TopicPartition};
 use std::fmt;
 
-/// Who asks for an append.
+/// The source of an append, which determines the checks that apply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AppendOrigin {
     /// A Produce request.
@@ -33,20 +33,20 @@ pub enum AppendOrigin {
 /// The topic's `compression.type`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CompressionTarget {
-    /// `producer`: batches stay as they come.
+    /// `producer`: batches keep the producer's codec.
     Producer,
-    /// `uncompressed` or a codec: batches of another codec are written anew.
+    /// `uncompressed` or a codec: batches with another codec are recompressed.
     Codec(CompressionWithLevel),
 }
 
-/// What the rules depend on.
+/// The topic settings and context for validating a batch.
 #[derive(Clone, Debug)]
 pub struct ValidateOptions<'a> {
-    /// The partition, for the texts of errors.
+    /// The partition, for error messages.
     pub partition: &'a TopicPartition,
-    /// Who asks.
+    /// Whether the append comes from a client or a coordinator.
     pub origin: AppendOrigin,
-    /// The wall clock.
+    /// Wall-clock time in milliseconds.
     pub now_ms: i64,
     /// `compression.type`.
     pub compression: CompressionTarget,
@@ -58,17 +58,16 @@ pub struct ValidateOptions<'a> {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// `max.message.bytes`; `None` for appends that no limit stops.
+    /// `max.message.bytes`, or `None` for no limit.
     pub message_bytes_max: Option<i32>,
     /// The epoch under which the leader appends.
     pub leader_epoch: LeaderEpoch,
-    /// How far compressed records may grow; [`ValidateOptions::new`] sets
-    /// [`DECOMPRESSED_BYTES_MAX`].
+    /// Limit on the decompressed size. [`ValidateOptions::new`] sets [`DECOMPRESSED_BYTES_MAX`].
     pub decompressed_bytes_max: u64,
 }
 
 impl<'a> ValidateOptions<'a> {
-    /// Kafka's defaults of every topic config, for a client's append.
+    /// Creates options for a client append with Kafka's default topic settings.
     pub fn new(partition: &'a TopicPartition, leader_epoch: LeaderEpoch, now_ms: i64) -> Self {
         Self {
             partition,
@@ -98,7 +97,7 @@ pub struct Validated {
     pub payload: Bytes,
     /// Offset of the first record with the largest timestamp, counted from the base offset.
     pub max_timestamp_offset_delta: i32,
-    /// Whether the records were written anew.
+    /// Whether the records were re-encoded.
     pub rewritten: bool,
     /// Bytes of the records when not compressed.
     pub uncompressed_bytes: u64,
@@ -120,7 +119,7 @@ impl Validated {
         HEADER_LENGTH + self.payload.len()
     }
 
-    /// The batch as one piece: copies the payload.
+    /// Copies the header and payload into one buffer.
     pub fn to_bytes(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(self.size());
         bytes.extend_from_slice(&self.header_bytes());
@@ -129,12 +128,12 @@ impl Validated {
     }
 }
 
-/// A record of a batch that is refused, by its place in the batch.
+/// A rejected record, identified by its index in the batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordIndexError {
-    /// The record's place, from 0.
+    /// The record's zero-based index in the batch.
     pub index: i32,
-    /// Kafka's text.
+    /// The error message, worded as in Kafka.
     pub message: String,
 }
 
@@ -144,24 +143,24 @@ impl fmt::Display for RecordIndexError {
     }
 }
 
-/// Why a batch is refused. The text is Kafka's where Kafka has one.
+/// Why a batch was rejected. Messages match Kafka's where it has one.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ValidateError {
     /// The frame or the checksum is wrong. CORRUPT_MESSAGE.
     #[error("{}", corrupt_text(.error, .partition))]
     Corrupt {
-        /// What is wrong.
+        /// The parse or checksum error.
         error: BatchError,
         /// The partition.
         partition: TopicPartition,
     },
-    /// A rule of batches is broken. INVALID_RECORD.
+    /// A batch-level rule is violated. INVALID_RECORD.
     #[error("{message}")]
     InvalidBatch {
-        /// Kafka's text.
+        /// The error message, worded as in Kafka.
         message: String,
     },
-    /// zstd in a request whose version does not know it. UNSUPPORTED_COMPRESSION_TYPE.
+    /// The request's version does not support zstd. UNSUPPORTED_COMPRESSION_TYPE.
     #[error("Produce requests with version {version} are not allowed to use ZStandard compression")]
     UnsupportedCompression {
         /// The request's version.
@@ -170,26 +169,26 @@ pub enum ValidateError {
     /// Larger than `max.message.bytes`. MESSAGE_TOO_LARGE.
     #[error("{message}")]
     TooLarge {
-        /// Kafka's text.
+        /// The error message, worded as in Kafka.
         message: String,
     },
     /// Records that have no key, on a compacted topic. INVALID_RECORD with the records' errors.
     #[error("{}", records_text(.errors))]
     InvalidRecords {
-        /// The records.
+        /// The rejected records.
         errors: Vec<RecordIndexError>,
     },
     /// Records outside the timestamp window. INVALID_TIMESTAMP with the records' errors.
     #[error("One or more records have been rejected due to invalid timestamp")]
     InvalidTimestamps {
-        /// The records.
+        /// The rejected records.
         errors: Vec<RecordIndexError>,
     },
-    /// The records cannot be read: INVALID_RECORD; but what the codec refuses or does not exist is
-    /// UNKNOWN_SERVER_ERROR in Kafka.
+    /// The records cannot be decoded. INVALID_RECORD, except that Kafka reports a codec failure or
+    /// an unknown codec as UNKNOWN_SERVER_ERROR.
     #[error("{0}")]
     Undecodable(RecordError),
-    /// Writing the records anew failed. UNKNOWN_SERVER_ERROR.
+    /// Re-encoding the records failed. UNKNOWN_SERVER_ERROR.
     #[error("{0}")]
     Rewrite(BuildError),
 }
@@ -217,8 +216,8 @@ fn records_text(errors: &[RecordIndexError]) -> String {
     )
 }
 
-/// The checks of a Produce request's records before anything else: one batch, magic 2, no zstd
-/// before version 7. A batch cut off at the end counts as none, as in Kafka.
+/// Runs the first checks on a Produce request's records: exactly one batch, magic 2, and no zstd
+/// before version 7. As in Kafka, a truncated last batch is ignored.
 pub fn check_produce_records(
     version: i16,
     records: &Bytes,
@@ -249,7 +248,7 @@ pub fn check_produce_records(
     }
 }
 
-/// Applies the rules to one batch and prepares what the log writes.
+/// Validates one batch and prepares the header and payload for the log.
 pub fn validate(
     batch: &RecordBatch,
     options: &ValidateOptions<'_>,
@@ -275,7 +274,7 @@ pub fn validate(
         CompressionTarget::Codec(target) => target,
     };
     let keep_codec = codec == target.codec() || (codec == Compression::None && header.is_control());
-    if keep_codec && summary.offsets_count_up {
+    if keep_codec && summary.offsets_are_consecutive {
         Ok(stamped(batch, &summary, options))
     } else {
         rewritten(batch, target, &summary, options)
@@ -348,27 +347,27 @@ fn check_header(header: &BatchHeader, options: &ValidateOptions<'_>) -> Result<(
     Ok(())
 }
 
-/// What one pass over the records found.
+/// Statistics from scanning a batch's records.
 struct Summary {
     max_timestamp: i64,
     max_timestamp_offset_delta: i32,
-    offsets_count_up: bool,
+    offsets_are_consecutive: bool,
     uncompressed_bytes: u64,
 }
 
-/// How many refused records are kept for the answer: each costs a text, and a batch of a million
-/// empty records must not cost a million.
+/// Maximum number of record errors in a response. Each allocates a message, so a batch of a million
+/// empty records needs a limit.
 const RECORD_ERRORS_MAX: usize = 10_000;
 
 fn check_records(
     header: &BatchHeader,
-    source: &mut impl Source,
+    source: &mut impl ByteSource,
     options: &ValidateOptions<'_>,
 ) -> Result<Summary, ValidateError> {
     let mut summary = Summary {
         max_timestamp: -1,
         max_timestamp_offset_delta: 0,
-        offsets_count_up: true,
+        offsets_are_consecutive: true,
         uncompressed_bytes: 0,
     };
     let mut errors = Vec::new();
@@ -380,21 +379,22 @@ fn check_records(
     }
     let rules = RecordRules::new(header, options);
     for index in 0..header.record_count {
-        let outline = match quick_outline(source.at_hand()) {
-            Some(outline) => {
-                source.advance(outline.size);
-                outline
+        let metadata = match scan_metadata(source.buffered()) {
+            Some(metadata) => {
+                source.advance(metadata.size);
+                metadata
             }
-            None => read_outline(source).map_err(ValidateError::Undecodable)?,
+            None => read_metadata(source).map_err(ValidateError::Undecodable)?,
         };
         let timestamp = match header.timestamp_type() {
             TimestampType::CreateTime => {
-                header.base_timestamp.wrapping_add(outline.timestamp_delta)
+                header.base_timestamp.wrapping_add(metadata.timestamp_delta)
             }
             TimestampType::LogAppendTime => header.max_timestamp,
         };
-        if !rules.are_kept(&outline, timestamp)
-            && let Some((message, is_timestamp)) = refusal(header, &outline, timestamp, options)
+        if !rules.accepts(&metadata, timestamp)
+            && let Some((message, is_timestamp)) =
+                record_error(header, &metadata, timestamp, options)
         {
             is_any_timestamp |= is_timestamp;
             if errors.len() < RECORD_ERRORS_MAX {
@@ -405,8 +405,8 @@ fn check_records(
             summary.max_timestamp = timestamp;
             summary.max_timestamp_offset_delta = index;
         }
-        summary.offsets_count_up &= outline.offset_delta == index;
-        summary.uncompressed_bytes += outline.size;
+        summary.offsets_are_consecutive &= metadata.offset_delta == index;
+        summary.uncompressed_bytes += metadata.size;
     }
     if !source.at_end().map_err(ValidateError::Undecodable)? {
         return Err(ValidateError::Undecodable(RecordError::BytesLeft));
@@ -420,7 +420,7 @@ fn check_records(
     }
 }
 
-/// What is looked at of every record; where it is broken, [`refusal`] says how.
+/// The fast per-record checks. If one fails, [`record_error`] builds the message.
 struct RecordRules {
     needs_key: bool,
     has_window: bool,
@@ -443,8 +443,8 @@ impl RecordRules {
     }
 
     #[inline]
-    fn are_kept(&self, outline: &RecordOutline, timestamp: i64) -> bool {
-        if self.needs_key && outline.key_size < 0 {
+    fn accepts(&self, metadata: &RecordMetadata, timestamp: i64) -> bool {
+        if self.needs_key && metadata.key_size < 0 {
             return false;
         }
         if self.has_window && timestamp != -1 {
@@ -456,22 +456,22 @@ impl RecordRules {
     }
 }
 
-/// Kafka's text if the record is refused, and whether for its timestamp.
+/// Returns Kafka's error message if the record is invalid, and whether the timestamp is the cause.
 #[cold]
-fn refusal(
+fn record_error(
     header: &BatchHeader,
-    outline: &RecordOutline,
+    metadata: &RecordMetadata,
     timestamp: i64,
     options: &ValidateOptions<'_>,
 ) -> Option<(String, bool)> {
-    if options.compacted && outline.key_size < 0 {
+    if options.compacted && metadata.key_size < 0 {
         let text = format!(
             "Compacted topic cannot accept message without key in topic partition {}",
             options.partition
         );
         return Some((text, false));
     }
-    let offset = header.base_offset + i64::from(outline.offset_delta);
+    let offset = header.base_offset + i64::from(metadata.offset_delta);
     if options.timestamp_type == TimestampType::CreateTime && timestamp != -1 {
         let age_ms = options.now_ms.wrapping_sub(timestamp);
         if age_ms > options.timestamp_before_max_ms
@@ -486,20 +486,20 @@ fn refusal(
         }
     } else if header.timestamp_type() == TimestampType::LogAppendTime {
         let compressed = header.compression() != Some(Compression::None);
-        // The plain path prints a null as 0 bytes, the skipping path as the −1 of its length.
+        // Kafka prints a null's size as 0 for uncompressed batches and as −1 for compressed ones.
         let (name, least) =
             if compressed { ("PartialDefaultRecord", -1) } else { ("DefaultRecord", 0) };
         let text = format!(
             "Invalid timestamp type in message {name}(offset={offset}, timestamp={timestamp}, key={} bytes, value={} bytes). Producer should not set timestamp type to LogAppendTime.",
-            outline.key_size.max(least),
-            outline.value_size.max(least)
+            metadata.key_size.max(least),
+            metadata.value_size.max(least)
         );
         return Some((text, true));
     }
     None
 }
 
-/// The batch as it came, with the leader's stamps in a new header.
+/// Keeps the payload and builds a new header with the leader's epoch and timestamp.
 fn stamped(batch: &RecordBatch, summary: &Summary, options: &ValidateOptions<'_>) -> Validated {
     let mut header = *batch.header();
     let payload = batch.payload();
@@ -523,7 +523,7 @@ fn stamped(batch: &RecordBatch, summary: &Summary, options: &ValidateOptions<'_>
     }
 }
 
-/// The records written anew: target codec, offsets that count up.
+/// Re-encodes the records with the target codec and consecutive offsets.
 fn rewritten(
     batch: &RecordBatch,
     target: CompressionWithLevel,

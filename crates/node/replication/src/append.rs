@@ -4,7 +4,7 @@
 //! write happen under it. If only durable records count as committed, or `flush.messages` requires
 //! it, the high watermark stays below the append until a group commit round has synced it.
 
-use crate::commit::{Committer, Demand};
+use crate::commit::{CommitDemand, Committer};
 use crate::error::PartitionError;
 use crate::partition::{CountsWhen, Partition, Settings};
 use crate::state::{CommitSlot, Role, State};
@@ -181,7 +181,7 @@ impl Partition {
         let only_durable = state.settings.counts_when == CountsWhen::Durable;
         let mut must_commit = false;
         let is_awaited = is_awaited || !state.waiters.is_empty();
-        let mut demand = Demand { is_awaited, ..Demand::default() };
+        let mut demand = CommitDemand { is_awaited, ..CommitDemand::default() };
         if let Some(log) = &state.log {
             let (high_watermark, durable) = (log.high_watermark(), log.durable_offset());
             for appended in outcomes.iter_mut().flatten() {
@@ -222,7 +222,7 @@ impl Partition {
     /// [`State::submission`](crate::state::State::submission).
     pub(crate) fn submit_to(&self, committer: &Arc<Committer>) {
         if let Some(this) = self.this() {
-            committer.submit(Some(this), Demand { appends: 1, bytes: 0, is_awaited: true });
+            committer.submit(Some(this), CommitDemand { appends: 1, bytes: 0, is_awaited: true });
         }
     }
 

@@ -17,12 +17,12 @@
 //! Invariants: a directory has at most one round in flight, a partition is queued at most once, and
 //! the phase is not `Idle` while any partition is queued.
 
-mod pace;
+mod linger;
 
 use crate::partition::Partition;
 use keld_env::{Bell, Env, Monotonic, Volume};
 use keld_log::{FlushJob, FlushOutcome};
-use pace::Pace;
+use linger::Linger;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -47,7 +47,7 @@ const SYNC_COST: Duration = Duration::from_micros(100);
 const VOLUME_COST_MIN: Duration = Duration::from_millis(4);
 
 /// Maximum backoff, in rounds, after slow volume syncs.
-const VOLUME_PAUSE_MAX: u32 = 1024;
+const VOLUME_BACKOFF_MAX: u32 = 1024;
 
 /// A node's group committers, one per log directory.
 #[derive(Debug)]
@@ -67,27 +67,27 @@ pub(crate) struct Committer {
     /// Signalled when all appends that a lingering round expects have arrived.
     bell: Arc<dyn Bell>,
     /// Used by the round in flight only.
-    costs: Mutex<Costs>,
+    costs: Mutex<SyncCosts>,
     /// Used by the round in flight only.
-    pace: Mutex<Pace>,
+    linger: Mutex<Linger>,
 }
 
 /// Measured sync costs. A volume sync also writes other processes' dirty data, so it can be slower
 /// than syncing each file.
 #[derive(Debug)]
-struct Costs {
+struct SyncCosts {
     /// Moving average of the cost of one file sync among many.
     of_sync: Duration,
-    /// Rounds left before the next volume sync is tried. `next_pause` is the next backoff.
-    pause: u32,
-    next_pause: u32,
+    /// Rounds left before the next volume sync is tried. `next_backoff` is the next backoff.
+    backoff: u32,
+    next_backoff: u32,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<Arc<Partition>>,
     /// The appends queued for the next round.
-    demand: Demand,
+    demand: CommitDemand,
     /// Appends expected in the next round: those of the last round plus those that arrived during
     /// it.
     expected: usize,
@@ -110,7 +110,7 @@ enum Phase {
 
 /// The appends and bytes submitted to a group commit round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Demand {
+pub(crate) struct CommitDemand {
     pub(crate) appends: usize,
     pub(crate) bytes: usize,
     /// Whether a request is waiting for the round.
@@ -123,14 +123,14 @@ struct Round {
     begun: Monotonic,
     syncs: usize,
     appends: usize,
-    parts: Vec<Mutex<Part>>,
+    parts: Vec<Mutex<SyncShard>>,
     /// Parts not yet synced.
     left: AtomicUsize,
 }
 
 /// The partitions that one thread of a round syncs sequentially.
 #[derive(Default)]
-struct Part {
+struct SyncShard {
     jobs: Vec<(Arc<Partition>, FlushJob)>,
     outcomes: Vec<(Arc<Partition>, FlushOutcome)>,
 }
@@ -161,8 +161,8 @@ impl Committers {
             volume: volume.ok(),
             queue: Mutex::default(),
             bell: self.env.spawn.bell(),
-            costs: Mutex::new(Costs::default()),
-            pace: Mutex::default(),
+            costs: Mutex::new(SyncCosts::default()),
+            linger: Mutex::default(),
         });
         by_dir.insert(dir.to_owned(), Arc::clone(&committer));
         committer
@@ -175,7 +175,7 @@ impl Committers {
     pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
         let by_dir = locked(&self.by_dir);
         let of = |(dir, committer): (&PathBuf, &Arc<Committer>)| {
-            (dir.clone(), locked(&committer.pace).round())
+            (dir.clone(), locked(&committer.linger).round())
         };
         by_dir.iter().map(of).collect()
     }
@@ -187,7 +187,11 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Committer {
     /// Queues a partition for the next round. Pass `None` if it is already queued.
-    pub(crate) fn submit(self: &Arc<Self>, partition: Option<Arc<Partition>>, demand: Demand) {
+    pub(crate) fn submit(
+        self: &Arc<Self>,
+        partition: Option<Arc<Partition>>,
+        demand: CommitDemand,
+    ) {
         let mut queue = locked(&self.queue);
         queue.waiting.extend(partition);
         queue.demand.appends += demand.appends;
@@ -215,8 +219,8 @@ impl Committer {
     }
 
     /// Signals that a request now waits for the queued appends.
-    pub(crate) fn hurry(self: &Arc<Self>) {
-        self.submit(None, Demand { is_awaited: true, ..Demand::default() });
+    pub(crate) fn expedite(self: &Arc<Self>) {
+        self.submit(None, CommitDemand { is_awaited: true, ..CommitDemand::default() });
     }
 
     /// Starts a round after `LAZY_DELAY`, unless one has started by then.
@@ -234,13 +238,13 @@ impl Committer {
     /// Runs one round, then further rounds while any is due.
     fn run(self: Arc<Self>) {
         if self.round() {
-            self.go_on();
+            self.run_due_rounds();
         }
         // Otherwise the last sync thread to finish continues.
     }
 
     /// Runs further rounds while any is due, then becomes idle or lazy.
-    fn go_on(self: Arc<Self>) {
+    fn run_due_rounds(self: Arc<Self>) {
         loop {
             {
                 let mut queue = locked(&self.queue);
@@ -288,13 +292,13 @@ impl Committer {
         if locked(&self.queue).is_complete() {
             return;
         }
-        let patience = locked(&self.pace).patience();
-        if patience.is_zero() {
+        let linger_time = locked(&self.linger).linger_time();
+        if linger_time.is_zero() {
             return;
         }
-        let until = self.env.clock.monotonic() + patience;
+        let until = self.env.clock.monotonic() + linger_time;
         let all_came = self.wait(until);
-        locked(&self.pace).note_wait(all_came);
+        locked(&self.linger).note_wait(all_came);
     }
 
     /// Waits until all expected appends have arrived or `until` passes. Returns whether they
@@ -338,8 +342,8 @@ impl Committer {
             self.complete(jobs.into_iter().map(done).collect(), appends, begun);
             return true;
         }
-        let mut parts: Vec<Part> = Vec::new();
-        parts.resize_with(threads, Part::default);
+        let mut parts: Vec<SyncShard> = Vec::new();
+        parts.resize_with(threads, SyncShard::default);
         for (index, job) in jobs.into_iter().enumerate() {
             if let Some(part) = parts.get_mut(index % threads) {
                 part.jobs.push(job);
@@ -357,7 +361,7 @@ impl Committer {
             let round = Arc::clone(&round);
             let work = move || {
                 if round.sync(index) {
-                    Arc::clone(&round.committer).go_on();
+                    Arc::clone(&round.committer).run_due_rounds();
                 }
             };
             self.env.spawn.urgent("commit", Box::new(work));
@@ -377,7 +381,7 @@ impl Committer {
         for (partition, outcome) in outcomes {
             partition.complete_commit(outcome, now_ms, &mut woken);
         }
-        locked(&self.pace).note_round(self.env.clock.monotonic() - begun);
+        locked(&self.linger).note_round(self.env.clock.monotonic() - begun);
         {
             let mut queue = locked(&self.queue);
             queue.expected = appends + queue.demand.appends;
@@ -398,20 +402,20 @@ impl Queue {
     }
 }
 
-impl Default for Costs {
+impl Default for SyncCosts {
     fn default() -> Self {
-        Self { of_sync: SYNC_COST, pause: 0, next_pause: 1 }
+        Self { of_sync: SYNC_COST, backoff: 0, next_backoff: 1 }
     }
 }
 
-impl Costs {
+impl SyncCosts {
     /// Whether this round syncs the whole volume.
     fn prefers_volume(&mut self, syncs: usize) -> bool {
         if syncs < VOLUME_SYNCS_MIN {
             return false;
         }
-        let may = self.pause == 0;
-        self.pause = self.pause.saturating_sub(1);
+        let may = self.backoff == 0;
+        self.backoff = self.backoff.saturating_sub(1);
         may
     }
 
@@ -420,10 +424,10 @@ impl Costs {
     fn note_volume(&mut self, took: Duration, syncs: usize) {
         let each = self.of_sync.saturating_mul(u32::try_from(syncs).unwrap_or(u32::MAX));
         if took > each.saturating_mul(2).max(VOLUME_COST_MIN) {
-            self.pause = self.next_pause;
-            self.next_pause = (self.next_pause * 2).min(VOLUME_PAUSE_MAX);
+            self.backoff = self.next_backoff;
+            self.next_backoff = (self.next_backoff * 2).min(VOLUME_BACKOFF_MAX);
         } else {
-            self.next_pause = (self.next_pause / 2).max(1);
+            self.next_backoff = (self.next_backoff / 2).max(1);
         }
     }
 
@@ -448,7 +452,7 @@ impl Round {
         let committer = &self.committer;
         locked(&committer.costs)
             .note_each(committer.env.clock.monotonic() - self.begun, self.syncs);
-        let outcomes = |part: &Mutex<Part>| std::mem::take(&mut locked(part).outcomes);
+        let outcomes = |part: &Mutex<SyncShard>| std::mem::take(&mut locked(part).outcomes);
         let outcomes = self.parts.iter().flat_map(outcomes).collect();
         committer.complete(outcomes, self.appends, self.begun);
         true

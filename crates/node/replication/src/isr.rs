@@ -59,7 +59,7 @@ pub enum IsrOutcome {
 
 /// How the leader handles an AlterPartition error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum IsrErrorAction {
     /// The change was definitely not applied, so revert to the committed ISR.
     Revert,
     /// The change may have been applied, so keep it pending until the next metadata update.
@@ -75,7 +75,7 @@ impl IsrChange {
     }
 }
 
-impl Refusal {
+impl IsrErrorAction {
     /// Classifies the controller's error code for the partition.
     pub(crate) fn of(code: ErrorCode) -> Self {
         match code {

@@ -1,16 +1,16 @@
 //! The leader role of a replicated partition: follower fetches, ISR changes and DeleteRecords.
 
-use crate::alarm::Alarm;
 use crate::error::PartitionError;
-use crate::isr::{IsrAnswer, IsrChange, IsrChangeKind, IsrOutcome, Refusal};
+use crate::isr::{IsrAnswer, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome};
 use crate::other_brokers::OtherBrokers;
 use crate::partition::Partition;
 use crate::read::{Read, ReadRequest, ServedBy, Waiting};
 use crate::remote::{FollowerFetch, RemoteReplica};
+use crate::session_notifier::Alarm;
 use crate::state::{CommitSlot, Role, State, take_reached};
 use crate::throttle::{Allowance, Throttled};
+use crate::trim::trim_partial_batch;
 use crate::waiter::Seen;
-use crate::whole::cut_to_whole_batches;
 use keld_log::PartitionLog;
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use std::pin::Pin;
@@ -62,7 +62,7 @@ impl Partition {
                 && let Some(data) = &mut read.data
                 && data.length >= request.bytes_max
             {
-                cut_to_whole_batches(data);
+                trim_partial_batch(data);
             }
             let arrived_ms = fetch.arrived_ms.filter(|_| read.diverging.is_none());
             let proposal = match arrived_ms {
@@ -86,7 +86,7 @@ impl Partition {
     pub fn leave_with(
         &self,
         alarm: &Arc<Alarm>,
-        place: u64,
+        token: u64,
         follower: BrokerId,
         seen: Seen,
     ) -> bool {
@@ -99,7 +99,7 @@ impl Partition {
             && leadership.isr.contains(&follower)
             && state.followers.get(follower).is_some_and(|replica| replica.log_end == end);
         if is_calm {
-            state.followers.alarms.set(alarm, place);
+            state.followers.idle_sessions.set(alarm, token);
         }
         is_calm
     }
@@ -189,10 +189,10 @@ impl Partition {
                     partition = %self.topic_partition(), ?code, isr = ?change.isr,
                     "the controller did not change the ISR"
                 );
-                match Refusal::of(code) {
-                    Refusal::Revert => state.followers.pending = None,
-                    Refusal::Await => {}
-                    Refusal::Retry => return IsrOutcome::Retry,
+                match IsrErrorAction::of(code) {
+                    IsrErrorAction::Revert => state.followers.pending = None,
+                    IsrErrorAction::Await => {}
+                    IsrErrorAction::Retry => return IsrOutcome::Retry,
                 }
             }
         }
@@ -250,7 +250,7 @@ impl Partition {
                 return brokers.local_epoch();
             }
             let replica = state.followers.get(id);
-            replica.map_or(BrokerEpoch::new(-1), RemoteReplica::epoch_to_name)
+            replica.map_or(BrokerEpoch::new(-1), RemoteReplica::epoch_for_isr_change)
         };
         let change = Arc::new(IsrChange {
             topic_id: self.topic_id(),

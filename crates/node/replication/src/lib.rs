@@ -7,51 +7,51 @@
 //! leader's batches and truncates where it diverges. The leader of a mirror does the same with
 //! batches from another cluster (`mirror`). This crate does no networking.
 
-mod alarm;
 mod append;
 mod commit;
+mod dirty;
 mod error;
 mod follower;
-mod glance;
 mod isr;
 mod leader;
 mod lease;
 mod mirror;
-mod nearer;
 mod other_brokers;
 mod partition;
 mod read;
 mod remote;
+mod replica_selector;
+mod session_notifier;
 mod state;
+mod stats;
 mod tail;
 mod throttle;
-mod touched;
 mod transactions;
+mod trim;
 mod verifications;
 mod waiter;
-mod whole;
 
-pub use alarm::Alarm;
 pub use append::{Append, Appended, Committed, HeldUpBy};
 pub use commit::Committers;
+pub use dirty::Touched;
 pub use error::PartitionError;
 pub use follower::{Durable, Fetched, FollowerAppend, FollowerPosition, Truncated};
-pub use glance::{Awaited, Glance};
 pub use isr::{IsrAnswer, IsrChange, IsrChangeKind, IsrOutcome};
 pub use leader::{AllDeleted, Deleted};
 pub use lease::Lease;
 pub use mirror::{LeftOpen, MirrorPosition};
-pub use nearer::NearerReplica;
 pub use other_brokers::{BrokerStatus, OtherBrokers};
 pub use partition::{Applied, CountsWhen, Mirror, Partition, Settings};
 pub use read::{
     OffsetAnswer, OffsetQuery, Offsets, Read, ReadFrom, ReadRequest, ServedBy, Waiting,
 };
 pub use remote::{FollowerFetch, RemoteReplica};
+pub use replica_selector::NearerReplica;
+pub use session_notifier::Alarm;
 pub use state::{Leadership, Role};
+pub use stats::{Awaited, Glance};
 pub use tail::Tails;
 pub use throttle::{Allowance, RateWindow, ThrottleWindow, Throttled, ThrottledPartitions};
-pub use touched::Touched;
 pub use transactions::TransactionMarker;
 pub use verifications::{FirstBatch, VerificationGuard};
 pub use waiter::{Changes, Seen, Waiter};

@@ -1,13 +1,13 @@
 //! The local replica of one partition.
 
 use crate::commit::Committers;
+use crate::dirty::{DirtyFlag, Touched};
 use crate::error::PartitionError;
 use crate::other_brokers::OtherBrokers;
 use crate::remote::Followers;
 use crate::state::{Leadership, Role, State};
-use crate::tail::{Tail, Tails};
+use crate::tail::{TailCache, Tails};
 use crate::throttle::ThrottledPartitions;
-use crate::touched::{Mark, Touched};
 use crate::waiter::Waiters;
 use keld_env::Env;
 use keld_log::{LogConfig, PartitionLog};
@@ -132,15 +132,15 @@ impl Partition {
             bytes_appended: 0,
             bytes_in_round: 0,
             waiters: Waiters::default(),
-            tail: Tail::default(),
+            tail: TailCache::default(),
             commits: Vec::new(),
             durables: Vec::new(),
             deletions: Vec::new(),
             verifications: Default::default(),
             followers: Followers::default(),
             brokers: None,
-            mark: Mark::default(),
-            why_offline: None,
+            dirty: DirtyFlag::default(),
+            offline_reason: None,
         };
         Arc::new_cyclic(|this| Self {
             env: committers.env().clone(),
@@ -175,7 +175,7 @@ impl Partition {
     /// Locks the state for modification and marks the partition as dirty.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.locked();
-        state.mark.set(|| self.id());
+        state.dirty.set(|| self.id());
         state
     }
 
@@ -193,7 +193,7 @@ impl Partition {
     /// under the partition lock and must not block. Returns `None` if the log directory is offline.
     pub fn keep<T>(&self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {
         let mut state = self.locked();
-        state.mark.clear();
+        state.dirty.clear();
         let result = state.log.as_mut().map(work);
         state.note_failure();
         result
@@ -202,8 +202,8 @@ impl Partition {
     /// Adds the partition to the dirty list now and whenever it is modified.
     pub fn report_to(&self, touched: &Arc<Touched>) {
         let mut state = self.locked();
-        state.mark = Mark::on(Arc::clone(touched));
-        state.mark.set(|| self.id());
+        state.dirty = DirtyFlag::on(Arc::clone(touched));
+        state.dirty.set(|| self.id());
     }
 
     /// Enables the tail cache for caught-up consumers, within the node-wide budget of `tails`.
@@ -357,7 +357,7 @@ impl Partition {
 
     /// Records why the log could not be opened.
     pub fn set_offline(&self, reason: String) {
-        self.locked().why_offline = Some(reason);
+        self.locked().offline_reason = Some(reason);
     }
 
     /// Describes why the replica cannot be fully served although its log directory is online. May
@@ -366,7 +366,7 @@ impl Partition {
         let mut state = self.locked();
         match &mut state.log {
             Some(log) => log.trouble(),
-            None => state.why_offline.clone().filter(|_| !state.is_deleted),
+            None => state.offline_reason.clone().filter(|_| !state.is_deleted),
         }
     }
 

@@ -237,8 +237,8 @@ impl Partition {
 
     /// Registers `waiter` for new data, identifying this partition by the caller's token. Returns
     /// false if the partition changed since `seen`, in which case the caller must read again.
-    pub fn watch(&self, waiter: &Arc<Waiter>, place: u32, from: ReadFrom, seen: Seen) -> bool {
-        self.watch_as(ServedBy::Leader, waiter, place, from, seen)
+    pub fn watch(&self, waiter: &Arc<Waiter>, token: u32, from: ReadFrom, seen: Seen) -> bool {
+        self.watch_as(ServedBy::Leader, waiter, token, from, seen)
     }
 
     /// Like [`watch`](Self::watch), for the replicas given by `served_by`.
@@ -246,7 +246,7 @@ impl Partition {
         &self,
         served_by: ServedBy,
         waiter: &Arc<Waiter>,
-        place: u32,
+        token: u32,
         from: ReadFrom,
         seen: Seen,
     ) -> bool {
@@ -257,19 +257,19 @@ impl Partition {
             return false;
         }
         if from == ReadFrom::Replica && !state.followers.is_empty() {
-            state.followers.waiters.push(waiter, place);
+            state.followers.waiters.push(waiter, token);
             return true;
         }
         // Only a leader's appends go into the tail cache.
         if matches!((from, &state.role), (ReadFrom::Consumer(_), Role::Leader(_))) {
             state.tail.open();
         }
-        state.waiters.push(waiter, place);
+        state.waiters.push(waiter, token);
         // A consumer now waits for the unsynced records, so do not delay their sync.
         let committer = state.committer.clone().filter(|_| state.is_submitted);
         drop(state);
         if let Some(committer) = committer {
-            committer.hurry();
+            committer.expedite();
         }
         true
     }

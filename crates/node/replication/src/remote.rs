@@ -3,9 +3,9 @@
 //! Invariants: there is at most one [`RemoteReplica`] per broker and none for the leader itself.
 //! Fetches with a stale broker epoch do not update it.
 
-use crate::alarm::Alarms;
 use crate::isr::IsrChange;
 use crate::other_brokers::{BrokerStatus, OtherBrokers};
+use crate::session_notifier::SessionWatchers;
 use crate::waiter::Waiters;
 use keld_types::{BrokerEpoch, BrokerId, Mistake, Offset};
 use std::collections::VecDeque;
@@ -63,7 +63,7 @@ pub(crate) struct Followers {
     /// Follower fetches waiting at the log end offset.
     pub(crate) waiters: Waiters,
     /// Fetch sessions that skip this partition until it changes.
-    pub(crate) alarms: Alarms,
+    pub(crate) idle_sessions: SessionWatchers,
     /// The end offset and size of each append above the high watermark.
     uncommitted: VecDeque<(Offset, usize)>,
 }
@@ -96,7 +96,7 @@ impl RemoteReplica {
     }
 
     /// The broker epoch to send in an ISR change.
-    pub(crate) fn epoch_to_name(&self) -> BrokerEpoch {
+    pub(crate) fn epoch_for_isr_change(&self) -> BrokerEpoch {
         self.broker_epoch.unwrap_or(NO_EPOCH)
     }
 
@@ -287,7 +287,7 @@ impl Followers {
         if !self.waiters.is_empty() {
             self.waiters.add(bytes, woken);
         }
-        self.alarms.ring(|waker| woken.push(waker));
+        self.idle_sessions.notify(|waker| woken.push(waker));
     }
 
     /// Returns an upper bound on the bytes that a new high watermark makes readable. An append that

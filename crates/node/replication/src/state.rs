@@ -8,12 +8,12 @@
 //! while this node is the leader.
 
 use crate::commit::Committer;
+use crate::dirty::DirtyFlag;
 use crate::error::PartitionError;
 use crate::other_brokers::OtherBrokers;
 use crate::partition::{CountsWhen, Settings};
 use crate::remote::Followers;
-use crate::tail::Tail;
-use crate::touched::Mark;
+use crate::tail::TailCache;
 use crate::verifications::Verifications;
 use crate::waiter::Waiters;
 use keld_env::{Clock, Monotonic};
@@ -95,7 +95,7 @@ pub(crate) struct State {
     pub(crate) bytes_appended: usize,
     pub(crate) bytes_in_round: usize,
     pub(crate) waiters: Waiters,
-    pub(crate) tail: Tail,
+    pub(crate) tail: TailCache,
     /// Requests waiting for the high watermark to reach an offset.
     pub(crate) commits: Vec<(Offset, Arc<CommitSlot>)>,
     /// Requests waiting for the durable offset to reach an offset.
@@ -109,9 +109,9 @@ pub(crate) struct State {
     /// Verifications of transactions that may start in this partition.
     pub(crate) verifications: Verifications,
     /// Whether the partition is on the node's dirty list.
-    pub(crate) mark: Mark,
+    pub(crate) dirty: DirtyFlag,
     /// Why the log could not be opened.
-    pub(crate) why_offline: Option<String>,
+    pub(crate) offline_reason: Option<String>,
 }
 
 /// The waker of a request that waits for an offset. Empty once it has been woken.
@@ -269,7 +269,7 @@ impl State {
     pub(crate) fn wake_all(&mut self) {
         self.waiters.complete();
         self.followers.waiters.complete();
-        self.followers.alarms.ring(Waker::wake);
+        self.followers.idle_sessions.notify(Waker::wake);
         let slots = self.commits.drain(..).chain(self.durables.drain(..));
         for (_, slot) in slots.chain(self.deletions.drain(..)) {
             if let Some(waker) = slot.waker().take() {

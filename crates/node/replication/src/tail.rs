@@ -30,7 +30,7 @@ const SPAN_BYTES: u64 = 4 << 20;
 /// Maximum number of batches per partition cache.
 const BATCHES_MAX: usize = 4096;
 /// Maximum record bytes cached per partition.
-const KEPT_BYTES_MAX: usize = 64 << 10;
+const CACHED_BYTES_MAX: usize = 64 << 10;
 /// Responses of at least this size are file ranges, and the bytes of such batches are not cached.
 const RANGE_BYTES_MIN: usize = 32 << 10;
 /// The memory cost of one batch entry.
@@ -48,19 +48,19 @@ pub struct Tails {
 }
 
 /// A response buffer that counts against the copy budget until it is dropped.
-struct Copied {
+struct CopiedResponse {
     tails: Arc<Tails>,
     bytes: Vec<u8>,
     length: usize,
 }
 
-impl AsRef<[u8]> for Copied {
+impl AsRef<[u8]> for CopiedResponse {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Copied {
+impl Drop for CopiedResponse {
     fn drop(&mut self) {
         self.tails.copied.fetch_sub(self.length, Ordering::Relaxed);
     }
@@ -71,20 +71,20 @@ impl Drop for Copied {
 struct Slot {
     tails: Arc<Tails>,
     used_at: AtomicU64,
-    kept: Mutex<Kept>,
+    kept: Mutex<CachedBatches>,
 }
 
 /// A partition's handle to its tail cache, which is allocated only while a consumer reads at the
 /// end.
 #[derive(Debug, Default)]
-pub(crate) struct Tail {
+pub(crate) struct TailCache {
     tails: Option<Arc<Tails>>,
     slot: Option<Arc<Slot>>,
 }
 
 /// The cached batches of a partition.
 #[derive(Debug, Default)]
-struct Kept {
+struct CachedBatches {
     /// The log's end mark after the last cached batch, or `None` if the cache is empty.
     end: Option<EndMark>,
     file: Option<Arc<dyn File>>,
@@ -138,9 +138,9 @@ impl Tails {
     }
 
     /// Reserves `length` bytes of the copy budget, or returns `None` if it is exhausted.
-    fn copy(self: &Arc<Self>, length: usize) -> Option<Copied> {
+    fn copy(self: &Arc<Self>, length: usize) -> Option<CopiedResponse> {
         let before = self.copied.fetch_add(length, Ordering::Relaxed);
-        let copied = Copied { tails: Arc::clone(self), bytes: Vec::new(), length };
+        let copied = CopiedResponse { tails: Arc::clone(self), bytes: Vec::new(), length };
         (before + length <= self.bytes_max).then_some(copied)
     }
 
@@ -179,18 +179,18 @@ impl Tails {
 }
 
 impl Slot {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, CachedBatches> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn clear(&self) {
         let mut kept = self.kept();
-        *kept = Kept { counted: kept.counted, ..Kept::default() };
+        *kept = CachedBatches { counted: kept.counted, ..CachedBatches::default() };
         self.count(&mut kept);
     }
 
     /// Updates the node-wide byte count with this cache's current size.
-    fn count(&self, kept: &mut Kept) {
+    fn count(&self, kept: &mut CachedBatches) {
         let cost = kept.bytes.capacity() + kept.batches.capacity() * BATCH_COST;
         if cost > kept.counted {
             self.tails.bytes.fetch_add(cost - kept.counted, Ordering::Relaxed);
@@ -208,7 +208,7 @@ impl Drop for Slot {
     }
 }
 
-impl Tail {
+impl TailCache {
     /// Enables caching within the budget of `tails`.
     pub(crate) fn allow(&mut self, tails: &Arc<Tails>) {
         self.tails = (tails.bytes_max > 0).then(|| Arc::clone(tails));
@@ -263,7 +263,7 @@ impl Tail {
     }
 }
 
-impl Kept {
+impl CachedBatches {
     /// Adds batches. Returns false if the cache should be dropped.
     fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) -> bool {
         let size = batches.iter().map(|batch| batch.header.size()).sum();
@@ -288,7 +288,7 @@ impl Kept {
             if size >= RANGE_BYTES_MIN {
                 self.bytes.clear();
             } else {
-                if self.bytes.len() + size > KEPT_BYTES_MAX {
+                if self.bytes.len() + size > CACHED_BYTES_MAX {
                     self.bytes.drain(..self.bytes.len().saturating_sub(RANGE_BYTES_MIN));
                 }
                 self.bytes.extend(&batch.header_bytes());
@@ -359,7 +359,7 @@ impl Kept {
     }
 }
 
-fn copy_out(bytes: &VecDeque<u8>, start: usize, mut copied: Copied) -> Bytes {
+fn copy_out(bytes: &VecDeque<u8>, start: usize, mut copied: CopiedResponse) -> Bytes {
     let length = copied.length;
     copied.bytes.reserve_exact(length);
     let (front, back) = bytes.as_slices();

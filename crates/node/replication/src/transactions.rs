@@ -77,7 +77,7 @@ impl Partition {
 
     /// For a mirror, returns a no-op result for a marker. A mirror has no local transactions, and
     /// the source's transactions end at the source.
-    fn nothing_to_end(&self) -> Result<Option<Appended>, PartitionError> {
+    fn ignore_marker_in_mirror(&self) -> Result<Option<Appended>, PartitionError> {
         let mut state = self.state();
         if state.check_writable().is_ok() {
             return Ok(None);
@@ -107,7 +107,7 @@ impl Partition {
         self: &Arc<Self>,
         marker: &TransactionMarker,
     ) -> Result<Appended, PartitionError> {
-        if let Some(nothing) = self.nothing_to_end()? {
+        if let Some(nothing) = self.ignore_marker_in_mirror()? {
             return Ok(nothing);
         }
         let producer = BatchProducer {

@@ -61,11 +61,11 @@ impl Waiter {
     }
 
     /// Records new bytes for a partition. Returns the waker if the fetch now has enough.
-    fn add(&self, bytes: usize, place: u32) -> Option<Waker> {
+    fn add(&self, bytes: usize, token: u32) -> Option<Waker> {
         {
             let places = &mut self.inner().changes.places;
-            if places.last() != Some(&place) {
-                places.push(place);
+            if places.last() != Some(&token) {
+                places.push(token);
             }
         }
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -116,13 +116,13 @@ pub(crate) struct Waiters {
 const SWEEP_MIN: usize = 16;
 
 impl Waiters {
-    pub(crate) fn push(&mut self, waiter: &Arc<Waiter>, place: u32) {
+    pub(crate) fn push(&mut self, waiter: &Arc<Waiter>, token: u32) {
         if self.waiters.len() >= self.sweep_at.max(SWEEP_MIN) {
             self.waiters
                 .retain(|(waiter, _)| waiter.upgrade().is_some_and(|waiter| !waiter.is_done()));
             self.sweep_at = self.waiters.len() * 2;
         }
-        self.waiters.push((Arc::downgrade(waiter), place));
+        self.waiters.push((Arc::downgrade(waiter), token));
     }
 
     /// Whether the list is empty. Dead entries count until they are purged.
@@ -132,9 +132,9 @@ impl Waiters {
 
     /// Reports newly readable bytes and collects the wakers of the satisfied fetches.
     pub(crate) fn add(&mut self, bytes: usize, woken: &mut Vec<Waker>) {
-        self.waiters.retain(|(waiter, place)| {
+        self.waiters.retain(|(waiter, token)| {
             waiter.upgrade().is_some_and(|waiter| {
-                woken.extend(waiter.add(bytes, *place));
+                woken.extend(waiter.add(bytes, *token));
                 !waiter.is_done()
             })
         });

@@ -1,8 +1,8 @@
-//! The bound on what is decompressed.
+//! The error for exceeding the decompressed size limit.
 
 use std::fmt;
 
-/// Carried inside an `io::Error` when a codec's output passes the bound.
+/// Wrapped in an `io::Error` when a codec's output exceeds the limit.
 #[derive(Debug)]
 pub(crate) struct OutputBound {
     pub(crate) bytes_max: u64,

@@ -1,11 +1,11 @@
-//! gzip members: one that is short enough in one pass, others as a stream.
+//! gzip decompression: in one pass for a small single member, otherwise as a stream.
 //!
-//! A batch is one member, whose last four bytes say how long it becomes. libdeflate decompresses it
-//! into place for 1.0 CPU-s/GB, where a stream takes 2.2 (zlib-rs; events of 1 KiB, ratio 3.9).
-//! What it does not take, for whatever reason, the stream reads from the start, so that every
-//! refusal has the stream's words.
+//! A batch is normally one member, whose last four bytes give its decompressed length. libdeflate
+//! decompresses it for 1.0 CPU-s/GB, against 2.2 for the zlib-rs stream (1 KiB events, ratio 3.9).
+//! If libdeflate rejects the input for any reason, the stream reads it from the start, so all error
+//! messages come from the stream.
 
-use super::make_room;
+use super::ensure_len;
 use bytes::buf::Reader;
 use bytes::{Buf as _, Bytes};
 use flate2::bufread::MultiGzDecoder;
@@ -13,21 +13,21 @@ use libdeflater::Decompressor;
 use std::cell::Cell;
 use std::io::{self, Read as _};
 
-/// What the stream decompresses at once.
-const PIECE_BYTES: usize = 64 << 10;
+/// Chunk size of the streaming decompressor.
+const CHUNK_BYTES: usize = 64 << 10;
 /// Members up to this long are decompressed in one pass.
-const WHOLE_BYTES: usize = 1 << 20;
-/// No deflate stream grows more than this.
+const ONE_PASS_BYTES_MAX: usize = 1 << 20;
+/// The maximum expansion ratio of deflate.
 const RATIO_MAX: usize = 1032;
-/// How every member begins.
+/// The first bytes of every gzip member.
 const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 
 thread_local! {
-    /// The decompressor of the last batch, when no batch is using it.
-    static KEPT: Cell<Option<Decompressor>> = const { Cell::new(None) };
+    /// This thread's idle decompressor, reused across batches.
+    static CACHED: Cell<Option<Decompressor>> = const { Cell::new(None) };
 }
 
-/// The members behind each other.
+/// A decompressor for one or more concatenated gzip members.
 pub(super) enum GzipReader {
     /// Nothing was read yet.
     New(Bytes),
@@ -40,7 +40,7 @@ impl GzipReader {
         Self::New(input)
     }
 
-    /// Decompresses the next piece to `out[at..]`, which grows as needed; 0 at the end.
+    /// Decompresses the next chunk into `out[at..]`, growing `out` as needed. Returns 0 at the end.
     pub(super) fn fill(&mut self, out: &mut Vec<u8>, at: usize) -> io::Result<usize> {
         if let Self::New(input) = self {
             if let Some(length) = whole(input, out, at) {
@@ -51,7 +51,7 @@ impl GzipReader {
             *self = Self::Stream(Box::new(stream));
         }
         let Self::Stream(stream) = self else { return Ok(0) };
-        make_room(out, at, PIECE_BYTES);
+        ensure_len(out, at, CHUNK_BYTES);
         stream.read(out.get_mut(at..).unwrap_or_default())
     }
 }
@@ -60,17 +60,17 @@ impl GzipReader {
 fn whole(input: &[u8], out: &mut Vec<u8>, at: usize) -> Option<usize> {
     let (_, announced) = input.split_last_chunk::<4>()?;
     let length = usize::try_from(u32::from_le_bytes(*announced)).ok()?;
-    if length == 0 || length > WHOLE_BYTES.min(input.len().saturating_mul(RATIO_MAX)) {
+    if length == 0 || length > ONE_PASS_BYTES_MAX.min(input.len().saturating_mul(RATIO_MAX)) {
         return None;
     }
-    // Where another member may begin, the stream finds out.
+    // The input may have a second member, so leave it to the stream.
     if memchr::memmem::find(input.get(MAGIC.len()..)?, &MAGIC).is_some() {
         return None;
     }
-    make_room(out, at, length);
-    let mut decompressor = KEPT.take().unwrap_or_default();
+    ensure_len(out, at, length);
+    let mut decompressor = CACHED.take().unwrap_or_default();
     let written = decompressor.gzip_decompress(input, out.get_mut(at..at + length)?);
-    KEPT.set(Some(decompressor));
+    CACHED.set(Some(decompressor));
     written.ok().filter(|written| *written == length)
 }
 
@@ -85,7 +85,7 @@ mod tests {
         encoder.finish().unwrap()
     }
 
-    /// Everything, and whether it came in one pass.
+    /// Returns the decompressed input and whether the one-pass path was used.
     fn read(input: &[u8]) -> (io::Result<Vec<u8>>, bool) {
         let mut reader = GzipReader::new(Bytes::copy_from_slice(input));
         let (mut out, mut filled) = (Vec::new(), 0);

@@ -1,12 +1,12 @@
 //! LZ4 frames as Kafka writes and reads them.
 //!
-//! Written: independent 64 KiB blocks, no checksums, no content size. Read: independent blocks of
-//! any size; dependent blocks, skippable and legacy frames are refused as Kafka refuses them, the
-//! content checksum is not looked at, and bytes after the first frame are left alone.
+//! The writer produces independent 64 KiB blocks without checksums or a content size. The reader
+//! accepts independent blocks of any size. Like Kafka, it rejects dependent blocks and skippable
+//! and legacy frames. It ignores the content checksum and any bytes after the first frame.
 
 use super::OutputBound;
 use super::xxh32::xxh32;
-use super::{Piece, invalid, make_room};
+use super::{Piece, ensure_len, invalid};
 use bytes::{Buf, Bytes};
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use std::cell::Cell;
@@ -14,8 +14,8 @@ use std::io;
 
 const MAGIC: u32 = 0x184D_2204;
 const UNCOMPRESSED_BLOCK: u32 = 0x8000_0000;
-/// What every frame that is written begins with: magic, version 1 with independent blocks, blocks
-/// of 64 KiB, and the checksum of those two bytes.
+/// The header of every written frame: magic, version 1 with independent blocks, 64 KiB block size,
+/// and the checksum of those two bytes.
 const HEAD: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
 const END_MARK: [u8; 4] = [0; 4];
 const BLOCK_BYTES: usize = 64 << 10;
@@ -23,13 +23,13 @@ const BLOCK_BYTES: usize = 64 << 10;
 const RATIO_MAX: usize = 255;
 
 thread_local! {
-    /// The compressor of the last frame: 16 KiB of table and a block.
-    static KEPT: Cell<Option<Box<Compressor>>> = const { Cell::new(None) };
+    /// This thread's idle compressor: a 16 KiB table and a block buffer.
+    static CACHED: Cell<Option<Box<Compressor>>> = const { Cell::new(None) };
 }
 
 struct Compressor {
     table: CompressTable,
-    /// Room for a compressed block.
+    /// The output buffer for one compressed block.
     block: Vec<u8>,
 }
 
@@ -56,22 +56,22 @@ impl Compressor {
 
 /// Compresses `input` into one frame at the end of `out`.
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
-    let mut compressor = KEPT.take().unwrap_or_else(Compressor::new);
+    let mut compressor = CACHED.take().unwrap_or_else(Compressor::new);
     out.extend_from_slice(&HEAD);
     let result = input.chunks(BLOCK_BYTES).try_for_each(|block| compressor.append(block, out));
     out.extend_from_slice(&END_MARK);
-    KEPT.set(Some(compressor));
+    CACHED.set(Some(compressor));
     result
 }
 
-/// The blocks of one frame as a stream.
+/// A streaming decompressor for the blocks of one frame.
 pub(super) struct Lz4Reader {
     input: Bytes,
     frame: Descriptor,
     ended: bool,
 }
 
-/// What a frame's header says.
+/// A parsed LZ4 frame header.
 struct Descriptor {
     block_bytes_max: usize,
     has_block_checksums: bool,
@@ -143,7 +143,7 @@ impl Descriptor {
         Ok(Some((data, word & UNCOMPRESSED_BLOCK == 0)))
     }
 
-    /// Decompresses a block to `out[at..]`, which grows as needed; how many bytes it became.
+    /// Decompresses a block into `out[at..]`, growing `out` as needed. Returns the output length.
     fn put(
         &self,
         data: &[u8],
@@ -152,7 +152,7 @@ impl Descriptor {
         at: usize,
     ) -> io::Result<usize> {
         let room = if is_compressed { self.room(data.len()) } else { data.len() };
-        make_room(out, at, room);
+        ensure_len(out, at, room);
         let out = out.get_mut(at..at + room).unwrap_or_default();
         if is_compressed {
             return lz4_flex::block::decompress_into(data, out)
@@ -162,14 +162,14 @@ impl Descriptor {
         Ok(data.len())
     }
 
-    /// The most bytes a block of so many can become.
+    /// The maximum decompressed size of a block of `length` bytes.
     fn room(&self, length: usize) -> usize {
         length.saturating_mul(RATIO_MAX).saturating_add(64).min(self.block_bytes_max)
     }
 }
 
-/// The frame with the checksum that its header should have.
-pub(super) fn with_right_header(frame: &[u8]) -> Vec<u8> {
+/// Returns a copy of the frame with a corrected header checksum.
+pub(super) fn with_fixed_header_checksum(frame: &[u8]) -> Vec<u8> {
     let mut frame = frame.to_vec();
     let has_size = frame.get(4).is_some_and(|flags| flags & 0x08 != 0);
     let end = if has_size { 14 } else { 6 };
@@ -186,7 +186,7 @@ fn take_word(input: &mut &[u8]) -> io::Result<u32> {
     Ok(u32::from_le_bytes(*word))
 }
 
-/// Decompresses one frame over the start of `scratch` and says where each of its blocks ends; see
+/// Decompresses one frame into `scratch` and records the end of each block. See
 /// `Compression::decompress_over`.
 pub(super) fn decompress_over(
     mut input: &[u8],
@@ -210,7 +210,7 @@ pub(super) fn decompress_over(
     Ok(filled)
 }
 
-/// Decompresses some blocks of a frame to where they lie in the whole; see
+/// Decompresses selected blocks at their positions in the full output. See
 /// `Compression::decompress_pieces_over`.
 pub(super) fn decompress_pieces_over(
     mut input: &[u8],
@@ -241,8 +241,8 @@ impl Lz4Reader {
         Ok(Self { input, frame, ended: false })
     }
 
-    /// Decompresses the next block that is not empty to `out[at..]`, which grows as needed; 0 behind
-    /// the end mark.
+    /// Decompresses the next non-empty block into `out[at..]`, growing `out` as needed. Returns 0
+    /// after the end mark.
     pub(super) fn fill(&mut self, out: &mut Vec<u8>, at: usize) -> io::Result<usize> {
         while !self.ended {
             let mut rest = &self.input[..];

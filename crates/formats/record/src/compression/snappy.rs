@@ -9,7 +9,7 @@
 //!
 //! Frames may follow each other: their magic stands where a block length would.
 
-use super::{invalid, make_room};
+use super::{ensure_len, invalid};
 use bytes::{Buf, Bytes};
 use std::io;
 
@@ -17,7 +17,7 @@ const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const HEADER_LENGTH: usize = 16;
 /// Bytes that go into one block, as in Xerial's writer.
 const BLOCK_BYTES: usize = 32 << 10;
-/// No Snappy block grows more than this (a copy of 64 bytes takes three).
+/// An upper bound on Snappy's expansion ratio (a 64-byte copy takes three bytes).
 const RATIO_MAX: usize = 32;
 
 /// Compresses `input` into one Xerial frame at the end of `out`.
@@ -35,7 +35,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// The blocks as a stream.
+/// A streaming decompressor for Xerial-framed or raw Snappy.
 pub(super) struct SnappyReader {
     input: Bytes,
     framed: bool,
@@ -49,8 +49,8 @@ impl SnappyReader {
         Self { input, framed, decoder: snap::raw::Decoder::new() }
     }
 
-    /// Decompresses the next block that is not empty to `out[at..]`, which grows as needed; 0 at
-    /// the end.
+    /// Decompresses the next non-empty block into `out[at..]`, growing `out` as needed. Returns 0
+    /// at the end.
     pub(super) fn fill(&mut self, out: &mut Vec<u8>, at: usize) -> io::Result<usize> {
         while !self.input.is_empty() {
             let Some(data) = self.next_block()? else { continue };
@@ -61,7 +61,7 @@ impl SnappyReader {
                     data.len()
                 )));
             }
-            make_room(out, at, length);
+            ensure_len(out, at, length);
             let out = out.get_mut(at..at + length).unwrap_or_default();
             self.decoder.decompress(&data, out).map_err(io::Error::other)?;
             if length > 0 {
@@ -71,7 +71,7 @@ impl SnappyReader {
         Ok(0)
     }
 
-    /// The bytes of the next block; `None` when a header of a frame stood there.
+    /// Returns the next block, or `None` after skipping a frame header.
     fn next_block(&mut self) -> io::Result<Option<Bytes>> {
         if !self.framed {
             return Ok(Some(std::mem::take(&mut self.input)));

@@ -220,7 +220,7 @@ fn cut_off_streams_are_errors_at_every_byte() {
         for cut in 0..whole.len() {
             match codec.decompress(whole.slice(..cut), 1 << 20) {
                 Err(_) => {}
-                // Only what ends between two blocks is a shorter stream; never other bytes.
+                // A cut between two blocks yields a prefix of the input, never different bytes.
                 Ok(out) => {
                     assert!(input.starts_with(&out) && out.len() < input.len(), "{codec} {cut}")
                 }

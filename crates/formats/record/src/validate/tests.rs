@@ -1,4 +1,4 @@
-//! The leader's rules: accepted, changed, refused with Kafka's texts.
+//! Tests of which batches the leader accepts, rewrites or rejects, with Kafka's messages.
 
 use super::*;
 use crate::record::Header;
@@ -66,7 +66,7 @@ fn log_append_time_replaces_timestamps_and_checksum() {
         for record in written.records().expect("readable") {
             assert_eq!(record.expect("readable").timestamp, 5_000_000);
         }
-        // Sent again as it is now, it claims to have been stamped by a broker.
+        // Resending the stamped batch fails, because a producer may not set `LogAppendTime`.
         let error = validate(&written, &options).expect_err("refused");
         let ValidateError::InvalidTimestamps { errors } = error else { panic!("{error:?}") };
         assert_eq!(errors.len(), 2);

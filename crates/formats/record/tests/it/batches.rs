@@ -1,4 +1,4 @@
-//! Building, cutting, iterating and stamping.
+//! Tests of building, splitting, iterating and stamping batches.
 
 use bytes::{Bytes, BytesMut};
 use keld_record::{

@@ -1,5 +1,4 @@
-//! Batches as their users see them: built, cut, iterated, stamped, and compared with another
-//! implementation.
+//! Tests of the public batch API, including a comparison with another implementation.
 
 mod agreement;
 mod batches;

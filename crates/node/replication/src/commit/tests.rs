@@ -319,7 +319,7 @@ fn a_failed_volume_sync_commits_nothing() {
 
 #[test]
 fn slow_volume_syncs_are_avoided_for_ever_longer_and_tried_again() {
-    let mut costs = Costs::default();
+    let mut costs = SyncCosts::default();
     assert!(!costs.prefers_volume(VOLUME_SYNCS_MIN - 1));
     assert!(costs.prefers_volume(100));
     costs.note_volume(Duration::from_millis(19), 100);

@@ -135,7 +135,7 @@ fn compare(world: &World, offset: Offset, bytes_max: usize, min_one_batch: bool)
     match (by_tail, by_log) {
         (Ok(tail), Ok(log)) => {
             assert_eq!(tail.is_first_batch_incomplete, log.is_first_batch_incomplete);
-            // Who asks for no bytes is not told.
+            // `has_more` need not be set for a zero-byte request.
             assert!(bytes_max == 0 || tail.has_more == log.has_more);
             let (tail, log) = (tail.read_all().unwrap(), log.read_all().unwrap());
             // The log does not know every batch boundary, so a size-limited read may end a few

@@ -1,10 +1,10 @@
-//! The block decoder, which is not safe Rust, against a simple one: the same bytes or an error from
-//! both, and not a byte written outside of the block's room.
+//! Differential tests of the unsafe LZ4 block decoder against a simple one. Both must give the same
+//! bytes or an error, and nothing may be written outside the output buffer.
 
 use super::*;
 use proptest::prelude::*;
 
-/// Decompresses a block as the description of the format reads, a byte at a time.
+/// A reference decoder that follows the format description byte by byte.
 fn decompress_simply(mut input: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     fn take(input: &mut &[u8]) -> Option<usize> {
         let (byte, rest) = input.split_first()?;
@@ -45,7 +45,7 @@ fn decompress_simply(mut input: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     }
 }
 
-/// Literals, then a match of some length so far behind.
+/// An LZ4 sequence: literals, then a match with an offset and length.
 #[derive(Clone, Debug)]
 struct Sequence {
     literals: Vec<u8>,

@@ -4,44 +4,44 @@ use super::*;
 
 const ROUND: Duration = Duration::from_micros(400);
 
-fn used_to(round: Duration) -> Pace {
-    let mut pace = Pace::default();
+fn used_to(round: Duration) -> Linger {
+    let mut linger = Linger::default();
     for _ in 0..100 {
-        pace.note_round(round);
+        linger.note_round(round);
     }
-    pace
+    linger
 }
 
 #[test]
 fn a_wait_takes_no_longer_than_a_round_and_never_long() {
-    assert_eq!(Pace::default().patience(), Duration::ZERO, "nothing is known of rounds yet");
-    let patience = used_to(ROUND).patience();
-    assert!(patience <= ROUND && patience > ROUND * 9 / 10, "{patience:?}");
-    assert_eq!(used_to(Duration::from_secs(1)).patience(), PATIENCE_MAX);
+    assert_eq!(Linger::default().linger_time(), Duration::ZERO, "nothing is known of rounds yet");
+    let linger_time = used_to(ROUND).linger_time();
+    assert!(linger_time <= ROUND && linger_time > ROUND * 9 / 10, "{linger_time:?}");
+    assert_eq!(used_to(Duration::from_secs(1)).linger_time(), LINGER_MAX);
 }
 
 #[test]
 fn one_odd_round_does_not_make_the_next_ones_wait_for_long() {
-    let mut pace = used_to(ROUND);
-    pace.note_round(Duration::from_secs(2));
-    assert!(pace.patience() < ROUND * 5 / 4);
+    let mut linger = used_to(ROUND);
+    linger.note_round(Duration::from_secs(2));
+    assert!(linger.linger_time() < ROUND * 5 / 4);
 }
 
 #[test]
 fn waits_in_vain_are_left_out_for_ever_longer_and_others_make_up_for_them() {
-    let mut pace = used_to(ROUND);
+    let mut linger = used_to(ROUND);
     let mut pauses = Vec::new();
     for _ in 0..9 {
-        pace.note_wait(false);
-        pauses.push(std::iter::from_fn(|| pace.patience().is_zero().then_some(())).count());
+        linger.note_wait(false);
+        pauses.push(std::iter::from_fn(|| linger.linger_time().is_zero().then_some(())).count());
     }
     assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 64, 64]);
     for _ in 0..4 {
-        assert!(!pace.patience().is_zero());
-        pace.note_wait(true);
+        assert!(!linger.linger_time().is_zero());
+        linger.note_wait(true);
     }
-    pace.note_wait(false);
-    assert_eq!(std::iter::from_fn(|| pace.patience().is_zero().then_some(())).count(), 4);
+    linger.note_wait(false);
+    assert_eq!(std::iter::from_fn(|| linger.linger_time().is_zero().then_some(())).count(), 4);
 }
 
 /// A model of one connection with `depth` requests in flight and a disk. Times are in microseconds.
@@ -63,7 +63,7 @@ struct Outcome {
 
 impl Loop {
     /// Runs ten thousand rounds. With `None`, no round lingers.
-    fn run(self, mut pace: Option<Pace>) -> Outcome {
+    fn run(self, mut linger: Option<Linger>) -> Outcome {
         const ROUNDS: u64 = 10_000;
         // Arrival times of the in-flight requests. The client produces a new one after each
         // response.
@@ -73,20 +73,20 @@ impl Loop {
         for _ in 0..ROUNDS {
             now = now.max(arrivals[0]);
             let here = |at: u64| arrivals.iter().filter(|due| **due <= at).count();
-            if let Some(pace) = pace.as_mut().filter(|_| here(now) < expected) {
-                let patience = u64::try_from(pace.patience().as_micros()).unwrap();
-                if patience > 0 {
+            if let Some(linger) = linger.as_mut().filter(|_| here(now) < expected) {
+                let linger_time = u64::try_from(linger.linger_time().as_micros()).unwrap();
+                if linger_time > 0 {
                     let complete = arrivals.get(expected - 1).copied().unwrap_or(u64::MAX);
-                    let all_came = complete <= now + patience;
-                    now = complete.min(now + patience);
-                    pace.note_wait(all_came);
+                    let all_came = complete <= now + linger_time;
+                    now = complete.min(now + linger_time);
+                    linger.note_wait(all_came);
                 }
             }
             let count = here(now);
             let took = self.sync + self.each * count as u64;
             now += took;
-            if let Some(pace) = &mut pace {
-                pace.note_round(Duration::from_micros(took));
+            if let Some(linger) = &mut linger {
+                linger.note_round(Duration::from_micros(took));
             }
             expected = here(now);
             arrivals.drain(..count);
@@ -104,7 +104,7 @@ impl Loop {
 fn few_requests_under_way_share_their_rounds_when_the_client_is_quick() {
     for (making, sync) in [(20, 150), (60, 300), (100, 800)] {
         let quick = Loop { depth: 5, making, sync, each: 40 };
-        let (waits, does_not) = (quick.run(Some(Pace::default())), quick.run(None));
+        let (waits, does_not) = (quick.run(Some(Linger::default())), quick.run(None));
         assert!(does_not.appends < 2.6, "{making}: {}", does_not.appends);
         assert!(waits.appends > 4.9, "{making}: {}", waits.appends);
         assert!(waits.micros < does_not.micros * 1.01, "{making}: {}", waits.micros);
@@ -115,7 +115,7 @@ fn few_requests_under_way_share_their_rounds_when_the_client_is_quick() {
 fn a_client_that_takes_longer_than_a_round_loses_little_by_waits() {
     for (making, sync) in [(150, 150), (150, 300), (250, 300), (400, 150)] {
         let slow = Loop { depth: 5, making, sync, each: 40 };
-        let (waits, does_not) = (slow.run(Some(Pace::default())), slow.run(None));
+        let (waits, does_not) = (slow.run(Some(Linger::default())), slow.run(None));
         assert!(waits.micros < does_not.micros * 1.06, "{making}: {}", waits.micros);
     }
 }
@@ -123,13 +123,13 @@ fn a_client_that_takes_longer_than_a_round_loses_little_by_waits() {
 #[test]
 fn many_connections_with_one_request_each_share_their_rounds() {
     let many = Loop { depth: 64, making: 3, sync: 200, each: 1 };
-    let outcome = many.run(Some(Pace::default()));
+    let outcome = many.run(Some(Linger::default()));
     assert!(outcome.appends > 63.0, "{}", outcome.appends);
 }
 
 #[test]
 fn a_lone_request_does_not_wait() {
     let lone = Loop { depth: 1, making: 50, sync: 300, each: 10 };
-    let outcome = lone.run(Some(Pace::default()));
+    let outcome = lone.run(Some(Linger::default()));
     assert!((outcome.micros - 360.0).abs() < 1.0, "{}", outcome.micros);
 }

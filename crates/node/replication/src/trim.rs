@@ -13,13 +13,13 @@ const PREFIX_BYTES: usize = 12;
 
 /// Removes a trailing partial batch unless it is the only one. Does nothing if the batch headers
 /// are not in the page cache.
-pub(crate) fn cut_to_whole_batches(data: &mut FetchData) {
+pub(crate) fn trim_partial_batch(data: &mut FetchData) {
     if let Some(bytes) = &mut data.bytes {
         let prefix = |at: usize| {
             let prefix = bytes.get(at..)?.get(..PREFIX_BYTES)?;
             <[u8; PREFIX_BYTES]>::try_from(prefix).ok()
         };
-        let length = whole(bytes.len(), prefix);
+        let length = complete_length(bytes.len(), prefix);
         bytes.truncate(length);
         data.length = length;
         return;
@@ -32,12 +32,12 @@ pub(crate) fn cut_to_whole_batches(data: &mut FetchData) {
         let read = range.file.read_at_now(&mut prefix, position).ok()?;
         (read == PREFIX_BYTES).then_some(prefix)
     };
-    range.length = whole(range.length, prefix);
+    range.length = complete_length(range.length, prefix);
     data.length = range.length;
 }
 
 /// Returns the length of the complete batches, or `length` if there are none or it is unknown.
-fn whole(length: usize, prefix: impl Fn(usize) -> Option<[u8; PREFIX_BYTES]>) -> usize {
+fn complete_length(length: usize, prefix: impl Fn(usize) -> Option<[u8; PREFIX_BYTES]>) -> usize {
     let mut end = 0;
     for _ in 0..BATCHES_MAX {
         if length - end < PREFIX_BYTES {
@@ -69,7 +69,7 @@ mod tests {
     }
 
     fn kept(bytes: &[u8]) -> usize {
-        whole(bytes.len(), |at| bytes.get(at..at + PREFIX_BYTES)?.try_into().ok())
+        complete_length(bytes.len(), |at| bytes.get(at..at + PREFIX_BYTES)?.try_into().ok())
     }
 
     #[test]
@@ -89,7 +89,7 @@ mod tests {
         let mut negative = batches(&[100, 100]);
         negative[108..112].copy_from_slice(&(-1_i32).to_be_bytes());
         assert_eq!(kept(&negative), 200);
-        assert_eq!(whole(500, |_| None), 500);
+        assert_eq!(complete_length(500, |_| None), 500);
         let mut large = batches(&[100, 100]);
         large[108..112].copy_from_slice(&i32::MAX.to_be_bytes());
         assert_eq!(kept(&large), 100);

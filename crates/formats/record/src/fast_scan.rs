@@ -1,22 +1,22 @@
-//! The outline of a record whose bytes are all at hand, in one pass.
+//! A single-pass fast path that extracts the metadata of a fully buffered record.
 //!
-//! It only ever says yes: a record that is cut off, broken or lies about its length gives `None` and
-//! is read again by `read_outline`, which knows what to say of it. Of 100 bytes records this pass is
-//! most of what a Produce request costs the processor beside the system calls.
+//! It reports no errors. A truncated or malformed record yields `None`, and `read_metadata` then
+//! parses it again to produce the error. With 100-byte records, this scan is most of the CPU cost
+//! of a Produce request apart from system calls.
 
-use crate::record::RecordOutline;
+use crate::record::RecordMetadata;
 use crate::varint::{unzigzag32, unzigzag64};
 
-/// The outline of the record at the start of `bytes`, if all of it is there and it is well formed.
+/// Returns the metadata of the first record in `bytes`, if it is complete and well formed.
 #[inline]
-pub(crate) fn quick_outline(bytes: &[u8]) -> Option<RecordOutline> {
-    short_outline(bytes).or_else(|| long_outline(bytes))
+pub(crate) fn scan_metadata(bytes: &[u8]) -> Option<RecordMetadata> {
+    scan_short_record(bytes).or_else(|| scan_any_record(bytes))
 }
 
-/// The usual record: no number in it is longer than two bytes, and there are no headers. All that
-/// stands before the key's length then fits into eight bytes, which are looked at as one word.
+/// Handles the common case: no varint longer than two bytes and no headers. Everything before the
+/// key length then fits in one 64-bit word.
 #[inline(always)]
-fn short_outline(bytes: &[u8]) -> Option<RecordOutline> {
+fn scan_short_record(bytes: &[u8]) -> Option<RecordMetadata> {
     let mut word = Word::at(bytes, 0)?;
     let length = usize::try_from(word.varint()?).ok()?;
     let start = word.end;
@@ -28,7 +28,7 @@ fn short_outline(bytes: &[u8]) -> Option<RecordOutline> {
     let (value_size, at) = Word::at(bytes, at)?.field()?;
     let has_no_headers = *bytes.get(at)? == 0;
     let size = at + 1;
-    (has_no_headers && size == start + length).then_some(RecordOutline {
+    (has_no_headers && size == start + length).then_some(RecordMetadata {
         timestamp_delta,
         offset_delta,
         key_size,
@@ -37,10 +37,10 @@ fn short_outline(bytes: &[u8]) -> Option<RecordOutline> {
     })
 }
 
-/// Eight bytes of which some were read.
+/// A partly consumed 64-bit word of input.
 struct Word {
     bits: u64,
-    /// Where the bytes that are left begin.
+    /// Input position of the first unconsumed byte.
     end: usize,
 }
 
@@ -57,7 +57,7 @@ impl Word {
         self.end += count as usize;
     }
 
-    /// A number of one or two bytes; the caller takes no more than eight bytes in all.
+    /// Decodes a varint of one or two bytes. The caller consumes at most eight bytes in total.
     #[inline(always)]
     fn varint(&mut self) -> Option<i32> {
         let bits = self.bits;
@@ -73,7 +73,8 @@ impl Word {
         Some(unzigzag32(first | (bits >> 1 & 0x3f80) as u32))
     }
 
-    /// A length and where what is behind the field begins, which may lie beyond the bytes.
+    /// Decodes a field length. Also returns the position after the field, which may be out of
+    /// bounds.
     #[inline(always)]
     fn field(mut self) -> Option<(i32, usize)> {
         let size = self.varint()?;
@@ -81,12 +82,12 @@ impl Word {
     }
 }
 
-/// Any record.
-fn long_outline(bytes: &[u8]) -> Option<RecordOutline> {
+/// Handles any well-formed record.
+fn scan_any_record(bytes: &[u8]) -> Option<RecordMetadata> {
     let mut start = 0;
     let length = usize::try_from(varint(bytes, &mut start)?).ok()?;
     let body = bytes.get(start..)?.get(..length)?;
-    // Behind the attributes.
+    // Skip the attributes.
     let mut at = 1;
     let timestamp_delta = varlong(body, &mut at)?;
     let offset_delta = varint(body, &mut at)?;
@@ -97,7 +98,7 @@ fn long_outline(bytes: &[u8]) -> Option<RecordOutline> {
         skip_headers(body, &mut at, count)?;
     }
     let size = (start + length) as u64;
-    (at == length).then_some(RecordOutline {
+    (at == length).then_some(RecordMetadata {
         timestamp_delta,
         offset_delta,
         key_size,
@@ -110,7 +111,7 @@ fn skip_headers(body: &[u8], at: &mut usize, count: i32) -> Option<()> {
     if count < 0 {
         return None;
     }
-    // Each reads two bytes or more, so this ends with the body.
+    // Each header consumes at least two bytes, so the body's length bounds this loop.
     for _ in 0..count {
         if skip(body, at)? < 0 {
             return None;
@@ -120,7 +121,7 @@ fn skip_headers(body: &[u8], at: &mut usize, count: i32) -> Option<()> {
     Some(())
 }
 
-/// Leaves a field out and gives its size. It may run beyond the body: then `at` never meets its end.
+/// Skips a field and returns its size. An overrun makes the caller's final length check fail.
 #[inline(always)]
 fn skip(body: &[u8], at: &mut usize) -> Option<i32> {
     let size = varint(body, at)?;
@@ -184,15 +185,15 @@ fn long_varlong(bytes: &[u8], at: &mut usize, first: u8) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{RecordParts, read_outline};
-    use crate::source::{SliceSource, Source as _};
+    use crate::record::{RecordParts, read_metadata};
+    use crate::source::{ByteSource as _, SliceSource};
     use crate::{Header, RecordError};
     use bytes::BytesMut;
     use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof};
 
-    /// What the slow pass says of the same bytes.
-    fn slowly(bytes: &[u8]) -> Result<RecordOutline, RecordError> {
-        read_outline(&mut SliceSource::new(bytes))
+    /// Parses the same bytes with the slow path.
+    fn slowly(bytes: &[u8]) -> Result<RecordMetadata, RecordError> {
+        read_metadata(&mut SliceSource::new(bytes))
     }
 
     fn field() -> impl Strategy<Value = Option<Vec<u8>>> {
@@ -225,10 +226,10 @@ mod tests {
             let length = out.len();
             out.extend_from_slice(b"the next record");
             let slow = slowly(&out).expect("a record");
-            let quick = quick_outline(&out).expect("a record");
+            let quick = scan_metadata(&out).expect("a record");
             prop_assert_eq!(format!("{quick:?}"), format!("{slow:?}"));
             prop_assert_eq!(quick.size, length as u64);
-            prop_assert!(quick_outline(&out[..length - 1]).is_none(), "cut off");
+            prop_assert!(scan_metadata(&out[..length - 1]).is_none(), "cut off");
         }
 
         #[test]
@@ -236,9 +237,9 @@ mod tests {
             prop::collection::vec(any::<u8>(), 0..40),
             prop::collection::vec(0u8..20, 0..40),
         ]) {
-            if let Some(quick) = quick_outline(&bytes) {
+            if let Some(quick) = scan_metadata(&bytes) {
                 let mut source = SliceSource::new(&bytes);
-                let slow = read_outline(&mut source).expect("the same");
+                let slow = read_metadata(&mut source).expect("the same");
                 prop_assert_eq!(format!("{quick:?}"), format!("{slow:?}"));
                 prop_assert_eq!(quick.size, source.position());
             }
@@ -260,7 +261,7 @@ mod tests {
             out.clear();
             parts.write(wrong, &mut out);
             out.extend_from_slice(b"..");
-            assert!(quick_outline(&out).is_none());
+            assert!(scan_metadata(&out).is_none());
             assert!(slowly(&out).is_err());
         }
     }

@@ -53,7 +53,7 @@ const GZIP_1_APPEND_TIME: &str = "\
 
 type Field = Option<&'static [u8]>;
 
-/// What each of them has, at the offsets 5, 6 and 7.
+/// The keys and values in every fixture, at offsets 5, 6 and 7.
 const CONTENT: [(Field, Field); 3] =
     [(Some(b"k0"), Some(b"one")), (None, Some(b"two")), (Some(b"k2"), None)];
 
@@ -101,7 +101,7 @@ fn old_messages_become_batches_with_the_same_records() {
         let (kept, size) = batch_of_old(&old, true).expect("readable");
         assert_eq!((kept.header().compression(), size), (Some(codec), old.len()));
         check(&kept, timestamps, &what);
-        // Where only magic 2 is taken, as from clients, they are refused as ever.
+        // The client path accepts only magic 2 and rejects them.
         assert!(matches!(batches(old).next(), Some(Err(BatchError::OldMagic { .. }))), "{what}");
     }
 }
@@ -139,7 +139,7 @@ fn batches_of_all_magics_are_read_together() {
 fn no_byte_that_is_changed_goes_unseen_or_panics() {
     for hex in [PLAIN_0, PLAIN_1, GZIP_0, SNAPPY_0, LZ4_0, GZIP_1] {
         let good = bytes(hex);
-        // What no checksum covers is the offset; a wrong length shows.
+        // Skip the offset, which no checksum covers. A wrong length is detected.
         for at in 8..BatchHeader::parse_stored(&good).expect("a message").size() {
             let mut bad = good.to_vec();
             bad[at] ^= 0x11;

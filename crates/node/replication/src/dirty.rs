@@ -16,7 +16,7 @@ pub struct Touched {
 
 /// A partition's dirty flag and the list that it reports to.
 #[derive(Debug, Default)]
-pub(crate) struct Mark {
+pub(crate) struct DirtyFlag {
     list: Option<Arc<Touched>>,
     /// Whether the partition is already listed, or has no list to report to.
     is_listed: bool,
@@ -38,7 +38,7 @@ impl Touched {
     }
 }
 
-impl Mark {
+impl DirtyFlag {
     /// Creates a cleared flag that reports to `list`.
     pub(crate) const fn on(list: Arc<Touched>) -> Self {
         Self { list: Some(list), is_listed: false }

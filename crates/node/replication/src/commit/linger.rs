@@ -10,38 +10,38 @@
 use std::time::Duration;
 
 /// Upper limit of the linger time.
-const PATIENCE_MAX: Duration = Duration::from_millis(1);
+const LINGER_MAX: Duration = Duration::from_millis(1);
 
 /// Maximum backoff, in rounds, after lingering timed out.
-const PAUSE_MAX: u32 = 64;
+const BACKOFF_MAX: u32 = 64;
 
 /// A measured round is capped at twice the average plus this.
 const SLACK: Duration = Duration::from_micros(30);
 
 /// The average round duration and the linger backoff state.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct Linger {
     /// Moving average of a round's duration, from its first sync to its completion.
     of_round: Duration,
-    /// Rounds left before lingering again. `next_pause` is the backoff after the next timeout.
-    pause: u32,
-    next_pause: u32,
+    /// Rounds left before lingering again. `next_backoff` is the backoff after the next timeout.
+    backoff: u32,
+    next_backoff: u32,
 }
 
-impl Default for Pace {
+impl Default for Linger {
     fn default() -> Self {
-        Self { of_round: Duration::ZERO, pause: 0, next_pause: 1 }
+        Self { of_round: Duration::ZERO, backoff: 0, next_backoff: 1 }
     }
 }
 
-impl Pace {
+impl Linger {
     /// Returns how long the next round may linger. Call it only if expected appends are missing.
-    pub(super) fn patience(&mut self) -> Duration {
-        if self.pause > 0 {
-            self.pause -= 1;
+    pub(super) fn linger_time(&mut self) -> Duration {
+        if self.backoff > 0 {
+            self.backoff -= 1;
             return Duration::ZERO;
         }
-        self.of_round.min(PATIENCE_MAX)
+        self.of_round.min(LINGER_MAX)
     }
 
     /// The average duration of a round.
@@ -52,10 +52,10 @@ impl Pace {
     /// Records whether all expected appends arrived while lingering.
     pub(super) fn note_wait(&mut self, all_came: bool) {
         if all_came {
-            self.next_pause = (self.next_pause / 2).max(1);
+            self.next_backoff = (self.next_backoff / 2).max(1);
         } else {
-            self.pause = self.next_pause;
-            self.next_pause = (self.next_pause * 2).min(PAUSE_MAX);
+            self.backoff = self.next_backoff;
+            self.next_backoff = (self.next_backoff * 2).min(BACKOFF_MAX);
         }
     }
 

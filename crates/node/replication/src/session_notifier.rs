@@ -9,22 +9,22 @@ use std::task::{Context, Poll, Waker};
 /// Collects the registered partitions that have changed, reporting each once. As a future, it is
 /// ready while any change is pending.
 #[derive(Debug, Default)]
-pub struct Alarm(Mutex<Rung>);
+pub struct Alarm(Mutex<PendingChanges>);
 
 #[derive(Debug, Default)]
-struct Rung {
+struct PendingChanges {
     places: Vec<u64>,
     waker: Option<Waker>,
 }
 
 impl Alarm {
-    fn rung(&self) -> MutexGuard<'_, Rung> {
+    fn pending(&self) -> MutexGuard<'_, PendingChanges> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the tokens of the partitions that changed since the last call.
     pub fn take(&self) -> Vec<u64> {
-        std::mem::take(&mut self.rung().places)
+        std::mem::take(&mut self.pending().places)
     }
 }
 
@@ -32,34 +32,34 @@ impl Future for &Alarm {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut rung = self.rung();
-        if !rung.places.is_empty() {
+        let mut pending = self.pending();
+        if !pending.places.is_empty() {
             return Poll::Ready(());
         }
-        rung.waker = Some(context.waker().clone());
+        pending.waker = Some(context.waker().clone());
         Poll::Pending
     }
 }
 
 /// The fetch sessions to notify when a partition changes, with at most one entry per session.
 #[derive(Debug, Default)]
-pub(crate) struct Alarms(Vec<(Weak<Alarm>, u64)>);
+pub(crate) struct SessionWatchers(Vec<(Weak<Alarm>, u64)>);
 
-impl Alarms {
-    pub(crate) fn set(&mut self, alarm: &Arc<Alarm>, place: u64) {
+impl SessionWatchers {
+    pub(crate) fn set(&mut self, alarm: &Arc<Alarm>, token: u64) {
         self.0.retain(|(held, _)| held.strong_count() > 0 && held.as_ptr() != Arc::as_ptr(alarm));
         self.0.reserve_exact(1);
-        self.0.push((Arc::downgrade(alarm), place));
+        self.0.push((Arc::downgrade(alarm), token));
     }
 
     /// Notifies and unregisters every session, passing its waker to `wake`.
-    pub(crate) fn ring(&mut self, mut wake: impl FnMut(Waker)) {
-        for (alarm, place) in self.0.drain(..) {
+    pub(crate) fn notify(&mut self, mut wake: impl FnMut(Waker)) {
+        for (alarm, token) in self.0.drain(..) {
             let Some(alarm) = alarm.upgrade() else { continue };
-            let mut rung = alarm.rung();
-            rung.places.push(place);
-            let waker = rung.waker.take();
-            drop(rung);
+            let mut pending = alarm.pending();
+            pending.places.push(token);
+            let waker = pending.waker.take();
+            drop(pending);
             waker.into_iter().for_each(&mut wake);
         }
     }

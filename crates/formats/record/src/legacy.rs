@@ -1,8 +1,8 @@
-//! Messages of Kafka before 0.11 (magic 0 and 1), which old segments still have.
+//! Legacy messages (magic 0 and 1) from before Kafka 0.11, which old segments may contain.
 //!
 //! | bytes | field | under the CRC |
 //! |---|---|---|
-//! | 0–7 | offset; of compressed messages that of the last one | no |
+//! | 0–7 | offset; for compressed messages, that of the last one | no |
 //! | 8–11 | length of what follows | no |
 //! | 12–15 | CRC-32 of bytes 16 to the end | – |
 //! | 16 | magic 0 or 1 | yes |
@@ -10,11 +10,11 @@
 //! | 18–25 | timestamp, in magic 1 only | yes |
 //! | then | key length (i32, −1 is null), key, value length, value | yes |
 //!
-//! Compressed messages are the value of another one. Inside, magic 0 has the offsets themselves,
-//! magic 1 counts them from 0, and the outer offset says where that is.
+//! Compressed messages are the value of a wrapper message. Their offsets are absolute in magic 0.
+//! In magic 1 they count from 0, and the wrapper's offset anchors them.
 //!
-//! Nothing writes these formats here. A log keeps them as they are, and whoever wants records gets
-//! them as a batch of magic 2 ([`stored_batches`](crate::stored_batches)).
+//! Keld never writes these formats. A log stores them unchanged, and
+//! [`stored_batches`](crate::stored_batches) converts them to magic 2 batches for reading.
 
 use crate::attributes::{Attributes, TimestampType};
 use crate::batch::RecordBatch;
@@ -29,14 +29,15 @@ use bytes::{Buf, Bytes};
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 /// The first byte that the CRC of an old message covers.
-pub(crate) const OLD_CRC_START: usize = 16;
-/// Messages that are not compressed make one batch together up to about this size.
+pub(crate) const LEGACY_CRC_START: usize = 16;
+/// Uncompressed messages are merged into one batch up to about this size.
 const GROUP_BYTES: usize = 64 << 10;
 
 impl BatchHeader {
-    /// Reads the header of what a log has stored, which may be a message of magic 0 or 1: that is
-    /// told in the terms of a batch of one record, at the message's offset. Of compressed messages
-    /// the offset is the last one's. Only [`size`](Self::size) and what the fields say hold for it.
+    /// Parses the header of stored data. A legacy message (magic 0 or 1) is presented as a
+    /// single-record batch at the message's offset, which for a compressed wrapper is the last
+    /// inner offset. Only [`size`](Self::size) and the field values are meaningful for such a
+    /// header.
     pub fn parse_stored(bytes: &[u8]) -> Result<Self, BatchError> {
         match Self::parse(bytes) {
             Err(BatchError::OldMagic { magic }) => header(bytes, magic),
@@ -45,8 +46,8 @@ impl BatchHeader {
     }
 }
 
-/// The header of an old message in the terms of a batch: the offset is its last one, and its only
-/// one as far as can be told without decompressing.
+/// Presents a legacy message as a batch header. Without decompressing, only its last offset is
+/// known.
 fn header(bytes: &[u8], magic: i8) -> Result<BatchHeader, BatchError> {
     let mut fields = bytes;
     let incomplete = |_| BatchError::Incomplete { available: bytes.len(), needed: size_min(magic) };
@@ -81,12 +82,12 @@ fn header(bytes: &[u8], magic: i8) -> Result<BatchHeader, BatchError> {
     })
 }
 
-/// Bytes of the shortest message.
+/// The minimum size of a legacy message.
 fn size_min(magic: i8) -> usize {
     if magic == 0 { 26 } else { 34 }
 }
 
-/// A message, compressed ones not looked into.
+/// A legacy message, which may be a wrapper of compressed messages.
 struct Message {
     header: BatchHeader,
     magic: i8,
@@ -95,7 +96,7 @@ struct Message {
 }
 
 impl Message {
-    /// Reads the first message and checks its sum.
+    /// Parses the first message and verifies its checksum.
     fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
         let header = BatchHeader::parse_stored(bytes)?;
         let magic = bytes.get(MAGIC_POSITION).map_or(-1, |magic| i8::from_be_bytes([*magic]));
@@ -106,7 +107,7 @@ impl Message {
         if bytes.len() < size {
             return Err(BatchError::Incomplete { available: bytes.len(), needed: size });
         }
-        let computed = crc32(bytes.get(OLD_CRC_START..size).unwrap_or_default());
+        let computed = crc32(bytes.get(LEGACY_CRC_START..size).unwrap_or_default());
         if computed != header.crc {
             return Err(BatchError::Crc { stored: header.crc, computed });
         }
@@ -115,7 +116,7 @@ impl Message {
         Ok(Self { header, magic, key, value })
     }
 
-    /// The codec of what is inside; `None` for a message of its own.
+    /// The codec of the wrapped messages, or `None` if this is not a wrapper.
     fn codec(&self) -> Result<Option<Compression>, BatchError> {
         let codec = self.header.compression();
         let codec = codec.filter(|codec| *codec != Compression::Zstd);
@@ -126,7 +127,8 @@ impl Message {
         Ok(Some(codec).filter(|codec| *codec != Compression::None))
     }
 
-    /// Whether it can be in one batch with others: all records of a batch have one append time.
+    /// Whether two messages can share a batch. `LogAppendTime` ones cannot, since a batch has only
+    /// one append time.
     fn joins(&self, other: &Self) -> bool {
         self.header.attributes == other.header.attributes
             && self.magic == other.magic
@@ -152,7 +154,7 @@ impl Message {
     fn unpack(&self, codec: Compression) -> Result<Vec<Record>, BatchError> {
         let mut packed = self.value.clone().unwrap_or_default();
         if self.magic == 0 && codec == Compression::Lz4 {
-            packed = Compression::mend_old_lz4(&packed).into();
+            packed = Compression::repair_legacy_lz4(&packed).into();
         }
         let mut rest = codec
             .decompress(packed, DECOMPRESSED_BYTES_MAX)
@@ -187,9 +189,9 @@ fn take_field(fields: &mut Bytes, magic: i8) -> Result<Option<Bytes>, BatchError
     Ok(Some(fields.split_to(length)))
 }
 
-/// Makes a batch of magic 2 of the old messages that `bytes` begins with: of one that is compressed,
-/// or of several that are not. With `keeps_codec` it is compressed as they were. Returns how many
-/// bytes they took, too.
+/// Converts the leading legacy messages of `bytes` to a magic 2 batch: one compressed wrapper, or
+/// several uncompressed messages. With `keeps_codec` the batch uses the original codec. Also
+/// returns the number of input bytes consumed.
 pub fn batch_of_old(bytes: &Bytes, keeps_codec: bool) -> Result<(RecordBatch, usize), BatchError> {
     let first = Message::parse(bytes)?;
     let mut size = first.header.size();
@@ -200,7 +202,7 @@ pub fn batch_of_old(bytes: &Bytes, keeps_codec: bool) -> Result<(RecordBatch, us
         None => {
             let mut records = Vec::new();
             let mut latest = first;
-            // What cannot be read is told when it is first.
+            // A malformed message ends the batch. The next call reports the error.
             while size < GROUP_BYTES
                 && let Ok(next) = Message::parse(&bytes.slice(size..))
                 && next.joins(&latest)
