@@ -1,9 +1,9 @@
-//! How many replicas must have a record before its producer is told.
+//! The producer's `acks` setting.
 
 /// The `acks` of a Produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequiredAcks {
-    /// 0: no answer is ever sent.
+    /// 0: no response is sent.
     None,
     /// 1: the leader appended it.
     Leader,
@@ -12,7 +12,7 @@ pub enum RequiredAcks {
 }
 
 impl RequiredAcks {
-    /// From the request's number; anything but −1, 0 and 1 is refused.
+    /// Converts the request's value. Returns `None` for anything but −1, 0 and 1.
     pub const fn from_i16(acks: i16) -> Option<Self> {
         match acks {
             0 => Some(Self::None),
@@ -22,7 +22,7 @@ impl RequiredAcks {
         }
     }
 
-    /// The request's number.
+    /// The value in a Produce request.
     pub const fn as_i16(self) -> i16 {
         match self {
             Self::None => 0,

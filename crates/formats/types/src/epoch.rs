@@ -1,29 +1,29 @@
-//! Epochs: numbers that only grow, and that fence whoever holds an older one.
+//! Epochs: increasing counters that fence the holders of older values.
 
 use crate::newtype::integer_newtype;
 
 integer_newtype! {
-    /// Counts the leaders of a partition (or of the quorum). −1 in Kafka's formats is "none".
+    /// The leader epoch of a partition or of the quorum. Kafka's formats use −1 for none.
     LeaderEpoch(i32)
 }
 integer_newtype! {
-    /// Counts every change of a partition's registration at the controller.
+    /// The partition epoch, which the controller increments on every change to a partition.
     PartitionEpoch(i32)
 }
 integer_newtype! {
-    /// A broker's registration: the metadata offset of its registration record.
+    /// The broker epoch: the metadata offset of the broker's registration record.
     BrokerEpoch(i64)
 }
 integer_newtype! {
-    /// Counts the active controllers (the quorum's leader epoch).
+    /// The epoch of the active controller, which is the quorum's leader epoch.
     ControllerEpoch(i32)
 }
 integer_newtype! {
-    /// Counts the incarnations of one producer id.
+    /// The producer epoch, which fences earlier instances with the same producer ID.
     ProducerEpoch(i16)
 }
 integer_newtype! {
-    /// Counts the completed rebalances of a classic group.
+    /// The generation of a classic consumer group, which counts its completed rebalances.
     Generation(i32)
 }
 

@@ -1,4 +1,4 @@
-//! Names of things: nodes, clusters, directories, producers, groups.
+//! Identifiers of nodes, clusters, log directories, producers and groups.
 
 use crate::newtype::{integer_newtype, string_newtype};
 use crate::uuid::Uuid;
@@ -12,7 +12,7 @@ integer_newtype! {
     ProducerId(i64)
 }
 string_newtype! {
-    /// The cluster's id as `storage format` was given it: a base64url UUID in practice.
+    /// The cluster ID passed to `storage format`, in practice a base64url UUID.
     ClusterId
 }
 string_newtype! {
@@ -20,7 +20,7 @@ string_newtype! {
     GroupId
 }
 string_newtype! {
-    /// A member of a group, as the coordinator named it.
+    /// A group member's ID, assigned by the coordinator.
     MemberId
 }
 string_newtype! {
@@ -50,7 +50,7 @@ impl DirectoryId {
     /// The replica existed before directories had ids (KIP-858).
     pub const MIGRATING: Self = Self(Uuid::from_parts(0, 2));
 
-    /// Wraps an id that was read or drawn.
+    /// Wraps a UUID as a directory ID.
     pub const fn new(uuid: Uuid) -> Self {
         Self(uuid)
     }
@@ -60,7 +60,7 @@ impl DirectoryId {
         self.0
     }
 
-    /// The first hundred ids are reserved for meanings like the three above.
+    /// Whether this is one of the first hundred IDs, which are reserved for special values.
     pub fn is_reserved(self) -> bool {
         self.0.most_significant() == 0 && self.0.least_significant() < 100
     }

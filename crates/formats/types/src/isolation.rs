@@ -1,4 +1,4 @@
-//! Which records a reader may see.
+//! Consumer isolation levels.
 
 /// The isolation level of a Fetch or ListOffsets request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -11,7 +11,7 @@ pub enum IsolationLevel {
 }
 
 impl IsolationLevel {
-    /// From the request's number.
+    /// Converts the request's value. Returns `None` for anything but 0 and 1.
     pub const fn from_i8(level: i8) -> Option<Self> {
         match level {
             0 => Some(Self::ReadUncommitted),

@@ -1,7 +1,8 @@
-//! The words of the domain: offsets, epochs, ids, names.
+//! Core Kafka types: offsets, epochs, IDs and names.
 //!
-//! Standard library only; every other crate builds on these. Two numbers that could be confused
-//! are two types; conversion to plain integers happens only where bytes are read or written.
+//! This crate depends only on the standard library, and every other crate builds on it. Numbers
+//! that could be confused have distinct types, which are converted to plain integers only for
+//! encoding and decoding.
 
 mod acks;
 mod epoch;

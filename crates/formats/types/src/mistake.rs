@@ -1,44 +1,44 @@
-//! Mistakes planted on purpose: each breaks one rule of a protocol, to show that the simulation of
-//! a cluster would notice.
+//! Deliberately injected bugs. Each breaks one protocol rule, to prove that the cluster simulation
+//! detects it.
 //!
-//! A rule asks [`Mistake::is_planted`] where it is followed. Only builds with debug assertions can
-//! plant a mistake, for the thread that does so; in all others the answer is the constant `false`,
-//! and there is nothing to plant it with.
+//! The code that implements a rule checks [`Mistake::is_planted`]. A bug can be injected only in
+//! builds with debug assertions, and only for the current thread. In other builds the check is the
+//! constant `false`.
 
-/// A rule that is not followed.
+/// A protocol bug that a test can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mistake {
-    /// The high watermark moves, and acks=all is taken, with too few replicas in sync.
+    /// The high watermark advances and `acks=all` is accepted below `min.insync.replicas`.
     MinIsrIgnored,
     /// acks=all is answered before the record is committed.
     AcknowledgedUncommitted,
-    /// A leader that lost its office acknowledges what waited for it.
+    /// A deposed leader acknowledges its pending appends.
     AcknowledgedWithoutOffice,
-    /// A follower is not told where its log parts from the leader's.
+    /// The leader does not tell a follower that their logs diverge.
     DivergenceUntold,
-    /// A shrink of the ISR counts before the controller confirmed it.
+    /// An ISR shrink takes effect before the controller confirms it.
     ShrinkCountsEarly,
     /// One follower is enough for the high watermark.
     AnyFollowerCommits,
-    /// The leader counts what it has not synced.
+    /// The leader counts its unsynced records as durable.
     LeaderCountsUnsynced,
-    /// A follower tells of what it has not synced.
+    /// A follower reports records that it has not synced.
     FollowerTellsUnsynced,
     /// A flush ends without a sync.
     FlushWithoutSync,
-    /// Retries of producers are not recognized.
+    /// Duplicate batches from producer retries are not detected.
     RetryNotRecognized,
     /// Any replica that is alive is elected.
     AnyReplicaElected,
-    /// A voter votes for whoever asks.
+    /// A voter grants its vote to every candidate.
     VotesTwice,
     /// A vote is not synced.
     VoteNotSynced,
-    /// A controller counts as leader what it has not synced.
+    /// The quorum leader counts its unsynced records as durable.
     ControllerCountsUnsynced,
-    /// Readers of committed records are not told what was aborted.
+    /// `read_committed` consumers do not get the list of aborted transactions.
     AbortedUntold,
-    /// The end of a transaction is given up where a partition does not take it at once.
+    /// A transaction marker is not retried if the partition rejects it.
     MarkerGivenUp,
 }
 
@@ -48,7 +48,7 @@ std::thread_local! {
 }
 
 impl Mistake {
-    /// Whether the rule is broken on this thread.
+    /// Whether this bug is injected on the current thread.
     #[inline]
     pub fn is_planted(self) -> bool {
         #[cfg(debug_assertions)]
@@ -57,7 +57,7 @@ impl Mistake {
         false
     }
 
-    /// Has one rule broken on this thread, or none.
+    /// Injects a bug on the current thread, or clears it with `None`.
     #[cfg(debug_assertions)]
     pub fn plant(mistake: Option<Self>) {
         PLANTED.set(mistake);

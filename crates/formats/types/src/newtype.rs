@@ -1,5 +1,4 @@
-//! The two shapes that every id and number of this crate has: a checked-by-name integer, and a
-//! cheaply cloned string.
+//! Macros that declare integer newtypes and cheaply cloned string newtypes.
 
 /// Declares a newtype over an integer with `new`, `get`, `Display` and total order.
 macro_rules! integer_newtype {

@@ -9,13 +9,13 @@ integer_newtype! {
 }
 
 impl Offset {
-    /// The first position of a log that never lost a record.
+    /// The first offset of a new log.
     pub const ZERO: Self = Self::new(0);
 
     /// "No offset", −1 in every Kafka format.
     pub const NONE: Self = Self::new(-1);
 
-    /// The position after this one.
+    /// The next offset.
     pub const fn next(self) -> Self {
         Self::new(self.get().saturating_add(1))
     }

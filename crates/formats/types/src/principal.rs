@@ -1,18 +1,18 @@
-//! Who is at the other end of a connection.
+//! The authenticated identity of a connection's peer.
 
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// An authenticated identity, printed `Type:name` as in Kafka's ACLs.
+/// An authenticated identity, displayed as `Type:name` as in Kafka's ACLs.
 ///
-/// Two are the same when their type and name are, whatever groups each was said to be in.
+/// Equality compares only the type and name, not the groups.
 #[derive(Clone, Debug)]
 pub struct Principal {
     kind: Arc<str>,
     name: Arc<str>,
-    /// As an identity provider names them; `None` where it named none.
+    /// The groups reported by an identity provider, or `None` if there are none.
     groups: Option<Arc<[String]>>,
 }
 
@@ -22,42 +22,42 @@ impl Principal {
         Self { kind: kind.into(), name: name.into(), groups: None }
     }
 
-    /// The same as a member of these groups.
+    /// Returns this principal with the given group memberships.
     #[must_use]
     pub fn in_groups(self, groups: Vec<String>) -> Self {
         Self { groups: (!groups.is_empty()).then(|| groups.into()), ..self }
     }
 
-    /// The groups that it is a member of.
+    /// The principal's groups.
     pub fn groups(&self) -> &[String] {
         self.groups.as_deref().unwrap_or_default()
     }
 
-    /// Its type.
+    /// The principal type, such as `User`.
     pub fn kind(&self) -> &str {
         &self.kind
     }
 
-    /// Its name.
+    /// The principal name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// `User:ANONYMOUS`, what every connection of a PLAINTEXT listener is.
+    /// `User:ANONYMOUS`, the principal of every connection on a PLAINTEXT listener.
     pub fn anonymous() -> Self {
         Self::new("User", "ANONYMOUS")
     }
 }
 
-/// How somebody has shown who he is.
+/// How a client authenticated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Proof {
-    /// Not at all: whoever reaches the listener is let in.
+    /// No authentication: the listener accepts any client.
     #[default]
     None,
-    /// By a certificate or a login of his own.
+    /// With its own credentials: a certificate or SASL.
     Own,
-    /// By a delegation token, which he or somebody else has.
+    /// With a delegation token, which may have been passed on by its owner.
     Token,
 }
 

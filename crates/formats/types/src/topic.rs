@@ -25,7 +25,7 @@ impl TopicId {
     /// The id of `__cluster_metadata`.
     pub const METADATA: Self = Self(Uuid::ONE);
 
-    /// Wraps an id that was read or drawn.
+    /// Wraps a UUID as a topic ID.
     pub const fn new(uuid: Uuid) -> Self {
         Self(uuid)
     }
@@ -42,7 +42,7 @@ impl fmt::Display for TopicId {
     }
 }
 
-/// Why a topic name is refused, in Kafka's words.
+/// The reason why a topic name is invalid, worded as in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidTopicName(String);
 

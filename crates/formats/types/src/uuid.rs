@@ -15,7 +15,7 @@ impl Uuid {
     /// The id of `__cluster_metadata`.
     pub const ONE: Self = Self::from_parts(0, 1);
 
-    /// From the sixteen bytes as they stand on the wire.
+    /// Creates a UUID from its sixteen wire bytes.
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
@@ -32,7 +32,7 @@ impl Uuid {
         (!id.to_string().starts_with('-')).then_some(id)
     }
 
-    /// From 128 random bits, whatever it prints as.
+    /// Creates a version 4 UUID from 128 random bits, even if it prints with a leading dash.
     pub const fn version_4(bits: [u8; 16]) -> Self {
         let mut bytes = bits;
         bytes[6] = (bytes[6] & 0x0f) | 0x40;
@@ -40,14 +40,14 @@ impl Uuid {
         Self(bytes)
     }
 
-    /// The usual text of 36 characters, as in member ids: `8-4-4-4-12` hexadecimal digits.
+    /// The standard 36-character form (`8-4-4-4-12` hex digits), as used in member IDs.
     pub fn hyphenated(self) -> String {
         let digits = format!("{:032x}", u128::from_be_bytes(self.0));
         let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
         [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-")
     }
 
-    /// The sixteen bytes as they stand on the wire.
+    /// The sixteen wire bytes.
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }

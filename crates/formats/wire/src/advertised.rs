@@ -1,13 +1,13 @@
-//! Which versions a server tells its clients about.
+//! The API versions that a server advertises.
 
 use crate::{ApiKey, VersionRange};
 
 impl ApiKey {
-    /// The versions to put into an ApiVersions response for an API that is served in full.
+    /// The versions to list in an ApiVersions response for a fully supported API.
     ///
-    /// An unstable last version is left out unless `unstable` (`unstable.api.versions.enable`).
-    /// Produce is advertised from version 0, though it is read from version 3 only: librdkafka
-    /// takes a broker without it for one too old to compress (KAFKA-18659).
+    /// An unstable latest version is included only with `unstable`
+    /// (`unstable.api.versions.enable`). Produce is advertised from version 0 although only 3 and
+    /// later are supported, because librdkafka otherwise disables compression (KAFKA-18659).
     pub const fn advertised_versions(self, unstable: bool) -> VersionRange {
         let versions = self.versions();
         let max = if self.latest_version_unstable() && !unstable {

@@ -1,16 +1,16 @@
-//! Keld's own addition to DescribeGroups: the members that a rebalance waits for.
+//! Keld's extension to DescribeGroups: marks the members that a rebalance is waiting for.
 //!
-//! Kafka's answer names the members of a group in rebalance, and not who of them has yet to join or,
-//! as the leader, to assign. An empty tagged field marks them; others ignore it.
+//! Kafka's response does not show which members have yet to join or, for the leader, to send the
+//! assignment. An empty tagged field marks them, and other implementations ignore it.
 
 use crate::messages::describe_groups_response::DescribedGroupMember;
 use bytes::Bytes;
 
-/// Far from the tags that Kafka gives out from 0 up.
+/// Far above Kafka's tags, which count up from 0.
 const TAG: u32 = 27_501;
 
 impl DescribedGroupMember {
-    /// The first version whose answer can say it.
+    /// The first DescribeGroups version that can carry the mark.
     pub const AWAITED_VERSION_MIN: i16 = 5;
 
     /// Marks the member as one that the group waits for.
@@ -20,7 +20,7 @@ impl DescribedGroupMember {
         self
     }
 
-    /// Whether the group waits for it, as far as the broker tells.
+    /// Whether the broker reports that the group is waiting for this member.
     pub fn is_awaited(&self) -> bool {
         self.unknown_tagged_fields.get(TAG).is_some()
     }

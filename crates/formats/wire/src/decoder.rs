@@ -1,10 +1,9 @@
-//! Reads primitive values from received bytes.
+//! Decodes the Kafka protocol's primitive types.
 //!
-//! Nothing is reserved for what a length or count only claims: lengths are checked against the
-//! rest of the input first, and arrays grow with the elements that are really there. Elements can
-//! be much smaller on the wire than in memory (an empty string is one byte there): a budget in
-//! proportion to the input bounds them all together. Depth is bounded because schemas do not
-//! recurse.
+//! No memory is allocated on the basis of a declared length alone. Lengths are checked against the
+//! remaining input, and arrays grow as their elements are decoded. An element can be much larger in
+//! memory than on the wire (an empty string takes one byte), so all elements share a memory budget
+//! proportional to the input. Nesting depth is bounded because schemas are not recursive.
 
 use bytes::Bytes;
 use keld_types::Uuid;
@@ -14,53 +13,52 @@ use crate::{Decode, DecodeError, Message, Plain, Records, Str, TaggedFields};
 /// The longest string Kafka's protocol allows, in either length format.
 pub(crate) const STRING_LENGTH_MAX: usize = i16::MAX as usize;
 
-/// Bytes that are reserved at most before the first element of an array is read.
+/// Maximum bytes preallocated for an array before its first element is decoded.
 const RESERVE_BYTES_MAX: usize = 4096;
 
-/// The most elements of an array, as in Kafka 4.4.
+/// Maximum number of elements in an array, as in Kafka 4.4.
 const ELEMENTS_MAX: usize = 1_000_000;
 
-/// The most tagged fields of a struct, as in Kafka 4.4.
+/// Maximum number of tagged fields in a struct, as in Kafka 4.4.
 const TAGS_MAX: u32 = 10_000;
 
-/// Memory for elements that any message may take: enough for honest messages of any shape.
+/// The base memory budget for array elements, enough for legitimate messages of any shape.
 const ELEMENT_BYTES_BASE: usize = 16 << 20;
 
-/// Memory for elements per byte of input beyond that. Honest elements have names and numbers in
-/// them and stay below 4.
+/// Additional budget per input byte. Legitimate elements have content and need less than 4.
 const ELEMENT_BYTES_FACTOR: usize = 8;
 
-/// A position in received bytes.
+/// A zero-copy cursor that decodes Kafka protocol types from a buffer.
 #[derive(Clone, Debug)]
 pub struct Decoder {
     bytes: Bytes,
     position: usize,
     /// Where `bytes` begins in the whole input, for errors.
     base: usize,
-    /// How many bytes of memory elements of arrays may still take.
+    /// The remaining memory budget for array elements, in bytes.
     budget: usize,
 }
 
-/// The tagged fields of one struct while they are read.
+/// The decoding state of one struct's tagged fields.
 #[derive(Debug)]
 pub struct Tags {
     left: u32,
 }
 
 impl Decoder {
-    /// Begins at the beginning of `bytes`.
+    /// Creates a decoder at the start of `bytes`.
     pub const fn new(bytes: Bytes) -> Self {
         let budget =
             bytes.len().saturating_mul(ELEMENT_BYTES_FACTOR).saturating_add(ELEMENT_BYTES_BASE);
         Self { bytes, position: 0, base: 0, budget }
     }
 
-    /// How many bytes are left.
+    /// The number of bytes left.
     pub fn remaining(&self) -> usize {
         self.bytes.len() - self.position
     }
 
-    /// How many bytes were read.
+    /// The number of bytes consumed.
     pub const fn position(&self) -> usize {
         self.base + self.position
     }
@@ -148,7 +146,7 @@ impl Decoder {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
             let [byte] = self.array()?;
-            // The fifth byte has room for four bits; Kafka drops the others, so do we.
+            // Only four bits of the fifth byte fit. Like Kafka, ignore the rest.
             value |= u32::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return Ok(value);
@@ -227,14 +225,14 @@ impl Decoder {
         Ok(self.bytes_or_null(flexible, nullable, field)?.map(Records::from))
     }
 
-    /// A struct that may be null: a sign, then the struct.
+    /// A nullable struct: a presence byte, then the struct.
     pub fn struct_or_null<T: Decode>(
         &mut self,
         version: i16,
         nullable: bool,
         field: &'static str,
     ) -> Result<Option<T>, DecodeError> {
-        // A struct has a sign only in the versions in which it may be null.
+        // The presence byte exists only in versions where the struct is nullable.
         if !nullable {
             return T::decode(self, version).map(Some);
         }
@@ -244,7 +242,7 @@ impl Decoder {
         }
     }
 
-    /// The same as the value of a tagged field: there null is 0, not −1.
+    /// A nullable struct inside a tagged field, where null is 0 instead of −1.
     pub fn tagged_struct_or_null<T: Decode>(
         &mut self,
         version: i16,
@@ -287,8 +285,8 @@ impl Decoder {
             return Err(DecodeError::TooManyElements { field, count });
         }
         self.charge(count, size_of::<T>(), field)?;
-        // A struct can be much larger than its least form on the wire: begin small, and grow with
-        // what is really there.
+        // A struct can be much larger in memory than on the wire, so start small and grow while
+        // decoding.
         let reserve = RESERVE_BYTES_MAX / size_of::<T>().max(1);
         let mut elements = Vec::with_capacity(count.min(reserve.max(1)));
         for _ in 0..count {
@@ -410,7 +408,7 @@ impl Decoder {
         Ok(Some((tag, Self { bytes, position: 0, base, budget: self.budget })))
     }
 
-    /// Goes on after the tagged field `value`, which must have been read to its end.
+    /// Finishes a tagged field. Fails unless `value` was decoded to its end.
     pub fn finish_tag(&mut self, tag: u32, value: &Self) -> Result<(), DecodeError> {
         self.budget = value.budget;
         match value.remaining() {
@@ -419,7 +417,7 @@ impl Decoder {
         }
     }
 
-    /// The tagged fields of a struct that knows none.
+    /// Decodes the tagged fields of a struct that defines none, keeping them all as unknown.
     pub fn tagged_fields(&mut self, flexible: bool) -> Result<TaggedFields, DecodeError> {
         let mut fields = TaggedFields::default();
         let mut tags = self.tags(flexible)?;
@@ -429,7 +427,7 @@ impl Decoder {
         Ok(fields)
     }
 
-    /// Refuses a version the message does not have.
+    /// Returns an error if the message does not support `version`.
     pub fn check_version<M: Message>(&self, version: i16) -> Result<(), DecodeError> {
         if M::VALID_VERSIONS.contains(version) {
             Ok(())

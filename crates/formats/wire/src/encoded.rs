@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-/// What an [`crate::Encoder`] wrote.
+/// An encoded message: the output of an [`crate::Encoder`].
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Encoded {
     /// The parts in order; none is empty.
@@ -14,9 +14,9 @@ pub struct Encoded {
 pub enum EncodedPart {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A range the sender knows by `handle` (see [`crate::RecordsPart::External`]).
+    /// A file range that the sender identifies by `handle` (see [`crate::RecordsPart::External`]).
     External {
-        /// Which range.
+        /// The sender's identifier for the range.
         handle: u32,
         /// Its length in bytes.
         length: usize,
@@ -24,7 +24,7 @@ pub enum EncodedPart {
 }
 
 impl EncodedPart {
-    /// Its length in bytes.
+    /// The part's length in bytes.
     pub fn length(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
@@ -39,7 +39,8 @@ impl Encoded {
         self.parts.iter().map(EncodedPart::length).sum()
     }
 
-    /// The bytes, when all of them are in memory: without a copy when they are one part.
+    /// Returns the message as one buffer, or `None` if a part is external. A single part is not
+    /// copied.
     pub fn to_bytes(&self) -> Option<Bytes> {
         match self.parts.as_slice() {
             [] => Some(Bytes::new()),

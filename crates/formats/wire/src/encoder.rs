@@ -1,7 +1,7 @@
-//! Writes primitive values, in one walk over a message.
+//! Encodes the Kafka protocol's primitive types in a single pass over a message.
 //!
-//! Small values go to one growing buffer. Records become parts of their own: large ones are not
-//! copied, external ones are only mentioned. Lengths of tagged fields are put in afterwards.
+//! Small values go into one growing buffer. Large records become separate parts without being
+//! copied, and external ones are only referenced. Tagged field lengths are inserted afterwards.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use keld_types::Uuid;
@@ -18,10 +18,10 @@ const COPY_BYTES_MAX: usize = 512;
 /// The largest length or count a 32-bit field can hold.
 const LENGTH_MAX: usize = i32::MAX as usize;
 
-/// A message being written.
+/// A writer of Kafka protocol types that builds an encoded message.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    /// Finished parts. Buffers stay writable until the end, for the frame's length.
+    /// The finished parts. Buffers stay mutable so that the frame length can be filled in last.
     parts: Vec<Part>,
     buffer: BytesMut,
 }
@@ -33,13 +33,13 @@ enum Part {
     External { handle: u32, length: usize },
 }
 
-/// The tagged fields of one struct while they are written.
+/// The encoding state of one struct's tagged fields.
 #[derive(Debug)]
 pub struct TagWriter<'a> {
     unknown: &'a TaggedFields,
-    /// How many of the unknown fields are written.
+    /// The number of unknown fields written so far.
     next: usize,
-    /// Where the count stands.
+    /// The buffer position of the field count.
     start: usize,
     count: u32,
     /// Where the value of the open field begins.
@@ -47,17 +47,17 @@ pub struct TagWriter<'a> {
 }
 
 impl Encoder {
-    /// With an empty buffer.
+    /// Creates an encoder with an empty buffer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// With room for `capacity` bytes.
+    /// Creates an encoder with room for `capacity` bytes.
     pub fn with_capacity(capacity: usize) -> Self {
         Self { parts: Vec::new(), buffer: BytesMut::with_capacity(capacity) }
     }
 
-    /// What was written.
+    /// Returns the encoded message.
     pub fn finish(self) -> Encoded {
         let mut encoded = Encoded::default();
         for part in self.parts {
@@ -73,7 +73,7 @@ impl Encoder {
         encoded
     }
 
-    /// What was written, as one range; external records cannot be in it.
+    /// Returns the encoded message as one buffer. Fails if it has external records.
     pub fn finish_bytes(self) -> Result<Bytes, EncodeError> {
         self.finish().to_bytes().ok_or(EncodeError::External)
     }
@@ -297,7 +297,7 @@ impl Encoder {
         }
     }
 
-    /// A struct that may be null: a sign, then the struct.
+    /// A nullable struct: a presence byte, then the struct.
     pub fn struct_or_null<T: Encode>(
         &mut self,
         value: Option<&T>,
@@ -306,7 +306,7 @@ impl Encoder {
         field: &'static str,
     ) -> Result<(), EncodeError> {
         match value {
-            // A struct has a sign only in the versions in which it may be null.
+            // The presence byte exists only in versions where the struct is nullable.
             Some(value) if !nullable => value.encode(self, version),
             Some(value) => {
                 self.i8(1);
@@ -320,7 +320,7 @@ impl Encoder {
         }
     }
 
-    /// The same as the value of a tagged field: there null is 0, not −1.
+    /// A nullable struct inside a tagged field, where null is 0 instead of −1.
     pub fn tagged_struct_or_null<T: Encode>(
         &mut self,
         value: Option<&T>,
@@ -482,7 +482,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Moves what stands at `position` and behind, and puts a varint in the gap.
+    /// Inserts a varint at `position`, shifting the following bytes.
     fn insert_varint(&mut self, position: usize, value: u32) {
         let (bytes, length) = varint(value);
         let end = self.buffer.len();
@@ -491,7 +491,7 @@ impl Encoder {
         self.buffer[position..position + length].copy_from_slice(&bytes[..length]);
     }
 
-    /// The tagged fields of a struct that knows none in this version.
+    /// Encodes the unknown tagged fields of a struct that defines none in this version.
     pub fn tagged_fields(
         &mut self,
         unknown: &TaggedFields,
@@ -509,7 +509,7 @@ impl Encoder {
         }
     }
 
-    /// Refuses a field that is set in a version without it.
+    /// Returns an error if a field has a non-default value in a version that lacks it.
     pub fn only_default(
         &self,
         is_default: bool,
@@ -519,7 +519,7 @@ impl Encoder {
         if is_default { Ok(()) } else { Err(EncodeError::NotInVersion { field, version }) }
     }
 
-    /// Refuses a version the message does not have.
+    /// Returns an error if the message does not support `version`.
     pub fn check_version<M: Message>(&self, version: i16) -> Result<(), EncodeError> {
         if M::VALID_VERSIONS.contains(version) {
             Ok(())
@@ -529,7 +529,7 @@ impl Encoder {
     }
 }
 
-/// The bytes of an unsigned variable-length integer and how many of them count.
+/// Encodes an unsigned varint. Returns a buffer and the length used.
 fn varint(value: u32) -> ([u8; 5], usize) {
     let mut bytes = [0; 5];
     let mut rest = value;

@@ -1,6 +1,6 @@
-//! What can be wrong with bytes that are read and messages that are written.
+//! Decoding and encoding errors.
 
-/// Why bytes are not the message they should be. Hostile input gives one of these, nothing worse.
+/// An error decoding a message. Malformed input always yields one of these and never a panic.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The input ends within a value of fixed width.
@@ -40,13 +40,13 @@ pub enum DecodeError {
         field: &'static str,
         /// The count as sent.
         count: usize,
-        /// The least length of one element.
+        /// The minimum encoded length of one element.
         element: usize,
         /// How many bytes are left.
         remaining: usize,
     },
-    /// Elements that are there, but more than Kafka takes, or so many and so small that they would
-    /// take far more memory than they have bytes.
+    /// An array exceeds Kafka's element limit, or its elements would use far more memory than their
+    /// encoded size.
     #[error("{field} has {count} elements, which are too many")]
     TooManyElements {
         /// `Struct.Field`.
@@ -54,7 +54,7 @@ pub enum DecodeError {
         /// The count as sent.
         count: usize,
     },
-    /// A field that is never null is null.
+    /// A non-nullable field is null.
     #[error("non-nullable field {field} is null")]
     UnexpectedNull {
         /// `Struct.Field`.
@@ -65,13 +65,13 @@ pub enum DecodeError {
     InvalidUtf8 {
         /// `Struct.Field`.
         field: &'static str,
-        /// How many bytes are good.
+        /// The length of the valid UTF-8 prefix.
         valid: usize,
     },
     /// A variable-length integer does not end within five bytes.
     #[error("variable-length integer at byte {position} is longer than 32 bits")]
     VarintTooLong {
-        /// Where it begins.
+        /// The position of the varint.
         position: usize,
     },
     /// More tagged fields are announced than the rest of the input can hold.
@@ -97,7 +97,7 @@ pub enum DecodeError {
     TagLength {
         /// The tag.
         tag: u32,
-        /// How many bytes are left in it.
+        /// The unread bytes in the field.
         left: usize,
     },
     /// The message does not exist in this version.
@@ -108,7 +108,7 @@ pub enum DecodeError {
         /// The version.
         version: i16,
     },
-    /// No API of this release has this key.
+    /// The API key is unknown to this release.
     #[error("unknown API key {api_key}")]
     UnknownApi {
         /// The key as sent.
@@ -127,7 +127,7 @@ pub enum EncodeError {
         /// The version.
         version: i16,
     },
-    /// A field that does not exist in this version, and may not be dropped, is set.
+    /// A non-ignorable field is set, but does not exist in this version.
     #[error("{field} is set, but does not exist in version {version}")]
     NotInVersion {
         /// `Struct.Field`.
@@ -146,7 +146,7 @@ pub enum EncodeError {
     TooLong {
         /// `Struct.Field`.
         field: &'static str,
-        /// Its length.
+        /// The value's length.
         length: usize,
         /// The largest length that can be written.
         limit: usize,
@@ -165,7 +165,7 @@ pub enum EncodeError {
         /// The tag.
         tag: u32,
     },
-    /// External records stand in a message that must be plain bytes.
+    /// A message with external records cannot be encoded as a single buffer.
     #[error("external records in a message that must be plain bytes")]
     External,
 }

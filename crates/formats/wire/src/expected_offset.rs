@@ -1,15 +1,15 @@
-//! Keld's own addition to Produce: a batch that may be appended at one offset only.
+//! Keld's extension to Produce: a conditional append at an expected offset.
 //!
-//! A writer that decides by what a log holds names the offset up to which it has read. If anybody
-//! else has written since, the batch is refused with OFFSET_OUT_OF_RANGE and nothing is written. The
-//! offset is an int64 in a tagged field of the partition's data, which brokers that do not know it
-//! ignore: they append anywhere, and the answer's base offset shows it.
+//! A producer that acts on a log's content sends the offset up to which it has read. If another
+//! producer has appended since, the batch is rejected with OFFSET_OUT_OF_RANGE. The offset is an
+//! int64 in a tagged field of the partition data. Other brokers ignore it and append
+//! unconditionally, which the response's base offset reveals.
 
 use crate::messages::produce_request::PartitionProduceData;
 use bytes::Bytes;
 use keld_types::Offset;
 
-/// Far from the tags that Kafka gives out from 0 up.
+/// Far above Kafka's tags, which count up from 0.
 const TAG: u32 = 27_500;
 
 impl PartitionProduceData {
@@ -21,8 +21,8 @@ impl PartitionProduceData {
         self
     }
 
-    /// The only offset at which the batch may be appended, if the writer named one. A value that is
-    /// no offset is one that no log ends at.
+    /// The offset at which the batch must be appended, if set. A malformed value yields
+    /// `Offset::NONE`, which matches no log.
     pub fn expected_offset(&self) -> Option<Offset> {
         let value = self.unknown_tagged_fields.get(TAG)?;
         Some(

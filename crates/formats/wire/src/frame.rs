@@ -12,10 +12,10 @@ use crate::{
     RequestHeader, RequestPreamble, Response, ResponseHeader, Str,
 };
 
-/// How many bytes a frame's length takes.
+/// Size of a frame's length prefix in bytes.
 pub const FRAME_LENGTH_BYTES: usize = 4;
 
-/// Why a frame is refused before it is read.
+/// An invalid frame length prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// A length below zero.
@@ -29,7 +29,7 @@ pub enum FrameError {
     TooLong {
         /// The length as sent.
         length: i32,
-        /// `socket.request.max.bytes`, or what applies.
+        /// The size limit, such as `socket.request.max.bytes`.
         limit: usize,
     },
 }
@@ -42,8 +42,8 @@ pub fn frame_length(prefix: [u8; FRAME_LENGTH_BYTES], limit: usize) -> Result<us
     if bytes > limit { Err(FrameError::TooLong { length, limit }) } else { Ok(bytes) }
 }
 
-/// Reads a request from a frame without its length. Also returned: how many bytes stand after the
-/// body. Kafka ignores them, and so may the caller.
+/// Parses a request frame without its length prefix. Also returns the number of trailing bytes,
+/// which Kafka ignores.
 pub fn parse_request(frame: Bytes) -> Result<(RequestPreamble, Request, usize), DecodeError> {
     let mut input = Decoder::new(frame);
     let preamble = RequestPreamble::decode(&mut input)?;
@@ -51,8 +51,8 @@ pub fn parse_request(frame: Bytes) -> Result<(RequestPreamble, Request, usize), 
     Ok((preamble, body, input.remaining()))
 }
 
-/// Reads a response from a frame without its length: the correlation id, the body, and how many
-/// bytes stand after the body.
+/// Parses a response frame without its length prefix. Returns the correlation ID, the body and the
+/// number of trailing bytes.
 pub fn parse_response(
     frame: Bytes,
     api_key: ApiKey,

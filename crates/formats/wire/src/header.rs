@@ -1,10 +1,10 @@
-//! Headers of requests and responses: which version of them an API's version uses.
+//! Request and response headers, and the header version for each API version.
 //!
 //! | API version | request header | response header |
 //! |---|---|---|
 //! | not flexible | 1 | 0 |
 //! | flexible | 2 | 1 |
-//! | ApiVersions | 1 or 2 | always 0: the client does not know yet what the server speaks |
+//! | ApiVersions | 1 or 2 | always 0: the client does not know the server's versions yet |
 
 use crate::{ApiKey, Decode as _, DecodeError, Decoder, RequestHeader};
 
@@ -30,12 +30,13 @@ impl ApiKey {
 pub struct RequestPreamble {
     /// The API.
     pub api_key: ApiKey,
-    /// The header as it was sent. The version in it may be one the API does not have.
+    /// The header as received. Its API version may be unsupported.
     pub header: RequestHeader,
 }
 
 impl RequestPreamble {
-    /// Reads a request's header. The version is not checked: ApiVersions is answered at any.
+    /// Decodes a request header. The version is not checked, because ApiVersions must be answered
+    /// at any version.
     pub fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
         let mut ahead = input.clone();
         let code = ahead.i16()?;
@@ -50,7 +51,7 @@ impl RequestPreamble {
         self.header.request_api_version
     }
 
-    /// Whether this release reads the body at that version.
+    /// Whether this release supports the request's version.
     pub const fn is_supported(&self) -> bool {
         self.api_key.versions().contains(self.header.request_api_version)
     }

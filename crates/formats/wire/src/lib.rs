@@ -1,14 +1,14 @@
-//! Kafka's protocol, sans-IO: every message at every version of Apache Kafka 4.4, their headers
-//! and frames.
+//! The Kafka wire protocol without I/O: all messages and versions of Apache Kafka 4.4, with their
+//! headers and framing.
 //!
-//! The messages are generated from `crates/formats/wire/schemas` by `cargo xtask codegen`. Decoding slices
-//! the received buffer and never copies strings, bytes or records; encoding gives a list of byte
-//! and file ranges. Counts and lengths are checked against the bytes that are there before
-//! anything is reserved. Records stay opaque: `keld-record` reads them.
+//! `cargo xtask codegen` generates the messages from `crates/formats/wire/schemas`. Decoding slices
+//! the received buffer and never copies strings, bytes or records. Encoding produces a list of byte
+//! and file ranges. Counts and lengths are checked against the input before any allocation. Records
+//! are opaque here, and `keld-record` parses them.
 
-mod account;
 mod advertised;
 mod api_key;
+mod audit_report;
 mod awaited_member;
 pub mod consumer_protocol;
 pub mod coordinator_records;
@@ -17,24 +17,24 @@ mod encoded;
 mod encoder;
 mod error;
 mod expected_offset;
+mod fetch_filter;
 mod frame;
-mod groups_of_principal;
 mod header;
 mod message;
 pub mod messages;
 pub mod metadata_records;
 mod plain;
+mod principal_groups;
 pub mod quorum_records;
 mod records;
 mod request;
 mod response;
 mod shape;
 pub mod shapes;
-mod sought;
 pub mod storage_records;
 mod str;
 mod tagged;
-mod troubled;
+mod unhealthy_replicas;
 mod version;
 
 pub use api_key::ApiKey;
@@ -42,6 +42,7 @@ pub use decoder::{Decoder, Tags};
 pub use encoded::{Encoded, EncodedPart};
 pub use encoder::{Encoder, TagWriter};
 pub use error::{DecodeError, EncodeError};
+pub use fetch_filter::{FetchFilter, SkippedRecords};
 pub use frame::{
     FRAME_LENGTH_BYTES, FrameError, encode_request, encode_response, frame_length, parse_request,
     parse_response,
@@ -54,7 +55,14 @@ pub use records::{Records, RecordsPart};
 pub use request::Request;
 pub use response::Response;
 pub use shape::{FieldShape, Kind, Shape, bytes_of_base64};
-pub use sought::{Sifted, Sought};
 pub use str::Str;
 pub use tagged::TaggedFields;
 pub use version::VersionRange;
+
+/// The former name of [`FetchFilter`].
+#[deprecated(note = "renamed to `FetchFilter`")]
+pub type Sought = FetchFilter;
+
+/// The former name of [`SkippedRecords`].
+#[deprecated(note = "renamed to `SkippedRecords`")]
+pub type Sifted = SkippedRecords;

@@ -1,4 +1,4 @@
-//! What every message can do.
+//! The traits that all messages implement.
 
 use bytes::Bytes;
 
@@ -6,30 +6,30 @@ use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Request, Respons
 
 /// A struct that can be written at a version.
 pub trait Encode {
-    /// Writes it.
+    /// Encodes the struct at `version`.
     fn encode(&self, out: &mut Encoder, version: i16) -> Result<(), EncodeError>;
 }
 
 /// A struct that can be read at a version.
 pub trait Decode: Sized {
-    /// The least number of bytes an instance takes in any version, at least 1.
+    /// The minimum encoded size in any version, at least 1 byte.
     const MIN_LENGTH: usize;
 
-    /// Reads it, slicing strings, bytes and records out of the input.
+    /// Decodes the struct, slicing strings, bytes and records from the input without copying.
     fn decode(input: &mut Decoder, version: i16) -> Result<Self, DecodeError>;
 }
 
-/// A whole message: what a schema describes.
+/// A top-level message, as defined by one schema file.
 pub trait Message: Encode + Decode + Default {
-    /// Kafka's name.
+    /// The message's name in Kafka.
     const NAME: &'static str;
     /// The API key of an RPC, the type of a record; `None` for other data.
     const KEY: Option<i16>;
     /// The versions this release reads and writes.
     const VALID_VERSIONS: VersionRange;
-    /// Those of them with tagged fields and compact lengths.
+    /// The flexible versions, which have tagged fields and compact lengths.
     const FLEXIBLE_VERSIONS: VersionRange;
-    /// Whether the last version is unstable: known, but not to be used without being asked for.
+    /// Whether the latest version is unstable and must be enabled explicitly.
     const LATEST_VERSION_UNSTABLE: bool;
 
     /// The highest stable version.
@@ -40,7 +40,7 @@ pub trait Message: Encode + Decode + Default {
     };
 }
 
-/// A request with its API and its response, for those who send requests.
+/// A request type with its API key and response type, for clients.
 pub trait Rpc: Message + Into<Request> {
     /// The API.
     const API_KEY: ApiKey;
@@ -48,14 +48,15 @@ pub trait Rpc: Message + Into<Request> {
     type Response: Message + Into<Response>;
 }
 
-/// Writes a message alone: a record's key or value, a blob. It must not hold external records.
+/// Encodes a message without a header or frame, for example as a record key or value. It must not
+/// have external records.
 pub fn encode_message<M: Encode>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut out = Encoder::new();
     message.encode(&mut out, version)?;
     out.finish_bytes()
 }
 
-/// Reads a message alone; bytes after it are ignored, as Kafka does.
+/// Decodes a message without a header or frame. Like Kafka, it ignores trailing bytes.
 pub fn decode_message<M: Decode>(input: Bytes, version: i16) -> Result<M, DecodeError> {
     M::decode(&mut Decoder::new(input), version)
 }

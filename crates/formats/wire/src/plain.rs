@@ -4,13 +4,13 @@ use keld_types::{ErrorCode, Uuid};
 
 use crate::{DecodeError, Decoder, Encoder};
 
-/// A value of fixed width, as it stands in arrays.
+/// A fixed-width value that can be an array element.
 pub trait Plain: Copy {
-    /// Its length in bytes.
+    /// The encoded size in bytes.
     const LENGTH: usize;
-    /// Reads one.
+    /// Decodes one value.
     fn read(input: &mut Decoder) -> Result<Self, DecodeError>;
-    /// Writes one.
+    /// Encodes one value.
     fn write(self, out: &mut Encoder);
 }
 

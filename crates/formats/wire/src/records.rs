@@ -9,14 +9,14 @@ pub struct Records {
     parts: SmallVec<[RecordsPart; 1]>,
 }
 
-/// One piece of records.
+/// A contiguous part of a partition's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordsPart {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A range the sender knows by `handle`: bytes of a file that never enter this process.
+    /// A file range that is sent without being read into memory.
     External {
-        /// Which range; given and understood by the sender alone.
+        /// An identifier for the range that only the sender interprets.
         handle: u32,
         /// Its length in bytes.
         length: usize,
@@ -24,7 +24,7 @@ pub enum RecordsPart {
 }
 
 impl RecordsPart {
-    /// Its length in bytes.
+    /// The part's length in bytes.
     pub fn length(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
@@ -40,7 +40,7 @@ impl From<Bytes> for RecordsPart {
 }
 
 impl Records {
-    /// No records.
+    /// Creates an empty set of records.
     pub fn new() -> Self {
         Self::default()
     }
@@ -62,12 +62,13 @@ impl Records {
         self.parts.iter().map(RecordsPart::length).sum()
     }
 
-    /// Whether there is not one byte.
+    /// Whether there are no bytes.
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
-    /// The bytes, when all of them are in memory: without a copy when they are one part.
+    /// Returns the records as one buffer, or `None` if a part is external. A single part is not
+    /// copied.
     pub fn to_bytes(&self) -> Option<Bytes> {
         match self.parts.as_slice() {
             [] => Some(Bytes::new()),

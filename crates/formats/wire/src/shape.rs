@@ -1,8 +1,8 @@
-//! Records of any kind as JSON, read by a table of their fields instead of code for each.
+//! Table-driven decoding of any record type to JSON.
 //!
-//! The JSON is the one of Kafka's own converters: fields in the order of the schema, under their
-//! names; bytes as Base64; ids as Kafka writes them; tagged fields only where they are not at
-//! their default; nothing of versions that lack a field, and no unknown tagged fields.
+//! The JSON matches Kafka's converters: fields appear by name in schema order, bytes as Base64 and
+//! IDs in Kafka's format. Tagged fields at their default, unknown tagged fields and fields absent
+//! from the version are omitted.
 
 use bytes::Bytes;
 use keld_types::Uuid;
@@ -10,14 +10,14 @@ use serde_json::{Map, Number, Value};
 
 use crate::{DecodeError, Decoder, VersionRange};
 
-/// A record's fields, versions and type.
+/// The runtime schema of a record type: its fields, versions and type ID.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
-    /// Kafka's name.
+    /// The record's name in Kafka.
     pub name: &'static str,
-    /// The type under which a topic stores it.
+    /// The type ID with which the record is stored in a topic.
     pub key: Option<i16>,
-    /// The versions.
+    /// The supported versions.
     pub versions: VersionRange,
     /// The versions with compact lengths and tagged fields.
     pub flexible: VersionRange,
@@ -25,7 +25,7 @@ pub struct Shape {
     pub fields: &'static [FieldShape],
 }
 
-/// One field.
+/// The runtime schema of one field.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldShape {
     name: &'static str,
@@ -70,7 +70,7 @@ pub enum Kind {
 }
 
 impl FieldShape {
-    /// A field that is never null, has no tag and its type's own default.
+    /// Creates a non-nullable, untagged field with its type's default.
     pub const fn new(name: &'static str, kind: Kind, versions: VersionRange) -> Self {
         Self {
             name,
@@ -84,35 +84,35 @@ impl FieldShape {
         }
     }
 
-    /// May be null in these versions.
+    /// Makes the field nullable in `versions`.
     #[must_use]
     pub const fn nullable(mut self, versions: VersionRange) -> Self {
         self.nullable = versions;
         self
     }
 
-    /// Is a tagged field.
+    /// Makes the field a tagged field.
     #[must_use]
     pub const fn tag(mut self, tag: u32) -> Self {
         self.tag = Some(tag);
         self
     }
 
-    /// Has a default of its own; 1 is true.
+    /// Sets the field's default. For a `bool`, 1 is true.
     #[must_use]
     pub const fn default(mut self, default: i64) -> Self {
         self.default = Some(default);
         self
     }
 
-    /// Is null by default.
+    /// Makes null the field's default.
     #[must_use]
     pub const fn null_by_default(mut self) -> Self {
         self.null_by_default = true;
         self
     }
 
-    /// Is flexible in other versions than its message.
+    /// Overrides the message's flexible versions for this field.
     #[must_use]
     pub const fn flexible(mut self, versions: VersionRange) -> Self {
         self.flexible = Some(versions);
@@ -223,7 +223,7 @@ impl Reader<'_> {
             Kind::Int64 => Value::from(input.i64()?),
             Kind::Float64 => {
                 let number = input.f64()?;
-                // Jackson writes what JSON cannot hold as text.
+                // Jackson writes NaN and infinities as strings.
                 Number::from_f64(number)
                     .map_or_else(|| Value::String(not_finite(number).to_owned()), Value::Number)
             }
@@ -278,7 +278,7 @@ fn base64(bytes: &[u8]) -> String {
     out
 }
 
-/// The bytes of padded Base64; nothing where the text is something else.
+/// Decodes padded Base64. Returns `None` if the text is invalid.
 pub fn bytes_of_base64(text: &str) -> Option<Bytes> {
     if !text.len().is_multiple_of(4) {
         return None;

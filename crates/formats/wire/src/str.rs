@@ -1,8 +1,8 @@
-//! `Str`: UTF-8 text that is a view of a received buffer.
+//! `Str`: a UTF-8 string that is a view into a received buffer.
 //!
-//! Cloning counts references, it copies nothing. A `Str` keeps the whole buffer it was cut from
-//! alive: what outlives its request should be copied (`TopicName`, `String`, [`Str::detached`]).
-//! This is the only module of the crate with unsafe code.
+//! Cloning only increments a reference count. A `Str` keeps its whole buffer alive, so copy a value
+//! that outlives its request (`TopicName`, `String`, [`Str::detached`]). This is the crate's only
+//! module with unsafe code.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -19,7 +19,7 @@ impl Str {
     /// The empty text.
     pub const EMPTY: Self = Self(Bytes::new());
 
-    /// A text that lives as long as the program.
+    /// Wraps a static string without copying.
     pub const fn from_static(text: &'static str) -> Self {
         Self(Bytes::from_static(text.as_bytes()))
     }

@@ -1,10 +1,10 @@
-//! Tagged fields this release does not know, kept as they came.
+//! Unknown tagged fields, preserved as received.
 
 use bytes::Bytes;
 
-/// Unknown tagged fields in order of their tags, each tag once.
+/// Unknown tagged fields, sorted by tag without duplicates.
 ///
-/// Every struct of every message has this field and next to none uses it: it takes one word.
+/// Every message struct has one and it is almost always empty, so it takes only one word.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct TaggedFields(Option<Box<Fields>>);
 
@@ -13,12 +13,12 @@ pub struct TaggedFields(Option<Box<Fields>>);
 struct Fields(Vec<(u32, Bytes)>);
 
 impl TaggedFields {
-    /// Whether there is none.
+    /// Whether there are no fields.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    /// How many there are.
+    /// The number of fields.
     pub fn len(&self) -> usize {
         self.fields().len()
     }
@@ -52,7 +52,7 @@ impl TaggedFields {
         self.fields().iter().map(|(tag, value)| (*tag, value))
     }
 
-    /// The field at `index` of the order.
+    /// The field at `index` in tag order.
     pub(crate) fn at(&self, index: usize) -> Option<(u32, &Bytes)> {
         self.fields().get(index).map(|(tag, value)| (*tag, value))
     }

@@ -1,4 +1,4 @@
-//! What goes into the machine and what comes out of it.
+//! The inputs and effects of the Raft state machine.
 
 use crate::election::ElectionState;
 use crate::log_view::{BatchSummary, OffsetAndEpoch};
@@ -6,144 +6,143 @@ use crate::message::{EpochAnswer, FetchAnswer, Request, Response};
 use crate::quorum::{ReplicaKey, RequestId, VoterSet};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
-/// Something happened.
+/// An event that the driver passes to the Raft state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// Time passed; send it at [`crate::RaftNode::deadline`].
+    /// Time has passed. Send it at [`crate::RaftNode::deadline`].
     Tick,
     /// A request came in.
     Request {
-        /// From which node.
+        /// The sending node.
         from: BrokerId,
-        /// To be named in the reply.
+        /// The ID to use in the reply.
         request_id: RequestId,
-        /// What it asks.
+        /// The request.
         request: Request,
     },
     /// A response to an [`Effect::Send`] came in.
     Response {
-        /// From which node.
+        /// The responding node.
         from: BrokerId,
-        /// The one of the request.
+        /// The ID of the request.
         request_id: RequestId,
-        /// What it says.
+        /// The response.
         response: Response,
     },
     /// A request could not be sent or was not answered.
     Failed {
-        /// To which node.
+        /// The target node.
         to: BrokerId,
-        /// The one of the request.
+        /// The ID of the request.
         request_id: RequestId,
     },
-    /// A request could not be sent because nobody listens where the node is reached: the process
-    /// that did is gone. A hint, not a proof: it may bring an election on, and nothing else.
+    /// The connection was refused, which suggests that the peer process is gone. This is only a
+    /// hint: it may start an election early and has no other effect.
     Refused {
-        /// To which node.
+        /// The target node.
         to: BrokerId,
-        /// The one of the request.
+        /// The ID of the request.
         request_id: RequestId,
     },
     /// The driver of a leader appended a batch of its epoch.
     Appended(BatchSummary),
     /// Everything before this offset is durable.
     Flushed(Offset),
-    /// A snapshot covers everything before this offset and the log was cut there.
+    /// The log was trimmed to this offset, because a snapshot covers everything before it.
     LogStartAdvanced(Offset),
-    /// The earliest and the latest snapshot on the disk now.
+    /// The set of snapshots on disk changed.
     Snapshots {
-        /// The earliest.
+        /// The earliest snapshot.
         earliest: OffsetAndEpoch,
-        /// The latest.
+        /// The latest snapshot.
         latest: OffsetAndEpoch,
     },
-    /// [`Effect::InstallSnapshot`] was carried out: the log is empty and goes on where the snapshot
-    /// ends.
+    /// [`Effect::InstallSnapshot`] is complete: the log is empty and starts at the snapshot's end.
     SnapshotInstalled {
-        /// Which snapshot.
+        /// The snapshot ID.
         snapshot: OffsetAndEpoch,
-        /// The voters it names; `None` for a static quorum.
+        /// The voters in the snapshot, or `None` for a static quorum.
         voters: Option<VoterSet>,
     },
-    /// The snapshot that was fetched is not whole or not sound; it was thrown away.
+    /// The fetched snapshot was incomplete or corrupt and has been discarded.
     SnapshotRefused(OffsetAndEpoch),
-    /// The log has a record of the voters at this offset: they count from now on, committed or not.
-    /// Follows the append of the record's batch.
+    /// A voters record was appended. It takes effect immediately, before it is committed. Send it
+    /// after the input for the record's batch.
     Voters {
-        /// Where the record stands.
+        /// The offset of the record.
         offset: Offset,
-        /// The voters it names.
+        /// The new voter set.
         voters: VoterSet,
     },
-    /// It is known where this node is reached, though it may be no voter that this node knows of.
+    /// The driver knows this node's endpoint, even if it is not a known voter.
     Located(BrokerId),
     /// Give up leadership.
     Resign,
 }
 
-/// Something is to be done, in the order of the list: an effect may only be carried out once the
-/// ones before it are.
+/// An action that the driver must perform. Effects must be performed in order, each after the
+/// previous ones are complete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Write the election state; it must be durable before the next effect.
     Persist(ElectionState),
     /// Send a request.
     Send {
-        /// To which node.
+        /// The target node.
         to: BrokerId,
-        /// To be named in [`Input::Response`], [`Input::Failed`] or [`Input::Refused`].
+        /// The ID to pass back in [`Input::Response`], [`Input::Failed`] or [`Input::Refused`].
         request_id: RequestId,
-        /// What to send.
+        /// The request.
         request: Request,
     },
     /// Answer a request.
     Reply {
-        /// To which node.
+        /// The requesting node.
         to: BrokerId,
-        /// The one of the request.
+        /// The ID of the request.
         request_id: RequestId,
-        /// What to answer.
+        /// The response.
         response: Response,
     },
     /// Answer a fetch with the batches in `from..end`, as many as fit, filled into `answer`.
     ReplyRecords {
-        /// To which node.
+        /// The requesting node.
         to: BrokerId,
-        /// The one of the request.
+        /// The ID of the request.
         request_id: RequestId,
-        /// The answer without its batches.
+        /// The response, without its batches.
         answer: FetchAnswer,
         /// First offset to read.
         from: Offset,
         /// The offset after the last one to read.
         end: Offset,
     },
-    /// Answer with the piece of a snapshot from `position` on, as much as fits; with
-    /// SNAPSHOT_NOT_FOUND or POSITION_OUT_OF_RANGE if there is no such piece.
+    /// Reply with as much of a snapshot as fits, starting at `position`. Reply with
+    /// SNAPSHOT_NOT_FOUND or POSITION_OUT_OF_RANGE if that chunk does not exist.
     ReplySnapshot {
-        /// To which node.
+        /// The requesting node.
         to: BrokerId,
-        /// The one of the request.
+        /// The ID of the request.
         request_id: RequestId,
-        /// Epoch and leader.
+        /// The current epoch and leader.
         answer: EpochAnswer,
-        /// Which snapshot.
+        /// The snapshot ID.
         snapshot: OffsetAndEpoch,
-        /// Where the piece begins.
+        /// The byte position of the chunk.
         position: u64,
     },
-    /// Write the piece that the FetchSnapshot response `request_id` brought; at position 0 begin
-    /// anew.
+    /// Write the snapshot chunk from the FetchSnapshot response `request_id`. Position 0 starts a
+    /// new file.
     WriteSnapshot {
         /// The response that brought the bytes.
         request_id: RequestId,
-        /// Which snapshot.
+        /// The snapshot ID.
         snapshot: OffsetAndEpoch,
-        /// Where the piece belongs.
+        /// The byte position of the chunk.
         position: u64,
     },
-    /// All pieces are there: check the snapshot, make it durable, begin the log anew where it ends,
-    /// and report [`Input::SnapshotInstalled`]; or [`Input::SnapshotRefused`].
+    /// The snapshot is fully fetched. Verify and sync it, restart the log at its end, and report
+    /// [`Input::SnapshotInstalled`] or [`Input::SnapshotRefused`].
     InstallSnapshot(OffsetAndEpoch),
     /// This node leads: append the LeaderChange control batch, report [`Input::Appended`], flush,
     /// and report [`Input::Flushed`].
@@ -152,7 +151,7 @@ pub enum Effect {
         epoch: LeaderEpoch,
         /// The voters of the quorum.
         voters: Vec<ReplicaKey>,
-        /// Those that voted for this node.
+        /// The voters that voted for this node.
         granting: Vec<ReplicaKey>,
     },
     /// Append these batches of the fetch response `request_id`, flush, and report
@@ -160,10 +159,10 @@ pub enum Effect {
     Append {
         /// The response that brought the bytes.
         request_id: RequestId,
-        /// Its batches to append, a prefix of those it has.
+        /// The batches to append, which are a prefix of those in the response.
         batches: Vec<BatchSummary>,
     },
-    /// Cut the log to this end.
+    /// Truncate the log to this end offset.
     Truncate(Offset),
     /// Everything before this offset is committed.
     HighWatermark(Offset),

@@ -1,22 +1,22 @@
-//! What a node must remember of elections over a restart: Kafka's `quorum-state` file.
+//! The election state that survives a restart: Kafka's `quorum-state` file.
 
 use crate::quorum::ReplicaKey;
 use keld_types::{BrokerId, LeaderEpoch};
 
-/// The durable state of an epoch. Invariant: within one epoch `voted` changes at most once, from
-/// none to a replica, and `leader` at most once, from none to a node.
+/// The durable election state. Invariant: within one epoch, `voted` and `leader` are each set at
+/// most once.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ElectionState {
     /// The epoch.
     pub epoch: LeaderEpoch,
-    /// Its leader, once known.
+    /// The epoch's leader, once known.
     pub leader: Option<BrokerId>,
-    /// Whom this node voted for in it.
+    /// The candidate that this node voted for in the epoch.
     pub voted: Option<ReplicaKey>,
 }
 
 impl ElectionState {
-    /// Nothing is known of `epoch` yet.
+    /// The state of an epoch with no known leader and no vote.
     pub const fn unknown(epoch: LeaderEpoch) -> Self {
         Self { epoch, leader: None, voted: None }
     }

@@ -1,40 +1,41 @@
-//! What must stop the node: facts that cannot both be true in a correct quorum.
+//! Fatal violations of Raft's invariants.
 
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
-/// The node must stop: going on could lose or change committed metadata.
+/// A fatal Raft error. The node must stop, because continuing could lose or change committed
+/// metadata.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RaftError {
-    /// A leader asks to cut what is already committed.
+    /// The leader's response would truncate committed records.
     #[error(
         "leader {leader} of epoch {epoch} diverges at offset {end}, below the high watermark {high_watermark}"
     )]
     CommittedDivergence {
-        /// Who says so.
+        /// The leader that reported the divergence.
         leader: BrokerId,
-        /// Its epoch.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// Where it would cut.
+        /// The offset to which the log would be truncated.
         end: Offset,
-        /// What is committed here.
+        /// The local high watermark.
         high_watermark: Offset,
     },
-    /// Two nodes claim one epoch.
+    /// Two nodes claim to lead the same epoch.
     #[error("epoch {epoch} has two leaders: {known} and {claimed}")]
     TwoLeaders {
         /// The epoch.
         epoch: LeaderEpoch,
         /// The leader known here.
         known: BrokerId,
-        /// The other one.
+        /// The other claimed leader.
         claimed: BrokerId,
     },
-    /// The driver reports an append or flush that cannot be.
+    /// The driver reported an append or flush that contradicts the known log end.
     #[error("the log reports offset {reported}, but it ends at {end}")]
     LogMismatch {
-        /// What was reported.
+        /// The reported offset.
         reported: Offset,
-        /// The end the core knows.
+        /// The log end offset known to the state machine.
         end: Offset,
     },
 }

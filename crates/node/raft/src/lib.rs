@@ -1,16 +1,18 @@
-//! The coordination quorum: Kafka's KRaft (KIP-595, 630, 853, 996) as a pure machine.
+//! The metadata quorum: Kafka's KRaft (KIP-595, 630, 853, 996) as a pure state machine.
 //!
-//! [`RaftNode::step`] takes an input and the time and gives back effects, in the order in which the
-//! driver must carry them out. There is no clock, disk, network or randomness here: time is an
-//! argument, jitter comes from a seed. Records stay with the driver; the core sees only where
-//! batches begin and end and in which epoch they were written ([`LogView`]).
+//! [`RaftNode::step`] takes an input and the time, and returns effects that the driver performs in
+//! order. The crate uses no clock, disk, network or randomness: time is an argument and jitter
+//! comes from a seed. The driver holds the records, and the state machine sees only batch
+//! boundaries and epochs ([`LogView`]).
 //!
-//! What it guarantees, for any number of voters: at most one leader an epoch, one vote an epoch that
-//! is durable before it is answered, logs that agree up to the high watermark, and a high watermark
-//! that counts only what a majority has made durable.
+//! Guarantees, for any number of voters:
 //!
-//! A follower that is too far behind fetches the leader's snapshot (KIP-630); voters are added and
-//! removed one at a time by records of the log, which count from their append on (KIP-853).
+//! - An epoch has at most one leader.
+//! - A node votes once per epoch, and the vote is durable before it is sent.
+//! - Logs agree up to the high watermark, which covers only records that a majority has synced.
+//!
+//! A follower that is too far behind fetches the leader's snapshot (KIP-630). Voters are added and
+//! removed one at a time through log records, which take effect when appended (KIP-853).
 
 mod effect;
 mod election;

@@ -1,10 +1,9 @@
-//! What the quorum core knows of the log: where it begins and ends, what is durable, which epoch
-//! begins where.
+//! The state machine's view of the log: its start, end and durable offsets, and its epochs.
 
 use keld_types::{LeaderEpoch, Offset};
 
-/// A place in the log and the epoch of the record before it. Ordered by epoch first: the later one
-/// belongs to the more complete log.
+/// A log end offset and the epoch of the record before it. Ordered by epoch first, so the greater
+/// value belongs to the more up-to-date log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetAndEpoch {
     /// The offset after the last record.
@@ -25,30 +24,31 @@ impl Ord for OffsetAndEpoch {
     }
 }
 
-/// One batch, without its records.
+/// The offsets and epoch of a batch, without its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchSummary {
-    /// Offset of its first record.
+    /// The offset of the first record.
     pub base_offset: Offset,
-    /// Offset of its last record.
+    /// The offset of the last record.
     pub last_offset: Offset,
-    /// The epoch its leader wrote it in.
+    /// The leader epoch of the batch.
     pub epoch: LeaderEpoch,
 }
 
-/// Where a follower's log stands beside the leader's.
+/// How a follower's log relates to the leader's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Standing {
-    /// It is a prefix of it.
+pub(crate) enum FetchValidation {
+    /// The follower's log is a prefix of the leader's.
     Valid,
-    /// The two part: the largest epoch not above the follower's, and where it ends.
+    /// The logs diverge. Holds the leader's largest epoch not above the follower's, and its end
+    /// offset.
     Diverging(OffsetAndEpoch),
-    /// What it needs is no more in the log, but in this snapshot.
+    /// The follower needs records that now exist only in this snapshot.
     Snapshot(OffsetAndEpoch),
 }
 
-/// The shape of the log. Invariants: `log_start <= flushed <= end`; `epochs` is strictly increasing
-/// in both columns; every start is at most `end`.
+/// The offsets and epochs of the Raft log. Invariants: `log_start <= flushed <= end`, and `epochs`
+/// strictly increases in both epoch and start offset, with no start above `end`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogView {
     log_start: Offset,
@@ -71,8 +71,8 @@ impl LogView {
         }
     }
 
-    /// A log found on disk at start: all of it counts as durable (the driver flushed it). `epochs`
-    /// are the entries of its epoch cache, the epoch of a covering snapshot first.
+    /// The view of a log loaded at startup, which the driver must have flushed. `epochs` are the
+    /// epoch cache entries, preceded by the epoch of a covering snapshot.
     pub fn recovered(
         log_start: Offset,
         end: Offset,
@@ -95,17 +95,17 @@ impl LogView {
         self.end
     }
 
-    /// Everything before it is durable.
+    /// The offset below which all records are durable.
     pub const fn flushed(&self) -> Offset {
         self.flushed
     }
 
-    /// Epoch of the last record; 0 for an empty log, as Kafka counts.
+    /// The epoch of the last record, or 0 for an empty log, as in Kafka.
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.epochs.last().map_or(LeaderEpoch::new(0), |(epoch, _)| *epoch)
     }
 
-    /// The end, with its epoch.
+    /// The log end offset and the epoch of the last record.
     pub fn end_and_epoch(&self) -> OffsetAndEpoch {
         OffsetAndEpoch { offset: self.end, epoch: self.last_epoch() }
     }
@@ -132,13 +132,13 @@ impl LogView {
         OffsetAndEpoch { offset, epoch: known }
     }
 
-    /// Where the records of this epoch begin here, if there are any.
+    /// The start offset of `epoch`, if this log has records of it.
     pub(crate) fn start_of(&self, epoch: LeaderEpoch) -> Option<Offset> {
         let known = self.epochs.iter().rev().find(|(known, _)| *known == epoch);
         known.map(|(_, start)| *start)
     }
 
-    /// The same log with the earliest and the latest snapshot of the disk, if there is any.
+    /// Sets the earliest and latest snapshot on disk, if there are any.
     #[must_use]
     pub const fn with_snapshots(
         mut self,
@@ -156,18 +156,18 @@ impl LogView {
         }
     }
 
-    /// How a log that ends at `end` stands to this one. An empty log is served the snapshot when
-    /// there is one: it is never more to send than the log from its beginning.
-    pub(crate) fn standing_of(&self, end: OffsetAndEpoch) -> Standing {
+    /// Compares a follower's log that ends at `end` with this one. An empty log gets the snapshot
+    /// if there is one, which is never more data than the whole log.
+    pub(crate) fn validate_fetch(&self, end: OffsetAndEpoch) -> FetchValidation {
         let origin = OffsetAndEpoch { offset: Offset::ZERO, epoch: LeaderEpoch::new(0) };
         if end.offset == Offset::ZERO
             && let Some(latest) = self.latest_snapshot()
             && latest != origin
         {
-            return Standing::Snapshot(latest);
+            return FetchValidation::Snapshot(latest);
         }
         if self.log_start == Offset::ZERO && end == origin {
-            return Standing::Valid;
+            return FetchValidation::Valid;
         }
         if let Some((earliest, latest)) = self.snapshots
             && latest.offset > Offset::ZERO
@@ -177,21 +177,21 @@ impl LogView {
                     && end.epoch != earliest.epoch)
                 || end.epoch < earliest.epoch)
         {
-            return Standing::Snapshot(latest);
+            return FetchValidation::Snapshot(latest);
         }
         let known = self.end_offset_for(end.epoch);
         if end.offset > Offset::ZERO && (known.epoch != end.epoch || known.offset < end.offset) {
-            return Standing::Diverging(known);
+            return FetchValidation::Diverging(known);
         }
-        Standing::Valid
+        FetchValidation::Valid
     }
 
-    /// The log was replaced by a snapshot: it is empty and goes on where that ends.
+    /// Resets the view to an empty log that starts at the end of `snapshot`.
     pub(crate) fn install(&mut self, snapshot: OffsetAndEpoch) {
         self.log_start = snapshot.offset;
         self.flushed = snapshot.offset;
         self.end = snapshot.offset;
-        // The last record that the snapshot stands for was written in its epoch.
+        // The last record that the snapshot covers has the snapshot's epoch.
         self.epochs = vec![(snapshot.epoch, snapshot.offset + -1)];
         self.snapshots = Some((snapshot, snapshot));
     }

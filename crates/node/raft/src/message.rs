@@ -1,59 +1,59 @@
-//! What the nodes of a quorum say to each other: Kafka's RPCs without their envelopes.
+//! The KRaft requests and responses, independent of their wire encoding.
 
 use crate::log_view::{BatchSummary, OffsetAndEpoch};
 use crate::quorum::ReplicaKey;
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
-/// Why a request was not served; the driver maps them to Kafka's error codes of the same names.
+/// The error code of a Raft response. The driver maps it to the Kafka code of the same name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RaftCode {
-    /// Served.
+    /// Success.
     None,
     /// The request's epoch is older than the receiver's.
     FencedLeaderEpoch,
     /// The request's epoch is newer than the receiver's.
     UnknownLeaderEpoch,
-    /// The receiver does not lead.
+    /// The receiver is not the leader.
     NotLeaderOrFollower,
-    /// The vote was asked of another replica than the receiver.
+    /// The request was addressed to a different replica than the receiver.
     InvalidVoterKey,
-    /// The request contradicts itself.
+    /// The request's fields are inconsistent.
     InvalidRequest,
-    /// The fetch lies before the leader's log start, and there is no snapshot instead.
+    /// The fetch offset is below the leader's log start, and no snapshot replaces it.
     OffsetOutOfRange,
-    /// The snapshot that was asked for is not there.
+    /// The requested snapshot does not exist.
     SnapshotNotFound,
-    /// The snapshot is not as long as the position that was asked for.
+    /// The requested position is beyond the end of the snapshot.
     PositionOutOfRange,
 }
 
 /// A request to another node of the quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
-    /// A candidate's, or with `pre_vote` a prospective candidate's, call for a vote.
+    /// A request for a vote, or with `pre_vote` for a pre-vote.
     Vote(Vote),
-    /// A new leader tells a voter.
+    /// A new leader announces itself to a voter.
     BeginQuorumEpoch(BeginQuorumEpoch),
-    /// A resigning leader tells a voter.
+    /// A leader tells a voter that it resigns.
     EndQuorumEpoch(EndQuorumEpoch),
     /// A replica pulls the log.
     Fetch(Fetch),
-    /// A replica pulls a snapshot, piece by piece.
+    /// A replica fetches a chunk of a snapshot.
     FetchSnapshot(FetchSnapshot),
 }
 
 /// Vote request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Vote {
-    /// The candidate's epoch (for a pre-vote: its current epoch, not raised).
+    /// The candidate's epoch. For a pre-vote it is not yet incremented.
     pub epoch: LeaderEpoch,
-    /// Who asks.
+    /// The replica that requests the vote.
     pub candidate: ReplicaKey,
-    /// Who is asked.
+    /// The replica whose vote is requested.
     pub voter: ReplicaKey,
     /// The durable end of the candidate's log.
     pub last: OffsetAndEpoch,
-    /// Asks only whether the vote would be given.
+    /// Whether this is a pre-vote, which asks only if the vote would be granted.
     pub pre_vote: bool,
 }
 
@@ -62,9 +62,9 @@ pub struct Vote {
 pub struct BeginQuorumEpoch {
     /// The leader.
     pub leader: BrokerId,
-    /// Its epoch.
+    /// The leader's epoch.
     pub epoch: LeaderEpoch,
-    /// Who is told.
+    /// The voter being notified.
     pub voter: ReplicaKey,
 }
 
@@ -73,16 +73,16 @@ pub struct BeginQuorumEpoch {
 pub struct EndQuorumEpoch {
     /// The leader that resigns.
     pub leader: BrokerId,
-    /// Its epoch.
+    /// The epoch that ends.
     pub epoch: LeaderEpoch,
-    /// The other voters, the most complete log first.
+    /// The other voters, most up-to-date first.
     pub preferred_successors: Vec<ReplicaKey>,
 }
 
 /// Fetch request. Its offset says that everything before it is durable at the sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fetch {
-    /// Who fetches.
+    /// The fetching replica.
     pub replica: ReplicaKey,
     /// The epoch the sender knows.
     pub epoch: LeaderEpoch,
@@ -92,20 +92,20 @@ pub struct Fetch {
     pub last_epoch: LeaderEpoch,
     /// The high watermark the sender knows.
     pub high_watermark: Option<Offset>,
-    /// How long the leader may hold the request while there is no news.
+    /// How long the leader may hold the request if there is no new data.
     pub wait_max_ms: u64,
 }
 
 /// FetchSnapshot request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchSnapshot {
-    /// Who fetches.
+    /// The fetching replica.
     pub replica: ReplicaKey,
     /// The epoch the sender knows.
     pub epoch: LeaderEpoch,
-    /// Which snapshot.
+    /// The snapshot ID.
     pub snapshot: OffsetAndEpoch,
-    /// How much of it the sender has.
+    /// The number of snapshot bytes that the sender already has.
     pub position: u64,
 }
 
@@ -124,59 +124,60 @@ pub enum Response {
     FetchSnapshot(FetchSnapshotAnswer),
 }
 
-/// What every response says: the receiver's epoch and leader.
+/// The fields common to all responses: an error code and the responder's epoch and leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochAnswer {
-    /// Why not, or [`RaftCode::None`].
+    /// The error, or [`RaftCode::None`].
     pub code: RaftCode,
-    /// The receiver's epoch.
+    /// The responder's epoch.
     pub epoch: LeaderEpoch,
-    /// The leader it knows.
+    /// The leader known to the responder.
     pub leader: Option<BrokerId>,
 }
 
 /// Vote response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoteAnswer {
-    /// Code, epoch, leader.
+    /// The error code, epoch and leader.
     pub answer: EpochAnswer,
-    /// Whether the vote was given.
+    /// Whether the vote was granted.
     pub granted: bool,
 }
 
 /// Fetch response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchAnswer {
-    /// Code, epoch, leader.
+    /// The error code, epoch and leader.
     pub answer: EpochAnswer,
     /// The leader's high watermark.
     pub high_watermark: Option<Offset>,
-    /// What it holds for the follower.
+    /// The records, or a diverging epoch or snapshot instead.
     pub outcome: FetchOutcome,
 }
 
-/// FetchSnapshot response. The bytes travel beside the message.
+/// FetchSnapshot response. The driver passes the chunk's bytes separately.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchSnapshotAnswer {
-    /// Code, epoch, leader.
+    /// The error code, epoch and leader.
     pub answer: EpochAnswer,
-    /// Which snapshot.
+    /// The snapshot ID.
     pub snapshot: OffsetAndEpoch,
-    /// Its length.
+    /// The total size of the snapshot in bytes.
     pub size: u64,
-    /// Where the piece begins.
+    /// The byte position of the chunk.
     pub position: u64,
-    /// How long the piece is.
+    /// The length of the chunk in bytes.
     pub length: u64,
 }
 
-/// What a leader has for a follower.
+/// The content of a successful Fetch response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FetchOutcome {
-    /// Batches from the fetch offset on, possibly none. The bytes travel beside the message.
+    /// Batches from the fetch offset on, possibly none. The driver passes their bytes separately.
     Records(Vec<BatchSummary>),
-    /// The logs part: the largest epoch not above the follower's that the leader has, and its end.
+    /// The logs diverge. Holds the leader's largest epoch not above the follower's, and its end
+    /// offset.
     Diverging(OffsetAndEpoch),
-    /// What the follower needs is in this snapshot.
+    /// The follower must fetch this snapshot first.
     Snapshot(OffsetAndEpoch),
 }

@@ -1,4 +1,4 @@
-//! The machine: inputs in, effects out, one role at a time.
+//! The Raft state machine: input dispatch, role transitions and request tracking.
 
 mod election;
 mod follower;
@@ -14,22 +14,23 @@ use crate::log_view::LogView;
 use crate::message::{EpochAnswer, RaftCode, Request, Response};
 use crate::quorum::{Millis, ReplicaKey, RequestId, VoterSet};
 use crate::role::{
-    Asked, Connection, Follower, Leader, Nominee, Progress, Resigned, Role, RoleName, Unattached,
+    Campaign, Connection, Follower, Leader, PendingRequest, Progress, Resigned, Role, RoleName,
+    Unattached,
 };
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who this node is, who votes, and how long to wait. All times in milliseconds.
+/// The identity, voters and timeouts of a Raft node. All times are in milliseconds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RaftConfig {
     /// This node.
     pub local: ReplicaKey,
-    /// Those whose votes count; `local` need not be one of them (an observer).
+    /// The initial voters. If `local` is not among them, it is an observer.
     pub voters: VoterSet,
-    /// The records of the log that change them, each with its offset, in order.
+    /// The voters records in the log, in order, each with its offset.
     pub voters_in_log: Vec<(Offset, VoterSet)>,
-    /// Servers that may know the leader, by stand-in ids below [`BrokerId::NONE`]: nobody has told
-    /// their real ones yet.
+    /// Bootstrap servers that may know the leader. Their real IDs are unknown, so they have
+    /// placeholder IDs below [`BrokerId::NONE`].
     pub bootstrap: Vec<BrokerId>,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout_ms: u64,
@@ -41,20 +42,20 @@ pub struct RaftConfig {
     pub request_timeout_ms: u64,
     /// `controller.quorum.retry.backoff.ms`.
     pub retry_backoff_ms: u64,
-    /// How long a leader may hold this node's fetch that brings no news; 500 in Kafka.
+    /// How long the leader may hold this node's fetch if there is no new data. Kafka uses 500.
     pub fetch_wait_max_ms: u64,
-    /// This node had a log and lost it. A static quorum takes it for the voter that it was: until it
-    /// has records again it votes for nobody and does not ask for votes, so that a majority of such
-    /// nodes cannot begin anew and cut what the others have.
+    /// Whether this node has lost its log. A static quorum cannot tell it from the original voter,
+    /// so it neither votes nor stands for election until it has records again. Otherwise a majority
+    /// of such nodes could start an empty log and truncate the others.
     pub has_lost_log: bool,
 }
 
-/// How many nodes beside the voters are remembered as reached: leaders that this node has not seen
-/// the election of.
+/// Maximum number of non-voters remembered as reachable. These are leaders whose election this node
+/// did not see.
 const LOCATED_MAX: usize = 1000;
 
 impl RaftConfig {
-    /// Kafka's default times.
+    /// Creates a configuration with Kafka's default timeouts.
     pub fn new(local: ReplicaKey, voters: VoterSet) -> Self {
         Self {
             local,
@@ -72,11 +73,14 @@ impl RaftConfig {
     }
 }
 
-/// One node of the quorum.
+/// The Raft state machine of one quorum node.
 ///
-/// Invariants: the epoch never falls; an [`Effect::Persist`] precedes every message that depends on
-/// it; the high watermark never falls and never exceeds what is durable on a majority; nothing below
-/// it is ever cut.
+/// Invariants:
+///
+/// - The epoch never decreases.
+/// - An [`Effect::Persist`] precedes every message that depends on it.
+/// - The high watermark never decreases and never exceeds what a majority has synced.
+/// - Nothing below the high watermark is truncated.
 #[derive(Debug)]
 pub struct RaftNode {
     config: RaftConfig,
@@ -85,26 +89,26 @@ pub struct RaftNode {
     log: LogView,
     high_watermark: Option<Offset>,
     connections: BTreeMap<BrokerId, Connection>,
-    /// Nodes that left the last request unanswered, of those that `connections` may hold, and until
-    /// when others are asked rather than they.
-    silent: BTreeMap<BrokerId, Millis>,
+    /// Peers whose last request timed out, each with the time until which other peers are
+    /// preferred.
+    unresponsive: BTreeMap<BrokerId, Millis>,
     next_request_id: u64,
     seed: u64,
     announced: Option<(Option<BrokerId>, LeaderEpoch)>,
-    /// The voters before any record of the log, then those of the log's records, each with its
-    /// offset. `config.voters` are the last of them.
+    /// The voters before the first voters record in the log. `config.voters` is the latest set.
     voters_before: VoterSet,
     voters_in_log: Vec<(Offset, VoterSet)>,
-    /// Nodes that are reached though they are no known voters.
+    /// Nodes with a known endpoint that may not be known voters.
     located: BTreeSet<BrokerId>,
-    /// A leader's high watermark that is not reached here yet, and when it was asked for.
-    told: Option<(Millis, Offset)>,
+    /// The send time of a fetch and the leader's high watermark in its response, until it is
+    /// reached here.
+    pending_high_watermark: Option<(Millis, Offset)>,
     complete_as_of: Option<Millis>,
 }
 
 impl RaftNode {
-    /// A node that starts on what it finds on its disk. The only voter of a quorum leads after this
-    /// call, once its effects are carried out.
+    /// Starts a node from its persisted state. A sole voter becomes the leader immediately, once
+    /// the returned effects are performed.
     pub fn start(
         mut config: RaftConfig,
         election: Option<ElectionState>,
@@ -127,14 +131,14 @@ impl RaftNode {
             voters_before,
             voters_in_log,
             located: BTreeSet::new(),
-            told: None,
+            pending_high_watermark: None,
             complete_as_of: None,
             config,
             election,
             log,
             high_watermark: None,
             connections: BTreeMap::new(),
-            silent: BTreeMap::new(),
+            unresponsive: BTreeMap::new(),
             next_request_id: 0,
             seed,
             announced: None,
@@ -146,7 +150,7 @@ impl RaftNode {
         node.role = match node.election.leader {
             Some(leader) if leader == node.config.local.id => Role::Resigned(Resigned {
                 election_at: node.election_deadline(now),
-                to_tell: node.other_voters().map(|voter| voter.id).collect(),
+                to_notify: node.other_voters().map(|voter| voter.id).collect(),
                 successors: Vec::new(),
             }),
             Some(leader) if node.config.voters.get(leader).is_some() => Role::Follower(Follower {
@@ -155,8 +159,8 @@ impl RaftNode {
                 has_fetched: false,
                 snapshot: None,
             }),
-            // A candidate that restarts does not go on with its election: what it could claim of
-            // its log may have been lost with its memory. The next election raises the epoch.
+            // A restarted candidate abandons its election, because it may have lost log records
+            // that it advertised. The next election increments the epoch.
             Some(_) | None => {
                 Role::Unattached(Unattached { election_at: node.election_deadline(now) })
             }
@@ -168,8 +172,8 @@ impl RaftNode {
         Ok((node, effects))
     }
 
-    /// Takes an input at a time and returns what is to be done, in order. An error means that the
-    /// node must stop.
+    /// Processes an input and returns the effects to perform, in order. After an error the node
+    /// must stop.
     pub fn step(&mut self, now: Millis, input: Input) -> Result<Vec<Effect>, RaftError> {
         let mut effects = Vec::new();
         match input {
@@ -188,7 +192,7 @@ impl RaftNode {
             Input::Refused { to, request_id } => {
                 if self.take_in_flight(to, request_id).is_some() {
                     self.back_off(now, to);
-                    self.doubt_leader(now, to);
+                    self.suspect_leader(now, to);
                 }
             }
             Input::Appended(batch) => {
@@ -227,7 +231,7 @@ impl RaftNode {
             }
             Input::Voters { offset, voters } => {
                 self.voters_in_log.push((offset, voters));
-                self.take_voters(now, &mut effects);
+                self.apply_voters(now, &mut effects);
             }
             Input::Located(id) => {
                 if self.located.len() < LOCATED_MAX {
@@ -244,7 +248,7 @@ impl RaftNode {
         Ok(effects)
     }
 
-    /// When [`Input::Tick`] is due at the latest.
+    /// The time by which the driver must send [`Input::Tick`].
     pub fn deadline(&self) -> Millis {
         let role = match &self.role {
             Role::Unattached(role) => self.if_voter(role.election_at),
@@ -277,7 +281,7 @@ impl RaftNode {
         }
     }
 
-    /// The epoch it is in.
+    /// The current epoch.
     pub const fn epoch(&self) -> LeaderEpoch {
         self.election.epoch
     }
@@ -287,30 +291,30 @@ impl RaftNode {
         self.election.leader
     }
 
-    /// Everything before it is committed; `None` until the first commit is known.
+    /// The offset below which all records are committed, or `None` until a commit is known.
     pub const fn high_watermark(&self) -> Option<Offset> {
         self.high_watermark
     }
 
-    /// Everything that was committed at this time is below the high watermark here, as a leader
-    /// says that this node follows; `None` while none has said so. A leader that was deposed and has
-    /// not heard of it says so in good faith for a fetch timeout and a half at most.
+    /// A time such that everything committed by then is below the local high watermark, according
+    /// to this node's leader. `None` until a leader has confirmed that. A deposed leader that has
+    /// not noticed yet can wrongly confirm it for at most 1.5 fetch timeouts.
     pub const fn complete_as_of(&self) -> Option<Millis> {
         self.complete_as_of
     }
 
-    /// The core's picture of the log.
+    /// The state machine's view of the log.
     pub const fn log(&self) -> &LogView {
         &self.log
     }
 
-    /// Those whose votes count.
+    /// The current voter set.
     pub const fn voters(&self) -> &VoterSet {
         &self.config.voters
     }
 
-    /// What a leader knows of a replica: durable end, last fetch, last caught up. `None` when this
-    /// node does not lead or never heard of it.
+    /// A replica's durable end offset, last fetch time and last caught-up time. `None` if this node
+    /// is not the leader or does not know the replica.
     pub fn progress(
         &self,
         replica: ReplicaKey,
@@ -387,42 +391,45 @@ impl RaftNode {
             }
         }
         if answer.code != RaftCode::None {
-            if matches!(asked, Asked::FetchSnapshot { .. }) {
+            if matches!(asked, PendingRequest::FetchSnapshot { .. }) {
                 self.on_snapshot_lost(answer.code);
             }
             self.back_off(now, from);
             return Ok(());
         }
         match (response, asked) {
-            (Response::Vote(vote), Asked::Vote { epoch, pre_vote }) => {
+            (Response::Vote(vote), PendingRequest::Vote { epoch, pre_vote }) => {
                 if epoch == self.election.epoch {
                     self.on_ballot(now, from, pre_vote, vote.granted, effects);
                 }
                 Ok(())
             }
-            (Response::BeginQuorumEpoch(_), Asked::BeginQuorumEpoch) => {
+            (Response::BeginQuorumEpoch(_), PendingRequest::BeginQuorumEpoch) => {
                 if let Role::Leader(leader) = &mut self.role {
-                    leader.to_tell.remove(&from);
+                    leader.to_notify.remove(&from);
                 }
                 Ok(())
             }
-            (Response::EndQuorumEpoch(_), Asked::EndQuorumEpoch) => {
+            (Response::EndQuorumEpoch(_), PendingRequest::EndQuorumEpoch) => {
                 if let Role::Resigned(resigned) = &mut self.role {
-                    resigned.to_tell.remove(&from);
+                    resigned.to_notify.remove(&from);
                 }
                 Ok(())
             }
-            (Response::Fetch(fetch), Asked::Fetch { at, epoch, offset }) => {
+            (Response::Fetch(fetch), PendingRequest::Fetch { at, epoch, offset }) => {
                 if epoch == self.election.epoch {
-                    let told = fetch.high_watermark;
+                    let reported = fetch.high_watermark;
                     self.on_fetched(now, from, request_id, (offset, fetch), effects)?;
-                    self.note_told(at, from, told);
+                    self.note_leader_high_watermark(at, from, reported);
                     Ok(())
                 } else {
                     Ok(())
                 }
             }
-            (Response::FetchSnapshot(fetch), Asked::FetchSnapshot { epoch, id, position }) => {
+            (
+                Response::FetchSnapshot(fetch),
+                PendingRequest::FetchSnapshot { epoch, id, position },
+            ) => {
                 if epoch == self.election.epoch {
                     let (answer, asked) = ((from, request_id), (id, position));
                     self.on_fetched_snapshot(now, answer, asked, &fetch, effects);
@@ -435,11 +442,11 @@ impl RaftNode {
                 | Response::EndQuorumEpoch(_)
                 | Response::Fetch(_)
                 | Response::FetchSnapshot(_),
-                Asked::Vote { .. }
-                | Asked::BeginQuorumEpoch
-                | Asked::EndQuorumEpoch
-                | Asked::Fetch { .. }
-                | Asked::FetchSnapshot { .. },
+                PendingRequest::Vote { .. }
+                | PendingRequest::BeginQuorumEpoch
+                | PendingRequest::EndQuorumEpoch
+                | PendingRequest::Fetch { .. }
+                | PendingRequest::FetchSnapshot { .. },
             ) => {
                 self.back_off(now, from);
                 Ok(())
@@ -447,7 +454,7 @@ impl RaftNode {
         }
     }
 
-    /// Somebody says who leads an epoch not below ours.
+    /// Handles a peer's report of the leader of an epoch that is at least the current one.
     fn learn(
         &mut self,
         now: Millis,
@@ -455,8 +462,8 @@ impl RaftNode {
         epoch: LeaderEpoch,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RaftError> {
-        // A leader that nobody can reach, or this node in an epoch it does not know of: only the
-        // epoch is news.
+        // If the leader is unreachable, or is this node in an epoch it does not know, adopt only
+        // the epoch.
         let known = leader.filter(|id| self.is_reachable(*id));
         if epoch > self.election.epoch {
             match known {
@@ -479,7 +486,7 @@ impl RaftNode {
         }
     }
 
-    /// Lets time act: deadlines that have passed, and requests that can be sent.
+    /// Handles expired deadlines and sends the requests that are due.
     fn poll(&mut self, now: Millis, effects: &mut Vec<Effect>) {
         self.expire_connections(now);
         // Each turn may change the role, and each role may have something due at once. The longest
@@ -496,7 +503,7 @@ impl RaftNode {
         }
     }
 
-    /// Whether the role changed.
+    /// Polls the current role. Returns whether the role changed.
     fn poll_role(&mut self, now: Millis, effects: &mut Vec<Effect>) -> bool {
         match &self.role {
             Role::Unattached(role) => {
@@ -513,7 +520,7 @@ impl RaftNode {
                     return true;
                 }
                 if role.is_lost() || role.election_at <= now {
-                    self.give_up_prospect(now, effects);
+                    self.abandon_pre_vote(now, effects);
                     return true;
                 }
                 self.send_votes(now, effects);
@@ -589,7 +596,7 @@ impl RaftNode {
         self.leave_role(effects);
         let deadline = self.election_deadline(now);
         self.role =
-            Role::Prospective(Nominee::new(&self.config.voters, self.config.local.id, deadline));
+            Role::Prospective(Campaign::new(&self.config.voters, self.config.local.id, deadline));
     }
 
     fn become_candidate(&mut self, now: Millis, effects: &mut Vec<Effect>) {
@@ -601,12 +608,12 @@ impl RaftNode {
         );
         let deadline = self.election_deadline(now);
         self.role =
-            Role::Candidate(Nominee::new(&self.config.voters, self.config.local.id, deadline));
+            Role::Candidate(Campaign::new(&self.config.voters, self.config.local.id, deadline));
     }
 
     fn become_leader(&mut self, now: Millis, effects: &mut Vec<Effect>) {
         let granting = match &self.role {
-            Role::Candidate(nominee) => nominee
+            Role::Candidate(campaign) => campaign
                 .ballots
                 .iter()
                 .filter(|(_, ballot)| **ballot == crate::role::Ballot::Granted)
@@ -637,7 +644,7 @@ impl RaftNode {
             } else {
                 now.plus(self.config.fetch_timeout_ms / 2)
             },
-            to_tell: self.other_voters().map(|voter| voter.id).collect(),
+            to_notify: self.other_voters().map(|voter| voter.id).collect(),
             waiting: BTreeMap::new(),
         });
         effects.push(Effect::AppendLeaderChange {
@@ -667,7 +674,7 @@ impl RaftNode {
         &mut self,
         now: Millis,
         to: BrokerId,
-        asked: Asked,
+        asked: PendingRequest,
         request: Request,
         effects: &mut Vec<Effect>,
     ) {
@@ -682,12 +689,12 @@ impl RaftNode {
         !self.connections.contains_key(&to)
     }
 
-    fn take_in_flight(&mut self, peer: BrokerId, id: RequestId) -> Option<Asked> {
+    fn take_in_flight(&mut self, peer: BrokerId, id: RequestId) -> Option<PendingRequest> {
         match self.connections.get(&peer) {
             Some(Connection::InFlight { request_id, asked, .. }) if *request_id == id => {
                 let asked = *asked;
                 self.connections.remove(&peer);
-                self.silent.remove(&peer);
+                self.unresponsive.remove(&peer);
                 Some(asked)
             }
             Some(Connection::InFlight { .. } | Connection::BackingOff { .. }) | None => None,
@@ -702,11 +709,11 @@ impl RaftNode {
     fn expire_connections(&mut self, now: Millis) {
         let retry_at = now.plus(self.config.retry_backoff_ms);
         let silent_until = now.plus(self.config.fetch_timeout_ms);
-        self.silent.retain(|_, until| *until > now);
+        self.unresponsive.retain(|_, until| *until > now);
         self.connections.retain(|peer, connection| match connection {
             Connection::InFlight { until, .. } if *until <= now => {
                 *connection = Connection::BackingOff { until: retry_at };
-                self.silent.insert(*peer, silent_until);
+                self.unresponsive.insert(*peer, silent_until);
                 true
             }
             Connection::BackingOff { until } => *until > now,
@@ -718,7 +725,7 @@ impl RaftNode {
         self.config.voters.contains(self.config.local) && !self.awaits_log()
     }
 
-    /// Whether it has to follow first.
+    /// Whether this node lost its log and must replicate records before it acts as a voter.
     fn awaits_log(&self) -> bool {
         self.config.has_lost_log && self.log.end() == Offset::ZERO
     }
@@ -744,7 +751,7 @@ impl RaftNode {
         self.config.fetch_timeout_ms + self.config.fetch_timeout_ms / 2
     }
 
-    /// SplitMix64 on the seed: jitter, nothing more.
+    /// SplitMix64, used only for jitter.
     fn random_below(&mut self, bound: u64) -> u64 {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.seed;

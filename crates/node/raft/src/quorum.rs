@@ -1,4 +1,4 @@
-//! Who takes part: replicas by id and directory, the set of voters, and the unit of time.
+//! Basic quorum types: replica keys, voter sets, request IDs and time.
 
 use keld_types::{BrokerId, DirectoryId};
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ impl Millis {
         self.0
     }
 
-    /// This time and `millis` more.
+    /// This time plus `millis`, saturating.
     pub const fn plus(self, millis: u64) -> Self {
         Self(self.0.saturating_add(millis))
     }
@@ -43,9 +43,9 @@ impl RequestId {
     }
 }
 
-/// A replica of the metadata log: its node id and the directory it lies in. A node whose disk was
-/// wiped comes back as another replica, so that it cannot vote twice. The zero directory id stands
-/// for "any" (static quorums do not know the directories).
+/// A replica of the metadata log, identified by node ID and directory ID. A node whose disk was
+/// wiped returns as a different replica, so it cannot vote twice. A zero directory ID matches any
+/// directory, because static quorums do not know them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplicaKey {
     /// The node.
@@ -60,7 +60,7 @@ impl ReplicaKey {
         Self { id, directory_id }
     }
 
-    /// The same node, and the same directory unless one of the two does not name it.
+    /// Whether the node IDs are equal and the directory IDs are equal or unspecified.
     pub fn matches(self, other: Self) -> bool {
         self.id == other.id
             && (self.directory_id.uuid().is_zero()
@@ -69,27 +69,27 @@ impl ReplicaKey {
     }
 }
 
-/// The replicas whose votes and disks count.
+/// The replicas that vote in elections and count towards commits.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VoterSet(BTreeMap<BrokerId, DirectoryId>);
 
 impl VoterSet {
-    /// The given voters.
+    /// Creates a set of the given voters.
     pub fn new(voters: impl IntoIterator<Item = ReplicaKey>) -> Self {
         Self(voters.into_iter().map(|voter| (voter.id, voter.directory_id)).collect())
     }
 
-    /// In ascending order of id.
+    /// Iterates over the voters in ascending ID order.
     pub fn iter(&self) -> impl Iterator<Item = ReplicaKey> + '_ {
         self.0.iter().map(|(id, directory)| ReplicaKey::new(*id, *directory))
     }
 
-    /// How many there are.
+    /// The number of voters.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -99,7 +99,7 @@ impl VoterSet {
         self.0.get(&id).map(|directory| ReplicaKey::new(id, *directory))
     }
 
-    /// Whether this very replica is a voter.
+    /// Whether the replica is a voter, comparing both node and directory ID.
     pub fn contains(&self, replica: ReplicaKey) -> bool {
         self.get(replica.id).is_some_and(|voter| voter.matches(replica))
     }

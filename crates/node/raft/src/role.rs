@@ -1,11 +1,11 @@
-//! The roles of a node in the quorum, and what it keeps while in each.
+//! The Raft roles and the state of each.
 
 use crate::log_view::OffsetAndEpoch;
 use crate::quorum::{Millis, ReplicaKey, RequestId, VoterSet};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a node is in its epoch.
+/// A node's role in the current epoch.
 ///
 /// ```text
 /// Unattached  -> Prospective (election timeout), Follower (leader found)
@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(crate) enum Role {
     Unattached(Unattached),
-    Prospective(Nominee),
-    Candidate(Nominee),
+    Prospective(Campaign),
+    Candidate(Campaign),
     Leader(Leader),
     Follower(Follower),
     Resigned(Resigned),
@@ -31,7 +31,7 @@ pub(crate) enum Role {
 pub enum RoleName {
     /// Knows no leader.
     Unattached,
-    /// Asks whether an election could be won.
+    /// Requests pre-votes.
     Prospective,
     /// Asks for votes.
     Candidate,
@@ -39,7 +39,7 @@ pub enum RoleName {
     Leader,
     /// Follows the epoch's leader.
     Follower,
-    /// Led the epoch and gave it up.
+    /// Was the epoch's leader and has resigned.
     Resigned,
 }
 
@@ -56,14 +56,14 @@ pub(crate) enum Ballot {
     Rejected,
 }
 
-/// Prospective and candidate: an election that is going on.
+/// The state of a running pre-vote or election.
 #[derive(Debug)]
-pub(crate) struct Nominee {
+pub(crate) struct Campaign {
     pub(crate) election_at: Millis,
     pub(crate) ballots: BTreeMap<BrokerId, Ballot>,
 }
 
-impl Nominee {
+impl Campaign {
     pub(crate) fn new(voters: &VoterSet, local: BrokerId, election_at: Millis) -> Self {
         let ballots = voters
             .iter()
@@ -85,7 +85,7 @@ impl Nominee {
     }
 }
 
-/// What the leader knows of another replica.
+/// The leader's record of a replica's replication progress.
 #[derive(Debug)]
 pub(crate) struct Progress {
     pub(crate) durable_end: Option<Offset>,
@@ -105,7 +105,7 @@ impl Progress {
     }
 }
 
-/// A fetch that waits for news.
+/// A fetch that the leader holds until there is new data.
 #[derive(Debug)]
 pub(crate) struct WaitingFetch {
     pub(crate) request_id: RequestId,
@@ -116,13 +116,14 @@ pub(crate) struct WaitingFetch {
 
 #[derive(Debug)]
 pub(crate) struct Leader {
-    /// End of the log when the epoch began: nothing at or below it is committed by count alone.
+    /// The log end offset at the start of the epoch. The high watermark advances only once a
+    /// majority is past it.
     pub(crate) epoch_start: Offset,
     pub(crate) progress: BTreeMap<ReplicaKey, Progress>,
     pub(crate) fetched: BTreeSet<BrokerId>,
     pub(crate) check_quorum_at: Millis,
     pub(crate) begin_epoch_at: Millis,
-    pub(crate) to_tell: BTreeSet<BrokerId>,
+    pub(crate) to_notify: BTreeSet<BrokerId>,
     pub(crate) waiting: BTreeMap<BrokerId, WaitingFetch>,
 }
 
@@ -135,32 +136,32 @@ pub(crate) struct Follower {
     pub(crate) snapshot: Option<SnapshotFetch>,
 }
 
-/// How far a snapshot was fetched.
+/// The progress of a snapshot download.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SnapshotFetch {
     pub(crate) id: OffsetAndEpoch,
     pub(crate) position: u64,
-    /// All of it is there; the driver installs it.
-    pub(crate) is_whole: bool,
+    /// Whether the download is complete and the driver is installing it.
+    pub(crate) is_complete: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Resigned {
     pub(crate) election_at: Millis,
-    pub(crate) to_tell: BTreeSet<BrokerId>,
+    pub(crate) to_notify: BTreeSet<BrokerId>,
     pub(crate) successors: Vec<ReplicaKey>,
 }
 
-/// A request under way to another node, or the pause after one that failed.
+/// The state of a peer: a request in flight, or a backoff after a failure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Connection {
-    InFlight { request_id: RequestId, until: Millis, asked: Asked },
+    InFlight { request_id: RequestId, until: Millis, asked: PendingRequest },
     BackingOff { until: Millis },
 }
 
-/// What the request under way was, so that a late answer is read for what it was.
+/// The parameters of a request in flight, needed to interpret its response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum PendingRequest {
     Vote { epoch: LeaderEpoch, pre_vote: bool },
     BeginQuorumEpoch,
     EndQuorumEpoch,

@@ -20,7 +20,7 @@
 mod linger;
 
 use crate::partition::Partition;
-use keld_env::{Bell, Env, Monotonic, Volume};
+use keld_env::{Env, Monotonic, Volume, Wakeup};
 use keld_log::{FlushJob, FlushOutcome};
 use linger::Linger;
 use std::collections::BTreeMap;
@@ -65,7 +65,7 @@ pub(crate) struct Committer {
     volume: Option<Arc<dyn Volume>>,
     queue: Mutex<Queue>,
     /// Signalled when all appends that a lingering round expects have arrived.
-    bell: Arc<dyn Bell>,
+    bell: Arc<dyn Wakeup>,
     /// Used by the round in flight only.
     costs: Mutex<SyncCosts>,
     /// Used by the round in flight only.

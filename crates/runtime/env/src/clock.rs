@@ -1,4 +1,4 @@
-//! Time: what the clock on the wall says, how long something took, and waiting.
+//! The clock abstraction: wall-clock time, monotonic time and sleeping.
 
 use crate::spawn::BoxFuture;
 use std::fmt::Debug;
@@ -7,7 +7,7 @@ use std::time::Duration;
 /// A point on the monotonic clock of one process, counted from an arbitrary start.
 pub type Monotonic = Duration;
 
-/// Wall and monotonic time, and waiting.
+/// A source of wall-clock time, monotonic time and timers.
 pub trait Clock: Send + Sync + Debug {
     /// Milliseconds since 1970-01-01 UTC. May jump in both directions.
     fn wall_ms(&self) -> i64;

@@ -1,9 +1,13 @@
-//! Files and directories, cut below Kafka's semantics: bytes at positions, and what is durable.
+//! The file system abstraction: positional I/O and durability, with no Kafka semantics.
 //!
-//! Durability rules every caller may rely on, and the simulator enforces: written bytes survive a
-//! killed process at once, but a power loss only after [`File::sync_data`]; a created, renamed or
-//! removed name survives a power loss only after [`Disk::sync_dir`] of its directory. After a failed
-//! `sync_data` nothing is known of the bytes written since the last good one: never retry it.
+//! Callers may rely on these rules, and the simulator enforces them:
+//!
+//! - Written bytes survive a killed process immediately, but a power loss only after
+//!   [`File::sync_data`].
+//! - A create, rename or remove survives a power loss only after [`Disk::sync_dir`] of its
+//!   directory.
+//! - After a failed `sync_data`, the state of all writes since the last successful one is unknown.
+//!   Never retry it.
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -11,7 +15,7 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How [`Disk::open`] treats a file that is, or is not, there.
+/// The access mode of [`Disk::open`], and whether it creates or truncates the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
     /// Must exist; only reads.
@@ -26,14 +30,14 @@ pub enum OpenMode {
     Truncate,
 }
 
-/// What a directory entry is.
+/// The type of a directory entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FileKind {
     /// A regular file.
     File,
     /// A directory.
     Directory,
-    /// Anything else: never touched.
+    /// Any other type, which Keld ignores.
     Other,
 }
 
@@ -42,23 +46,23 @@ pub enum FileKind {
 pub struct DirEntry {
     /// The last part of the path. Names that are not UTF-8 are converted lossily and never opened.
     pub name: String,
-    /// What it is.
+    /// The entry's type.
     pub kind: FileKind,
 }
 
-/// Size of the volume a directory lies on.
+/// The capacity and free space of a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {
-    /// Bytes in all.
+    /// Total capacity in bytes.
     pub total_bytes: u64,
-    /// Bytes that this process may still fill.
+    /// Free bytes available to this process.
     pub usable_bytes: u64,
 }
 
-/// An exclusive lock on a directory, given back when dropped (and by the kernel when killed).
+/// An exclusive directory lock, released on drop or when the process dies.
 pub trait DirectoryLock: Send + Sync + Debug {}
 
-/// Directories and names.
+/// A file system: opens files and manages directories.
 pub trait Disk: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
@@ -66,7 +70,7 @@ pub trait Disk: Send + Sync + Debug {
     /// The entries of a directory, sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
-    /// The kind and length of a path; `None` when nothing is there.
+    /// Returns the type and length of a path, or `None` if it does not exist.
     fn stat(&self, path: &Path) -> io::Result<Option<(FileKind, u64)>>;
 
     /// Creates a directory and its missing parents; fine when it exists.
@@ -84,24 +88,24 @@ pub trait Disk: Send + Sync + Debug {
     /// Makes the directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// The volume that `dir` lies on, held open; an error of kind `Unsupported` where it cannot be
-    /// synced as a whole, or would not tell of failures.
+    /// Opens the volume that contains `dir`. Fails with `Unsupported` if the system cannot sync a
+    /// whole volume or would not report write-back errors.
     fn volume(&self, dir: &Path) -> io::Result<Arc<dyn Volume>>;
 
-    /// How many files this process may have open at a time.
+    /// The process's limit on open files.
     fn open_files_max(&self) -> usize {
         usize::MAX
     }
 
-    /// Size of the volume that `dir` lies on.
+    /// The capacity and free space of the volume that contains `dir`.
     fn space(&self, dir: &Path) -> io::Result<DiskSpace>;
 
-    /// Takes the exclusive lock that the file `path` stands for (Kafka's `.lock`); an error of kind
-    /// `WouldBlock` when somebody else, this process included, holds it.
+    /// Takes an exclusive lock on the file `path` (Kafka's `.lock`). Fails with `WouldBlock` if any
+    /// process holds it, including this one.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>>;
 
-    /// Writes a small file so that after a crash the old or the new content stands, never a mix:
-    /// `path.tmp`, sync, rename, sync of the directory.
+    /// Atomically replaces a small file: writes `path.tmp`, syncs it, renames it and syncs the
+    /// directory. A crash leaves either the old or the new content.
     fn replace_file(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".tmp");
@@ -116,7 +120,7 @@ pub trait Disk: Send + Sync + Debug {
         }
     }
 
-    /// Reads a whole small file; refuses (`InvalidData`) one above `bytes_max`.
+    /// Reads a whole small file. Fails with `InvalidData` if it is larger than `bytes_max`.
     fn read_file(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenMode::Read)?;
         let length = file.len()?;
@@ -133,33 +137,33 @@ pub trait Disk: Send + Sync + Debug {
     }
 }
 
-/// Whether an operation failed because the process, or the system, has no descriptor left.
+/// Whether the error is `EMFILE` or `ENFILE`: the process or system is out of file descriptors.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     matches!(error.raw_os_error(), Some(EMFILE | ENFILE))
 }
 
-/// A volume, held open so that no write-back that failed since goes unseen.
+/// An open handle to a volume, which reports every write-back error since it was opened.
 pub trait Volume: Send + Sync + Debug {
-    /// Makes everything on the volume durable: bytes, lengths and names, those of other processes
-    /// too. As with [`File::sync_data`], a failure is final.
+    /// Syncs all data and metadata on the volume, including other processes' writes. As with
+    /// [`File::sync_data`], a failure must not be retried.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// An open file: bytes at positions. Shared by readers and the one writer.
+/// An open file with positional I/O, shared by readers and a single writer.
 pub trait File: Send + Sync + Debug {
-    /// Fills as much of `buffer` as the file has from `position`; less only at the end of the file.
+    /// Reads into `buffer` from `position`. The read is short only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
 
-    /// The same without waiting for the disk: an error of kind `WouldBlock` when some of the bytes
-    /// are not in memory. Where the system cannot tell it reads as [`Self::read_at`] does.
+    /// Like [`Self::read_at`], but fails with `WouldBlock` on a page cache miss. Falls back to a
+    /// blocking read if the system does not support that.
     fn read_at_now(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.read_at(buffer, position)
     }
 
-    /// Whether the range can probably be read without waiting for the disk: its first and its last
-    /// page are looked at. What cannot be told counts as yes.
+    /// Whether the range is probably in the page cache, judging by its first and last page. Returns
+    /// true if the system cannot tell.
     fn is_in_memory(&self, position: u64, length: usize) -> bool {
         let waits = |at: u64| {
             let error = self.read_at_now(&mut [0], at).err();
@@ -180,7 +184,7 @@ pub trait File: Send + Sync + Debug {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts (or extends with zeros) to `length`.
+    /// Truncates the file to `length`, or extends it with zeros.
     fn truncate(&self, length: u64) -> io::Result<()>;
 
     /// Reserves space without changing the length; does nothing where it is not supported.

@@ -1,11 +1,11 @@
-//! The seams to the world: clock, randomness, disk, network, spawning.
+//! Abstractions over the operating system: clock, randomness, disk, network and task spawning.
 //!
-//! Everything above takes an [`Env`] and nothing else from the operating system, so that the same
-//! code runs on a real machine (`os`) and in the deterministic simulator (`sim`). No other crate
-//! calls the clock, draws randomness, opens files or sockets, or starts threads.
+//! Higher layers reach the operating system only through an [`Env`], so the same code runs on a
+//! real machine (`os`) and in the deterministic simulator (`sim`). No other crate reads the clock,
+//! generates randomness, opens files or sockets, or starts threads.
 
 mod clock;
-mod cold;
+mod cold_reads;
 mod disk;
 mod memory;
 mod network;
@@ -15,7 +15,7 @@ pub mod sim;
 mod spawn;
 
 pub use clock::{Clock, Monotonic};
-pub use cold::ColdReads;
+pub use cold_reads::ColdReads;
 pub use disk::{
     DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
@@ -23,11 +23,15 @@ pub use disk::{
 pub use memory::memory_bytes;
 pub use network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 pub use random::Random;
-pub use spawn::{Bell, BoxFuture, Spawn};
+pub use spawn::{BoxFuture, Spawn, Wakeup};
+
+/// The former name of [`Wakeup`].
+#[deprecated(note = "renamed to `Wakeup`")]
+pub use spawn::Wakeup as Bell;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The five seams, cloned cheaply into whoever needs them.
+/// Handles to the clock, randomness, disk, network and spawner. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Env {
     /// Wall and monotonic time, and waiting.
@@ -43,7 +47,7 @@ pub struct Env {
 }
 
 impl Env {
-    /// Runs blocking work that gives something back; `None` when it panicked.
+    /// Runs `work` on the blocking pool and returns its result, or `None` if it panicked.
     pub async fn block<T: Send + 'static>(
         &self,
         name: &'static str,

@@ -1,13 +1,13 @@
-//! How much memory this process may have.
+//! Detects the memory available to this process.
 
 use crate::disk::{Disk, OpenMode};
 use std::path::Path;
 
-/// No file that is looked at is longer.
+/// Read size for `/proc` and cgroup files.
 const FILE_BYTES: usize = 4096;
 
-/// The least of what the machine has and what a group of processes may have that this one is in; `None`
-/// where the system does not say it.
+/// The smaller of the machine's memory and this process's cgroup memory limits, in bytes. `None` if
+/// the system reports neither.
 pub fn memory_bytes(disk: &dyn Disk) -> Option<u64> {
     let machine = read(disk, "/proc/meminfo").and_then(|text| total(&text));
     let groups = read(disk, "/proc/self/cgroup").unwrap_or_default();
@@ -16,7 +16,7 @@ pub fn memory_bytes(disk: &dyn Disk) -> Option<u64> {
     machine.into_iter().chain(limits).min()
 }
 
-/// These files say that they are empty: they are made when they are read.
+/// Reads a `/proc` or `/sys` file. These report a length of zero, so `read_file` does not work.
 fn read(disk: &dyn Disk, path: &str) -> Option<String> {
     let file = disk.open(Path::new(path), OpenMode::Read).ok()?;
     let mut bytes = vec![0; FILE_BYTES];
@@ -25,14 +25,14 @@ fn read(disk: &dyn Disk, path: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// `MemTotal` of the machine's figures.
+/// Parses `MemTotal` from `/proc/meminfo`.
 fn total(text: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// Where the limits of this process's groups stand: as seen from the machine, and from within a
-/// container, which sees its own group as the first.
+/// The candidate cgroup limit files, as seen from the host and from a container, where the
+/// process's own cgroup is the root.
 fn limit_files(groups: &str) -> Vec<String> {
     let mut files = vec![
         "/sys/fs/cgroup/memory.max".to_owned(),

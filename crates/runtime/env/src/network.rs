@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// Where to listen or connect: a host name or address, and a port.
+/// A host name or IP address, and a port.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Address {
     /// Name or address; empty means every interface when listening.
@@ -30,12 +30,12 @@ impl fmt::Display for Address {
     }
 }
 
-/// What the system is asked to do with a connection; what is not set is left to it.
+/// TCP socket options. Unset fields keep the system default.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tuning {
-    /// Bytes that may be sent and not yet acknowledged, which the system doubles for its own use.
+    /// The send buffer size (`SO_SNDBUF`), which Linux doubles for its own bookkeeping.
     pub send_buffer_bytes: Option<usize>,
-    /// The algorithm of TCP congestion control, by the system's name for it.
+    /// The name of the TCP congestion control algorithm (`TCP_CONGESTION`).
     pub congestion_control: Option<String>,
 }
 
@@ -44,22 +44,22 @@ pub trait Network: Send + Sync + Debug {
     /// Starts listening; the error names the address.
     fn listen(&self, address: Address, backlog: u32) -> BoxFuture<io::Result<Box<dyn Listener>>>;
 
-    /// Connects.
+    /// Opens a TCP connection to `address`.
     fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>>;
 
-    /// Takes datagrams that others send to an address; the error names it. The simulator has none.
+    /// Binds a UDP socket. The error includes the address. The simulator does not support UDP.
     fn datagrams(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Datagrams>>> {
         let error = format!("no datagrams can be taken at {address}");
         Box::pin(async { Err(io::Error::new(io::ErrorKind::Unsupported, error)) })
     }
 }
 
-/// A socket that takes datagrams.
+/// A UDP socket that receives datagrams.
 pub trait Datagrams: Send + Debug {
-    /// The address it takes them at, with the port the system chose.
+    /// The bound address, including a system-assigned port.
     fn local_address(&self) -> SocketAddr;
 
-    /// Takes the next one; what does not fit into `buffer` is cut off.
+    /// Receives the next datagram, truncating it to the size of `buffer`.
     fn poll_receive(
         &mut self,
         context: &mut Context<'_>,
@@ -72,25 +72,24 @@ pub trait Listener: Send + Debug {
     /// The address it listens on, with the port the system chose.
     fn local_address(&self) -> SocketAddr;
 
-    /// Takes the next connection.
+    /// Accepts the next connection.
     fn poll_accept(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<(Box<dyn Stream>, SocketAddr)>>;
 }
 
-/// A connection: a byte stream in both directions. Polled from one task, on the worker where it is
-/// first polled.
+/// A bidirectional byte stream. It is polled by one task, on the worker that first polls it.
 pub trait Stream: Send + Debug {
-    /// Reads what is there into `buffer`; 0 at the end of the stream.
+    /// Reads available bytes into `buffer`. Returns 0 at the end of the stream.
     fn poll_read(
         &mut self,
         context: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>>;
 
-    /// Reads what is there onto the end of `buffer`, at most `limit` bytes; 0 at the end of the
-    /// stream. Room that was never written is not cleared first where the system can do without.
+    /// Appends at most `limit` available bytes to `buffer`. Returns 0 at the end of the stream.
+    /// Implementations avoid zeroing the spare capacity where they can.
     fn poll_read_buf(
         &mut self,
         context: &mut Context<'_>,
@@ -105,8 +104,9 @@ pub trait Stream: Send + Debug {
         read
     }
 
-    /// Says that a reader who waits can do nothing with fewer than `bytes` more, so that he need not be
-    /// woken for every crumb of them. The peer must owe that many; its end wakes him all the same.
+    /// Hints that the reader needs at least `bytes` more, so that it is not woken for smaller
+    /// amounts (`SO_RCVLOWAT`). The peer must be due to send that many. End of stream still wakes
+    /// the reader.
     fn await_bytes(&mut self, _bytes: usize) {}
 
     /// Writes some of the slices.
@@ -125,28 +125,29 @@ pub trait Stream: Send + Debug {
         length: usize,
     ) -> Poll<io::Result<usize>>;
 
-    /// Leaves its worker, for whichever polls it next. After an error it is closed.
+    /// Detaches the stream from its worker, so that another worker can poll it. An error closes it.
     fn leave_worker(&mut self) -> io::Result<()> {
         Ok(())
     }
 
-    /// The number of its descriptor, where the system gives them out: always the lowest that is free.
+    /// The file descriptor number, if any. The system always assigns the lowest free number.
     fn descriptor_number(&self) -> Option<usize> {
         None
     }
 
-    /// Asks the system for what is set; the error says what it refused. Where there is no system
-    /// nothing happens.
+    /// Applies socket options. The error names what the system rejected. Does nothing in the
+    /// simulator.
     fn tune(&self, _tuning: &Tuning) -> io::Result<()> {
         Ok(())
     }
 
-    /// When nothing more should be asked by it, where that is known: a login ends.
+    /// When the connection's authenticated session expires, if known. No request should be sent
+    /// after that.
     fn ends_at(&self) -> Option<Monotonic> {
         None
     }
 
-    /// Ends the writing direction.
+    /// Shuts down the write half.
     fn poll_shutdown(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>>;
 }
 

@@ -1,4 +1,4 @@
-//! The real side of the seams: the operating system.
+//! The implementation of `Env` on the real operating system.
 
 mod clock;
 mod disk;
@@ -18,8 +18,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::Arc;
 
 impl OsRuntime {
-    /// The machine, with tasks on these threads. The process may open as many files from here on as
-    /// the system allows it.
+    /// Returns an [`Env`] for the real machine that spawns tasks on this runtime. Also raises the
+    /// process's open file limit to the hard limit.
     pub fn env(&self) -> Env {
         raise_open_files();
         Env {
@@ -35,6 +35,6 @@ impl OsRuntime {
 /// Raises the number of files that may be open from the soft limit to the hard one, as a JVM does.
 fn raise_open_files() {
     let limits = getrlimit(Resource::Nofile);
-    // Where that is not allowed the limit stays as it is, and files are closed earlier.
+    // If this fails, the limit stays and cached files are closed earlier.
     let _unchanged = setrlimit(Resource::Nofile, Rlimit { current: limits.maximum, ..limits });
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-/// A source of random bits. Not for keys: ids, jitter and placement only.
+/// A source of random bits for IDs, jitter and placement. Not for cryptographic keys.
 pub trait Random: Send + Sync + Debug {
     /// Sixty-four random bits.
     fn next_u64(&self) -> u64;
@@ -14,7 +14,8 @@ impl dyn Random {
         ((u128::from(self.next_u64()) << 64) | u128::from(self.next_u64())).to_be_bytes()
     }
 
-    /// A version-4 UUID as Kafka draws them: never reserved, never with a leading dash.
+    /// A random version 4 UUID that follows Kafka's rules: not reserved, and without a leading
+    /// dash.
     pub fn uuid(&self) -> keld_types::Uuid {
         loop {
             if let Some(uuid) = keld_types::Uuid::from_random(self.bytes16()) {

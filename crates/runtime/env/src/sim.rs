@@ -1,22 +1,22 @@
-//! The simulated side of the seams: one thread, virtual time, a seed.
+//! The deterministic simulation of `Env`: one thread, virtual time and a seed.
 //!
-//! Always compiled: crates below the broker test their logic on it without a feature flag.
-//! A [`Simulation`] holds processes, each with a disk and a host name of its own; everything that
-//! happens follows from the seed.
+//! It is always compiled, so that other crates can test on it without a feature flag. A
+//! [`Simulation`] holds processes, each with its own disk and host name. The seed determines
+//! everything that happens.
 
 mod clock;
 mod disk;
 mod executor;
 mod network;
 mod random;
-mod slow;
+mod slow_reads;
 
 pub use clock::{SimClock, WALL_START_MS};
 pub use disk::{Crash, DiskFault, DiskOperation, FaultEffect, SECTOR_BYTES, SimDisk};
 pub use executor::Stalled;
 pub use network::SimNet;
 pub use random::{SimRandom, SplitMix};
-pub use slow::SlowReads;
+pub use slow_reads::SlowReads;
 
 use crate::Env;
 use crate::clock::Clock;
@@ -25,7 +25,7 @@ use network::SimNetwork;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// A world of simulated processes.
+/// A deterministic simulation of processes that share a clock and a network.
 #[derive(Debug)]
 pub struct Simulation {
     executor: Executor,
@@ -47,7 +47,7 @@ pub struct Process {
 }
 
 impl Simulation {
-    /// A world whose every event follows from the seed.
+    /// Creates a simulation in which `seed` determines every event.
     pub fn new(seed: u64) -> Self {
         let mut seeds = SplitMix::new(seed);
         let clock = SimClock::new();
@@ -60,12 +60,12 @@ impl Simulation {
         }
     }
 
-    /// A process on a host with a new, empty disk.
+    /// Starts a process on `host` with an empty disk.
     pub fn process(&mut self, host: &str) -> Process {
         self.process_on(host, SimDisk::with_clock(self.clock.clone()))
     }
 
-    /// A process on a host with a disk that was there before.
+    /// Starts a process on `host` with an existing disk.
     pub fn process_on(&mut self, host: &str, disk: SimDisk) -> Process {
         let disk = disk.on_clock(self.clock.clone());
         let id = self.next_process;
@@ -91,12 +91,12 @@ impl Simulation {
         &self.net
     }
 
-    /// How many times a task was polled: equal runs have equal counts.
+    /// The number of task polls so far, which is equal for identical runs.
     pub fn steps(&self) -> u64 {
         self.executor.steps()
     }
 
-    /// Runs the world until a future of a process completes.
+    /// Runs the simulation until `future` completes on `process`.
     pub fn run<T: Send + 'static>(
         &self,
         process: &Process,
@@ -116,7 +116,7 @@ impl Simulation {
         slot.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or(Stalled::Deadlock)
     }
 
-    /// Runs the world for some simulated time.
+    /// Runs the simulation for `duration` of virtual time.
     pub fn run_for(&self, duration: Duration) -> Result<(), Stalled> {
         let until = self.clock.monotonic() + duration;
         match self.executor.run(|| false, Some(until)) {
@@ -127,22 +127,22 @@ impl Simulation {
 }
 
 impl Process {
-    /// The seams of this process.
+    /// The environment of this process.
     pub fn env(&self) -> &Env {
         &self.env
     }
 
-    /// Its disk.
+    /// The process's disk.
     pub fn disk(&self) -> &SimDisk {
         &self.disk
     }
 
-    /// Stops the process as SIGSTOP does: nothing of it runs, and its kernel goes on.
+    /// Suspends the process like SIGSTOP. Its tasks do not run, but its sockets stay open.
     pub fn stop(&self) {
         self.executor.stop(self.id);
     }
 
-    /// Lets a stopped process go on, as SIGCONT does.
+    /// Resumes a suspended process like SIGCONT.
     pub fn go_on(&self) {
         self.executor.go_on(self.id);
     }
@@ -151,12 +151,12 @@ impl Process {
     /// written. Returns the disk for the next process.
     pub fn kill(self) -> SimDisk {
         self.executor.kill(self.id);
-        // Whatever still holds them: the kernel closes what a process leaves.
+        // The kernel closes a dead process's listeners, even if a handle is still held.
         self.net.stop_listening(&self.host);
         self.disk.crashed(Crash::Killed)
     }
 
-    /// Cuts the power: peers hear nothing, and the disk keeps what `crash` says.
+    /// Cuts the host's power. Peers get no notification, and `crash` decides what the disk keeps.
     pub fn power_off(self, crash: Crash) -> SimDisk {
         self.net.power_off(&self.host);
         self.executor.kill(self.id);

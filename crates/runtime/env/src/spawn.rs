@@ -1,4 +1,4 @@
-//! Running things: tasks that share a thread, and blocking work beside them.
+//! Spawning of async tasks on worker threads and of blocking work on thread pools.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -11,10 +11,10 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
 /// Starts tasks and blocking work. In the simulator both run on its one thread.
 pub trait Spawn: Send + Sync + Debug {
-    /// How many worker threads tasks are spread over (1 in the simulator).
+    /// The number of worker threads (1 in the simulator).
     fn workers(&self) -> usize;
 
-    /// Which of them the caller runs on; none on other threads, and in the simulator.
+    /// The index of the current worker thread. `None` on other threads and in the simulator.
     fn worker(&self) -> Option<usize> {
         None
     }
@@ -25,35 +25,34 @@ pub trait Spawn: Send + Sync + Debug {
     /// Runs a task on the worker `worker % workers()`.
     fn spawn_on(&self, worker: usize, name: &'static str, task: BoxFuture<()>);
 
-    /// Runs work that blocks (fsync, recovery, deletion) beside the workers; completes when the
-    /// work has run. Dropping the future does not stop the work.
+    /// Runs blocking work (fsync, recovery, deletion) on the blocking pool. The future completes
+    /// when the work has run, and dropping it does not cancel the work.
     fn blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()>;
 
-    /// Runs blocking work that requests wait for (the sync of a group commit) on threads that slow
-    /// work never takes.
+    /// Runs latency-critical blocking work, such as a group commit's sync, on a dedicated pool.
     fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>);
 
-    /// Runs blocking work in time that the machine has to spare, which may be none for long: nothing
-    /// may depend on it, and it must take no lock that others want.
+    /// Runs blocking work at idle priority. It may be starved, so nothing may depend on it and it
+    /// must not take a lock that other threads need.
     fn spare(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
         drop(self.blocking(name, work));
     }
 
-    /// Lets urgent work wait a moment for more to come; the simulator does not wait. Not for
-    /// workers.
+    /// Sleeps in urgent work to let more work accumulate. Returns immediately in the simulator.
+    /// Must not be called on a worker thread.
     fn pause(&self, duration: Duration);
 
-    /// A bell for urgent work.
-    fn bell(&self) -> Arc<dyn Bell>;
+    /// Creates a [`Wakeup`] on which urgent work can wait.
+    fn bell(&self) -> Arc<dyn Wakeup>;
 }
 
-/// By which urgent work waits for a moment that others know: a thread that sleeps in steps wakes in
-/// vain, and late.
-pub trait Bell: Send + Sync + Debug {
-    /// Waits until the bell is rung, if it was not since the last wait, at most so long; whether it
-    /// was. The simulator does not wait. Not for workers.
+/// A signal on which a thread can block with a timeout. It avoids the spurious and late wakeups of
+/// polling with short sleeps.
+pub trait Wakeup: Send + Sync + Debug {
+    /// Waits up to `at_most` for a signal and returns whether one arrived. A signal since the last
+    /// wait counts. Returns immediately in the simulator. Must not be called on a worker thread.
     fn wait(&self, at_most: Duration) -> bool;
 
-    /// Ends a wait, or the next one.
+    /// Signals the current waiter, or the next one.
     fn ring(&self);
 }

@@ -28,19 +28,19 @@ fn signed(size: usize) -> isize {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(signed(layout.size()), layout.size());
-        // SAFETY: the caller's promise is ours.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         count(-signed(layout.size()), 0);
-        // SAFETY: the caller's promise is ours.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(signed(size) - signed(layout.size()), size);
-        // SAFETY: the caller's promise is ours.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.realloc(pointer, layout, size) }
     }
 }
@@ -48,16 +48,16 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// What some code allocated.
+/// Allocation statistics of a measured closure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Allocated {
-    /// The most that was alive at one time, in bytes.
+    /// Peak live bytes.
     pub(crate) peak: usize,
     /// The largest single request, in bytes.
     pub(crate) largest: usize,
 }
 
-/// Runs `work` and tells what it allocated.
+/// Runs `work` and returns its result and allocation statistics.
 pub(crate) fn measure<T>(work: impl FnOnce() -> T) -> (T, Allocated) {
     LIVE.set(0);
     PEAK.set(0);

@@ -1,4 +1,4 @@
-//! How much memory a message of real, but tiny, elements takes: a fixed multiple of its length.
+//! Tests that a message of many tiny elements uses at most a fixed multiple of its size in memory.
 
 use bytes::Bytes;
 use keld_wire::messages::{DescribeGroupsRequest, FetchRequest};
@@ -12,7 +12,7 @@ use crate::value::{Schema, Struct, Value, put_varint};
 /// Elements in the array that is filled.
 const ELEMENTS: usize = 4000;
 
-/// The most bytes alive per byte received, while an array grows to twice its size included.
+/// Maximum live bytes per input byte, including the doubling of a growing array.
 const AMPLIFICATION_MAX: usize = 80;
 
 /// An instance whose array number `target` has many empty elements, all others one or none.
@@ -110,8 +110,8 @@ fn elements_far_larger_in_memory_than_on_the_wire_are_refused_together() {
     assert_eq!(result, Err(DecodeError::TooManyElements { field, count: count as usize }));
     assert!(allocated.peak < 4096, "{allocated:?}");
 
-    // Split over tagged fields of many structs it is refused as well: Fetch v12 answers carry
-    // partitions with three tagged structs each, and every struct has tagged fields nobody knows.
+    // Spreading the elements over the unknown tagged fields of many Fetch v12 partitions is
+    // rejected too.
     let fields = 500_u32;
     let mut tags = vec![];
     put_varint(&mut tags, fields as usize);

@@ -74,7 +74,7 @@ fn unknown_apis_and_versions_are_told_apart() {
     let error = parse_request(frame(3, 99)).expect_err("no such version");
     let message = "MetadataRequest";
     assert_eq!(error, DecodeError::UnsupportedVersion { message, version: 99 });
-    // ApiVersions of the future: the header is readable, so that it can be answered.
+    // An ApiVersions request of a future version has a readable header, so it can be answered.
     let mut input = Decoder::new(frame(18, 99));
     let preamble = RequestPreamble::decode(&mut input).expect("a flexible header");
     assert_eq!((preamble.version(), preamble.is_supported()), (99, false));
@@ -106,11 +106,11 @@ fn records_are_sliced_not_copied() {
     let records = Bytes::from(vec![7; 3000]);
     let request = Request::from(produce(records.clone().into()));
     let encoded = encode_request(1, None, &request, 9).expect("valid");
-    // On the way out: the very bytes are a part.
+    // Encoding shares the records' buffer.
     let part = encoded.parts.iter().find(|part| part.length() == 3000);
     let Some(EncodedPart::Bytes(part)) = part else { panic!("{encoded:?}") };
     assert_eq!(part.as_ptr(), records.as_ptr());
-    // On the way in: a slice of the frame.
+    // Decoding slices the frame.
     let frame = encoded.to_bytes().expect("bytes");
     let (_, read, _) = parse_request(body(&frame)).expect("our own");
     let Request::Produce(read) = read else { panic!("{read:?}") };

@@ -1,6 +1,6 @@
-//! Hostile input gives an error of its own kind: no panic, no memory for bytes that never came.
+//! Tests that malformed input yields a specific error, without panics or oversized allocations.
 //!
-//! `KELD_FUZZ_CASES` asks for more of what is random: as much again for each 1,000.
+//! `KELD_FUZZ_CASES` scales the random cases: each 1,000 adds one round.
 
 use bytes::Bytes;
 use keld_wire::messages::{
@@ -16,13 +16,13 @@ use crate::value::{Schema, Shape};
 
 const SHAPE: Shape = Shape { unknown_tags: true, elements_max: 2 };
 
-/// How often the usual number of random cases is tried.
+/// The number of rounds of random cases.
 fn rounds() -> u64 {
     let cases = std::env::var("KELD_FUZZ_CASES");
     cases.map_or(1, |cases| cases.parse::<u64>().expect("KELD_FUZZ_CASES").div_ceil(1_000).max(1))
 }
 
-/// Reads hostile bytes; what is reserved must be in proportion to them.
+/// Decodes malformed bytes and checks that allocations are proportional to their size.
 fn read_hostile(recoder: &Recoder, bytes: Bytes, version: i16) -> Result<usize, DecodeError> {
     let length = bytes.len();
     let (result, allocated) = measure(|| (recoder.decode)(bytes, version));
@@ -111,7 +111,8 @@ fn the_largest_lengths_at_any_place_never_reserve() {
             for place in 0..bytes.len().saturating_sub(huge.len()) {
                 let mut bytes = bytes.clone();
                 bytes[place..place + huge.len()].copy_from_slice(huge);
-                // Refused or not depends on what stood there; the bound is checked in any case.
+                // The result depends on the overwritten field. The allocation limit is checked
+                // either way.
                 let _ = read_hostile(recoder, bytes.into(), version);
             }
         }

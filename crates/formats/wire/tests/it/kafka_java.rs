@@ -88,7 +88,7 @@ impl Oracle {
 
 impl Drop for Oracle {
     fn drop(&mut self) {
-        // Already gone is as good.
+        // Ignore errors: the process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -107,7 +107,7 @@ fn every_message_and_version_agrees_with_kafkas_own_classes() {
                 let mut random = Seeded::of(recoder.name, 5000 + seed);
                 let value = schema.random(&mut random, Shape { unknown_tags, elements_max: 2 });
                 let bytes = schema.bytes(&value);
-                // JSON has no place for tagged fields nobody knows.
+                // JSON cannot represent unknown tagged fields.
                 let json = (!unknown_tags).then(|| schema.json(&value, true).to_string());
                 let asked = oracle.ask(
                     recoder.name,
@@ -125,7 +125,7 @@ fn every_message_and_version_agrees_with_kafkas_own_classes() {
                             serde_json::from_slice(&answer.json.unwrap_or_default()).expect("JSON");
                         let ours = schema.json(&value, false);
                         let from_json = answer.from_json.unwrap_or_default();
-                        // What Kafka wrote from our JSON, we read and write.
+                        // Round-trip the bytes that Kafka produced from our JSON.
                         let recoded = (recoder.recode)(Bytes::from(from_json.clone()), version);
                         if theirs != ours {
                             Some(format!("JSON {theirs} for {ours}"))

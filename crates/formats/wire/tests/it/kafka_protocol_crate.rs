@@ -9,8 +9,8 @@ use crate::schemas::every;
 use crate::seeded::Seeded;
 use crate::value::{Schema, Shape};
 
-/// What version 0.18 of the crate cannot read: it was made from schemas of an earlier release,
-/// which did not have these versions, or had them as unstable ones.
+/// The versions that `kafka-protocol` 0.18 cannot read, because they were missing or unstable in
+/// its schemas.
 const KNOWN_GAPS: &[&str] = &[
     "AddRaftVoterRequest v1",
     "AddRaftVoterResponse v1",
@@ -93,7 +93,7 @@ fn every_api_and_version_agrees_with_the_kafka_protocol_crate() {
                 let written = theirs(&message, version, &bytes);
                 match written {
                     Ok((written, 0)) if written == bytes => {
-                        // What they wrote is what we read and write.
+                        // Round-trip the bytes that the other crate wrote.
                         assert_eq!((recoder.recode)(written, version), Ok((bytes, 0)));
                         compared += 1;
                     }

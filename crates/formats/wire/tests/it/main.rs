@@ -1,7 +1,7 @@
-//! Proofs of the protocol: round trips, agreement with two other implementations, hostile input.
+//! Protocol tests: round trips, agreement with two other implementations, and malformed input.
 //!
-//! Values are made from the schemas by code that shares nothing with the generated messages but
-//! the schema text, so that a mistake of the generator shows as a difference.
+//! Test values are built from the schemas by code that is independent of the generator, so a
+//! generator bug shows up as a difference.
 
 mod allocation;
 mod amplification;

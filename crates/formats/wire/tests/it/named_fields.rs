@@ -1,6 +1,5 @@
-//! Fields stand under their own names: a few messages built by name here and in the
-//! `kafka-protocol` crate give the same bytes. (That all fields of a type stand in the right
-//! order cannot be seen from bytes that are only read and written back.)
+//! Tests that field names are right: messages built by name here and in the `kafka-protocol` crate
+//! must encode identically. A round trip cannot detect swapped fields of the same type.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as theirs;

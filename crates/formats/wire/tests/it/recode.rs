@@ -1,13 +1,13 @@
-//! One message as four functions, the same for every message.
+//! A type-erased test interface to any message.
 
 use bytes::Bytes;
 use keld_wire::{DecodeError, Decoder, EncodeError, Encoder, Message, VersionRange};
 
-/// What the tests do with a message.
+/// A message's name, versions and type-erased codec functions.
 pub(crate) struct Recoder {
     /// Kafka's name.
     pub(crate) name: &'static str,
-    /// The folder of its schema.
+    /// The directory of the message's schema.
     pub(crate) group: &'static str,
     /// The versions.
     pub(crate) versions: VersionRange,

@@ -41,7 +41,7 @@ fn every_record_of_the_tables_becomes_kafkas_json() {
                 let json = table.read_json(&mut input, version).expect("a good record");
                 let expected = schema.json(&value, true);
                 let case = format!("{} v{version} seed {seed}", table.name);
-                // As text: the order of the fields counts.
+                // Compare as text, because the field order matters.
                 assert_eq!(json.to_string(), expected.to_string(), "{case}");
                 assert_eq!(input.remaining(), 0, "{case}");
                 compared += 1;
@@ -66,7 +66,7 @@ fn cut_and_hostile_records_are_errors() {
         for fill in [0x00, 0x7f, 0x80, 0xff] {
             for length in 0..40 {
                 let mut input = Decoder::new(Bytes::from(vec![fill; length]));
-                // Either outcome is good; what must not happen is a panic or endless memory.
+                // Success and an error are both fine. A panic or unbounded allocation is not.
                 if table.read_json(&mut input, version).is_ok() {
                     assert!(input.position() <= length, "{}", table.name);
                 }

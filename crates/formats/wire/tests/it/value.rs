@@ -29,12 +29,12 @@ pub(crate) struct Struct {
     pub(crate) unknown: Vec<(u32, Vec<u8>)>,
 }
 
-/// How values are made.
+/// Options for generating random values.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
     /// Whether structs carry tagged fields that the schema does not know.
     pub(crate) unknown_tags: bool,
-    /// Elements an array has at most.
+    /// Maximum number of array elements.
     pub(crate) elements_max: usize,
 }
 
@@ -112,7 +112,7 @@ impl<'a> Schema<'a> {
             ),
             Type::String => Value::Text(random_text(random)),
             Type::Bytes => Value::Bytes(random_bytes(random, 40)),
-            // Long ones too: they leave the encoder's buffer.
+            // Include long records, which the encoder emits as separate parts.
             Type::Records => {
                 let length = if random.one_in(4) { 2000 } else { 60 };
                 Value::Bytes(random_bytes(random, length))

@@ -1,4 +1,4 @@
-//! Elections: asking for votes, giving them, and the end of an epoch.
+//! Elections: requesting and granting votes, and the start and end of an epoch.
 
 use super::RaftNode;
 use crate::effect::Effect;
@@ -7,7 +7,7 @@ use crate::message::{
     BeginQuorumEpoch, EndQuorumEpoch, EpochAnswer, RaftCode, Request, Vote, VoteAnswer,
 };
 use crate::quorum::{Millis, ReplicaKey};
-use crate::role::{Asked, Ballot, Resigned, Role};
+use crate::role::{Ballot, PendingRequest, Resigned, Role};
 use keld_types::{BrokerId, LeaderEpoch, Mistake, Offset};
 
 impl RaftNode {
@@ -65,9 +65,9 @@ impl RaftNode {
 
     pub(super) fn send_votes(&mut self, now: Millis, effects: &mut Vec<Effect>) {
         let (open, pre_vote) = match &self.role {
-            Role::Prospective(nominee) => (open_ballots(&nominee.ballots), true),
-            Role::Candidate(nominee) if !nominee.is_lost() => {
-                (open_ballots(&nominee.ballots), false)
+            Role::Prospective(campaign) => (open_ballots(&campaign.ballots), true),
+            Role::Candidate(campaign) if !campaign.is_lost() => {
+                (open_ballots(&campaign.ballots), false)
             }
             Role::Unattached(_)
             | Role::Candidate(_)
@@ -85,11 +85,11 @@ impl RaftNode {
                 epoch,
                 candidate: self.config.local,
                 voter,
-                // Only what a restart cannot take back may be claimed.
+                // Advertise only the durable log end, which a restart cannot lose.
                 last: self.log.flushed_and_epoch(),
                 pre_vote,
             });
-            self.send(now, id, Asked::Vote { epoch, pre_vote }, request, effects);
+            self.send(now, id, PendingRequest::Vote { epoch, pre_vote }, request, effects);
         }
     }
 
@@ -101,9 +101,9 @@ impl RaftNode {
         granted: bool,
         effects: &mut Vec<Effect>,
     ) {
-        let nominee = match &mut self.role {
-            Role::Prospective(nominee) if pre_vote => nominee,
-            Role::Candidate(nominee) if !pre_vote => nominee,
+        let campaign = match &mut self.role {
+            Role::Prospective(campaign) if pre_vote => campaign,
+            Role::Candidate(campaign) if !pre_vote => campaign,
             Role::Unattached(_)
             | Role::Prospective(_)
             | Role::Candidate(_)
@@ -111,13 +111,13 @@ impl RaftNode {
             | Role::Follower(_)
             | Role::Resigned(_) => return,
         };
-        if let Some(ballot) = nominee.ballots.get_mut(&from) {
+        if let Some(ballot) = campaign.ballots.get_mut(&from) {
             *ballot = if granted { Ballot::Granted } else { Ballot::Rejected };
         }
         self.poll_role(now, effects);
     }
 
-    pub(super) fn give_up_prospect(&mut self, now: Millis, effects: &mut Vec<Effect>) {
+    pub(super) fn abandon_pre_vote(&mut self, now: Millis, effects: &mut Vec<Effect>) {
         let reachable = self.election.leader.filter(|id| self.is_reachable(*id));
         match reachable {
             Some(leader) => self.become_follower(now, leader, self.election.epoch, effects),
@@ -160,14 +160,14 @@ impl RaftNode {
             && follower.leader == end.leader
         {
             follower.fetch_timeout_at = now.plus(backoff);
-            // It says itself that it leads no more: its successor is not to wait for anybody's
-            // fetch timeout.
+            // The leader has resigned, so grant pre-votes now instead of after the fetch timeout.
             follower.has_fetched = false;
         }
         self.answer(RaftCode::None)
     }
 
-    /// The most complete log stands first; each later one waits twice as long as the one before.
+    /// The election delay after a resignation. The first successor starts immediately, and each
+    /// later one waits twice as long as the one before.
     fn succession_backoff_ms(&self, successors: &[ReplicaKey]) -> u64 {
         let backoff_max = self.config.election_backoff_max_ms;
         match successors.iter().position(|key| key.matches(self.config.local)) {
@@ -199,7 +199,7 @@ impl RaftNode {
         self.leave_role(effects);
         self.role = Role::Resigned(Resigned {
             election_at: self.election_deadline(now),
-            to_tell: self.other_voters().map(|voter| voter.id).collect(),
+            to_notify: self.other_voters().map(|voter| voter.id).collect(),
             successors: successors.into_iter().map(|(_, replica)| replica).collect(),
         });
     }
@@ -212,9 +212,9 @@ impl RaftNode {
             preferred_successors: resigned.successors.clone(),
         });
         let ready: Vec<_> =
-            resigned.to_tell.iter().copied().filter(|id| self.is_ready(*id)).collect();
+            resigned.to_notify.iter().copied().filter(|id| self.is_ready(*id)).collect();
         for id in ready {
-            self.send(now, id, Asked::EndQuorumEpoch, request.clone(), effects);
+            self.send(now, id, PendingRequest::EndQuorumEpoch, request.clone(), effects);
         }
     }
 }

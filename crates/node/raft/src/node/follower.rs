@@ -1,4 +1,4 @@
-//! Following: pulling the leader's log, and cutting what the leader does not have.
+//! The follower role: fetching the leader's log or snapshot, and truncating on divergence.
 
 use super::RaftNode;
 use crate::effect::Effect;
@@ -8,25 +8,25 @@ use crate::message::{
     Fetch, FetchAnswer, FetchOutcome, FetchSnapshot, FetchSnapshotAnswer, RaftCode, Request,
 };
 use crate::quorum::{Millis, RequestId};
-use crate::role::{Asked, Connection, Follower, Role, SnapshotFetch};
+use crate::role::{Connection, Follower, PendingRequest, Role, SnapshotFetch};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
-/// How long a leader that is gone is waited for: the others find out within one retry or two, and
-/// their pre-votes are wanted.
-const DOUBT_MS: u64 = 50;
-/// How much longer each voter waits than the one before it, so that they do not split their votes.
-const DOUBT_STEP_MS: u64 = 100;
+/// Election delay after the leader refuses a connection. The other voters notice within a retry or
+/// two, and their pre-votes are needed.
+const REFUSED_DELAY_MS: u64 = 50;
+/// Extra election delay per preceding voter, which avoids split votes.
+const REFUSED_DELAY_STEP_MS: u64 = 100;
 
 impl RaftNode {
-    /// Fetches from the leader; from any voter or bootstrap server, to be told of the leader, while
-    /// none is known or the known one does not answer.
+    /// Fetches from the leader. If it is unknown or unresponsive, fetches from any voter or
+    /// bootstrap server to discover it.
     pub(super) fn send_fetch(&mut self, now: Millis, effects: &mut Vec<Effect>) {
         if self.log.flushed() < self.log.end() || self.has_request_in_flight() {
             return;
         }
         if let Role::Follower(follower) = &self.role
             && let Some(fetching) = follower.snapshot
-            && (fetching.is_whole || self.may_ask_leader(follower, now))
+            && (fetching.is_complete || self.may_ask_leader(follower, now))
         {
             let leader = follower.leader;
             self.send_fetch_snapshot(now, leader, fetching, effects);
@@ -51,7 +51,7 @@ impl RaftNode {
             high_watermark: self.high_watermark,
             wait_max_ms: self.config.fetch_wait_max_ms,
         });
-        self.send(now, to, Asked::Fetch { at: now, epoch, offset }, request, effects);
+        self.send(now, to, PendingRequest::Fetch { at: now, epoch, offset }, request, effects);
     }
 
     fn send_fetch_snapshot(
@@ -61,7 +61,7 @@ impl RaftNode {
         fetching: SnapshotFetch,
         effects: &mut Vec<Effect>,
     ) {
-        if fetching.is_whole {
+        if fetching.is_complete {
             return;
         }
         let epoch = self.election.epoch;
@@ -72,10 +72,16 @@ impl RaftNode {
             snapshot: id,
             position,
         });
-        self.send(now, leader, Asked::FetchSnapshot { epoch, id, position }, request, effects);
+        self.send(
+            now,
+            leader,
+            PendingRequest::FetchSnapshot { epoch, id, position },
+            request,
+            effects,
+        );
     }
 
-    /// A piece of the snapshot came.
+    /// Handles a FetchSnapshot response.
     pub(super) fn on_fetched_snapshot(
         &mut self,
         now: Millis,
@@ -88,28 +94,28 @@ impl RaftNode {
         let Some(fetching) = &mut follower.snapshot else { return };
         let is_awaited =
             follower.leader == from && fetching.id == id && fetching.position == position;
-        if !is_awaited || fetching.is_whole {
+        if !is_awaited || fetching.is_complete {
             return;
         }
         let next = position.saturating_add(fetched.length);
         let fits = fetched.snapshot == id && fetched.position == position && next <= fetched.size;
         if !fits || (fetched.length == 0 && next < fetched.size) {
-            // Not a piece of what was asked for: begin anew.
+            // The chunk does not match the request, so restart the download.
             follower.snapshot = None;
             self.back_off(now, from);
             return;
         }
         fetching.position = next;
-        fetching.is_whole = next == fetched.size;
-        let is_whole = fetching.is_whole;
+        fetching.is_complete = next == fetched.size;
+        let is_complete = fetching.is_complete;
         self.touch_fetch_timeout(now, from);
         effects.push(Effect::WriteSnapshot { request_id, snapshot: id, position });
-        if is_whole {
+        if is_complete {
             effects.push(Effect::InstallSnapshot(id));
         }
     }
 
-    /// The leader has no such snapshot any more, or no such piece of it.
+    /// Abandons the download if the leader no longer has the snapshot or position.
     pub(super) fn on_snapshot_lost(&mut self, code: RaftCode) {
         if let Role::Follower(follower) = &mut self.role
             && matches!(code, RaftCode::SnapshotNotFound | RaftCode::PositionOutOfRange)
@@ -122,17 +128,16 @@ impl RaftNode {
         self.connections.values().any(|known| matches!(known, Connection::InFlight { .. }))
     }
 
-    /// Whether the leader is to be asked. An observer, which asks for no votes, looks around for
-    /// another leader once this one has been silent for too long.
+    /// Whether to fetch from the current leader. An observer cannot start an election, so after the
+    /// fetch timeout it looks for another leader instead.
     fn may_ask_leader(&self, follower: &Follower, now: Millis) -> bool {
         self.is_ready(follower.leader) && (self.is_voter() || now < follower.fetch_timeout_at)
     }
 
-    /// Any that may be asked now, but none that was silent while there are others: each would be
-    /// waited for again.
+    /// Picks a random ready peer. Avoids peers that recently timed out, unless all of them did.
     fn any_ready_voter(&mut self) -> Option<BrokerId> {
         let voters = self.other_voters().map(|voter| voter.id);
-        // Voters may have changed since: the leader need not be one of those known here.
+        // The voter set may have changed, so the leader may not be a known voter.
         let leader = match &self.role {
             Role::Follower(follower) => Some(follower.leader),
             Role::Unattached(_)
@@ -143,7 +148,7 @@ impl RaftNode {
         };
         let known = voters.chain(self.config.bootstrap.iter().copied()).chain(leader);
         let known: Vec<_> = known.collect();
-        let is_silent = |id: &BrokerId| self.silent.contains_key(id);
+        let is_silent = |id: &BrokerId| self.unresponsive.contains_key(id);
         let are_silent = known.iter().all(is_silent);
         let ready: Vec<_> = known
             .into_iter()
@@ -169,8 +174,8 @@ impl RaftNode {
         self.touch_fetch_timeout(now, from);
         match fetched.outcome {
             FetchOutcome::Diverging(point) => {
-                // What is left may part from the leader's log still: its high watermark says nothing
-                // of this log before the two agree.
+                // The remaining log may still diverge, so ignore the leader's high watermark for
+                // now.
                 return self.truncate_to(now, from, point, effects);
             }
             FetchOutcome::Snapshot(id) => {
@@ -178,7 +183,7 @@ impl RaftNode {
                     || (id.offset > Offset::ZERO
                         && self.high_watermark.is_none_or(|h| h <= id.offset));
                 if let (true, Role::Follower(follower)) = (is_ahead, &mut self.role) {
-                    follower.snapshot = Some(SnapshotFetch { id, position: 0, is_whole: false });
+                    follower.snapshot = Some(SnapshotFetch { id, position: 0, is_complete: false });
                     return Ok(());
                 }
                 return Err(RaftError::CommittedDivergence {
@@ -208,28 +213,34 @@ impl RaftNode {
         Ok(())
     }
 
-    /// The leader said what is committed, some time after it was asked. Before it has committed
-    /// anything of its own epoch it does not know that itself: what the leader before it committed
-    /// may be above its high watermark.
-    pub(super) fn note_told(&mut self, at: Millis, from: BrokerId, told: Option<Offset>) {
+    /// Updates `complete_as_of` from the leader's high watermark in response to a fetch sent at
+    /// `at`. A leader that has committed nothing in its own epoch is ignored, because its
+    /// predecessor's commits may be above its high watermark.
+    pub(super) fn note_leader_high_watermark(
+        &mut self,
+        at: Millis,
+        from: BrokerId,
+        reported: Option<Offset>,
+    ) {
         let is_followed = matches!(&self.role, Role::Follower(follower) if follower.leader == from);
-        let knows = |told: &Offset| {
-            self.log.start_of(self.election.epoch).is_some_and(|start| *told > start)
+        let knows = |reported: &Offset| {
+            self.log.start_of(self.election.epoch).is_some_and(|start| *reported > start)
         };
-        let Some(told) = told.filter(knows).filter(|_| is_followed) else { return };
+        let Some(reported) = reported.filter(knows).filter(|_| is_followed) else { return };
         let reached = self.high_watermark.unwrap_or(Offset::ZERO);
-        if let Some((at, _)) = self.told.take_if(|(_, waited)| *waited <= reached) {
+        if let Some((at, _)) = self.pending_high_watermark.take_if(|(_, waited)| *waited <= reached)
+        {
             self.complete_as_of = Some(at);
         }
-        if told <= reached {
+        if reported <= reached {
             self.complete_as_of = Some(at);
-            self.told = None;
+            self.pending_high_watermark = None;
         } else {
-            self.told.get_or_insert((at, told));
+            self.pending_high_watermark.get_or_insert((at, reported));
         }
     }
 
-    /// The longest prefix that continues this log without a gap and without an epoch from nowhere.
+    /// The longest prefix of `batches` that continues the log with no gap and with valid epochs.
     fn appendable(&self, batches: Vec<BatchSummary>) -> Vec<BatchSummary> {
         let (mut end, mut epoch) = (self.log.end(), self.log.last_epoch());
         let mut good = Vec::with_capacity(batches.len());
@@ -282,15 +293,15 @@ impl RaftNode {
         Ok(())
     }
 
-    /// The leader was heard of in this epoch, and nobody listens any more where it was: it is not
-    /// waited for as long as one that only says nothing. This node grants a pre-vote from now on
-    /// and asks for one soon, unless the leader answers before. Whoever still hears the leader
-    /// refuses, so that what is wrong about one connection deposes nobody.
-    pub(super) fn doubt_leader(&mut self, now: Millis, refusing: BrokerId) {
+    /// Shortens the fetch timeout after a previously responsive leader refuses a connection. This
+    /// node grants pre-votes from now on and soon requests one, unless the leader responds first.
+    /// Voters that still reach the leader reject the pre-vote, so one bad connection cannot depose
+    /// it.
+    pub(super) fn suspect_leader(&mut self, now: Millis, refusing: BrokerId) {
         let others = self.config.voters.iter().filter(|voter| voter.id != refusing);
         let rank = others.take_while(|voter| voter.id != self.config.local.id).count();
         let rank = u64::try_from(rank).unwrap_or(u64::MAX);
-        let wait = DOUBT_MS.saturating_add(DOUBT_STEP_MS.saturating_mul(rank));
+        let wait = REFUSED_DELAY_MS.saturating_add(REFUSED_DELAY_STEP_MS.saturating_mul(rank));
         if let Role::Follower(follower) = &mut self.role
             && follower.leader == refusing
             && follower.has_fetched

@@ -1,14 +1,14 @@
-//! Leading: serving fetches, counting what is durable where, keeping the quorum.
+//! The leader role: serving fetches, advancing the high watermark and checking the quorum.
 
 use super::RaftNode;
 use crate::effect::Effect;
-use crate::log_view::{OffsetAndEpoch, Standing};
+use crate::log_view::{FetchValidation, OffsetAndEpoch};
 use crate::message::{
     BeginQuorumEpoch, Fetch, FetchAnswer, FetchOutcome, FetchSnapshot, FetchSnapshotAnswer,
     RaftCode, Request, Response,
 };
 use crate::quorum::{Millis, ReplicaKey, RequestId};
-use crate::role::{Asked, Progress, Role, WaitingFetch};
+use crate::role::{PendingRequest, Progress, Role, WaitingFetch};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
 impl RaftNode {
@@ -40,13 +40,13 @@ impl RaftNode {
             return;
         }
         let end = OffsetAndEpoch { offset: fetch.offset, epoch: fetch.last_epoch };
-        let outcome = match self.log.standing_of(end) {
-            Standing::Valid => None,
-            Standing::Diverging(known) => Some(FetchOutcome::Diverging(known)),
-            Standing::Snapshot(id) => Some(FetchOutcome::Snapshot(id)),
+        let outcome = match self.log.validate_fetch(end) {
+            FetchValidation::Valid => None,
+            FetchValidation::Diverging(known) => Some(FetchOutcome::Diverging(known)),
+            FetchValidation::Snapshot(id) => Some(FetchOutcome::Snapshot(id)),
         };
         if let Some(outcome) = outcome {
-            // Nothing is learned of the log of a follower that parts from ours.
+            // Do not record progress for a follower that diverges or needs a snapshot.
             let answer = FetchAnswer { outcome, ..self.fetch_answer(RaftCode::None) };
             let response = Response::Fetch(answer);
             effects.push(Effect::Reply { to: from, request_id, response });
@@ -112,7 +112,7 @@ impl RaftNode {
         effects.push(Effect::Reply { to: from, request_id, response });
     }
 
-    /// A voter was heard of: it counts for keeping the quorum.
+    /// Counts contact from a voter towards the check-quorum timer.
     fn note_contact(&mut self, now: Millis, replica: ReplicaKey) {
         if !self.config.voters.contains(replica) || replica.id == self.config.local.id {
             return;
@@ -120,7 +120,7 @@ impl RaftNode {
         let majority_of_others = self.majority_of_others();
         let check_quorum_timeout = self.check_quorum_timeout_ms();
         let Role::Leader(leader) = &mut self.role else { return };
-        leader.to_tell.remove(&replica.id);
+        leader.to_notify.remove(&replica.id);
         leader.fetched.insert(replica.id);
         if leader.fetched.len() >= majority_of_others {
             leader.fetched.clear();
@@ -128,7 +128,7 @@ impl RaftNode {
         }
     }
 
-    /// How many other voters a leader must hear of.
+    /// The number of other voters that the leader needs for a majority.
     pub(super) fn majority_of_others(&self) -> usize {
         self.config.voters.majority() - usize::from(self.is_voter())
     }
@@ -153,8 +153,8 @@ impl RaftNode {
         self.note_contact(now, replica);
     }
 
-    /// The largest offset that is durable on a majority, once it covers a record of this epoch: only
-    /// then does counting prove that every later leader has it.
+    /// Advances the high watermark to the largest offset that a majority has synced, if that
+    /// includes a record of this epoch. Only then is every later leader guaranteed to have it.
     pub(super) fn advance_high_watermark(&mut self, effects: &mut Vec<Effect>) {
         let Role::Leader(leader) = &self.role else { return };
         let mut ends: Vec<Offset> = self
@@ -238,13 +238,13 @@ impl RaftNode {
                 if self.config.voters.contains(*replica)
                     && known.last_fetch_at.is_none_or(|at| at.plus(interval) <= now)
                 {
-                    leader.to_tell.insert(replica.id);
+                    leader.to_notify.insert(replica.id);
                 }
             }
         }
         let Role::Leader(leader) = &self.role else { return };
         let ready: Vec<_> = leader
-            .to_tell
+            .to_notify
             .iter()
             .filter(|id| self.is_ready(**id))
             .filter_map(|id| self.config.voters.get(*id))
@@ -255,10 +255,10 @@ impl RaftNode {
                 epoch: self.election.epoch,
                 voter,
             });
-            self.send(now, voter.id, Asked::BeginQuorumEpoch, request, effects);
+            self.send(now, voter.id, PendingRequest::BeginQuorumEpoch, request, effects);
         }
     }
 }
 
-/// How many replicas a leader keeps track of: observers are brokers, and a cluster has not more.
+/// Maximum number of replicas that a leader tracks. Observers are brokers, and no cluster has more.
 const PROGRESS_MAX: usize = 10_000;

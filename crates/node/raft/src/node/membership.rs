@@ -1,4 +1,4 @@
-//! Who votes: voters that change with the log, and what a snapshot brings.
+//! Voter set changes from log records, truncations and snapshots.
 
 use super::RaftNode;
 use crate::effect::Effect;
@@ -7,14 +7,14 @@ use crate::quorum::{Millis, ReplicaKey, VoterSet};
 use crate::role::{Progress, Role};
 use keld_types::{BrokerId, Offset};
 
-/// A change of one voter that is asked of the leader.
+/// A requested change to a single voter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoterChange {
     /// An observer becomes a voter.
     Add(ReplicaKey),
     /// A voter becomes an observer.
     Remove(ReplicaKey),
-    /// A voter is reached elsewhere, or supports other versions.
+    /// A voter's endpoints or supported versions change.
     Update(ReplicaKey),
 }
 
@@ -24,10 +24,11 @@ pub enum VoterChangeError {
     /// Only the leader changes voters.
     #[error("this node does not lead")]
     NotLeader,
-    /// Nothing of this leader's epoch is committed yet: an earlier leader's change may be open.
+    /// This leader has not committed a record of its epoch, so an earlier leader's change may be
+    /// pending.
     #[error("the leader has not committed a record of its epoch yet")]
     NothingCommitted,
-    /// One change at a time.
+    /// The previous change is not committed yet.
     #[error("the change of the voters at offset {0} is not committed yet")]
     Pending(Offset),
     /// The node is a voter already.
@@ -36,20 +37,20 @@ pub enum VoterChangeError {
     /// There is no such voter.
     #[error("node {0} with this directory is no voter")]
     NotFound(BrokerId),
-    /// The last voter stays.
+    /// The last voter cannot be removed.
     #[error("node {0} is the only voter")]
     LastVoter(BrokerId),
-    /// The new voter would hold up commits.
+    /// The new voter has not caught up and would delay commits.
     #[error("node {0} has not caught up with the log")]
     Lagging(BrokerId),
 }
 
-/// How long ago a new voter may have fetched last.
+/// Maximum age of a new voter's last fetch.
 const CAUGHT_UP_WITHIN_MS: u64 = 3_600_000;
 
 impl RaftNode {
-    /// Whether this leader may write a record with that change now: one at a time, after a commit of
-    /// its own epoch, so that the majorities before and after a change always meet.
+    /// Checks that this leader may append the change now. Changes happen one at a time and after a
+    /// commit in the leader's epoch, so that the majorities before and after always overlap.
     pub fn check_voter_change(
         &self,
         now: Millis,
@@ -87,8 +88,8 @@ impl RaftNode {
         }
     }
 
-    /// Where this leader's epoch begins; `None` when it does not lead. It may decide once the high
-    /// watermark is past it: then it has all that was committed before.
+    /// The start offset of this leader's epoch, or `None` if it is not the leader. Once the high
+    /// watermark passes it, the leader has all earlier commits and may make decisions.
     pub const fn epoch_start(&self) -> Option<Offset> {
         match &self.role {
             Role::Leader(leader) => Some(leader.epoch_start),
@@ -105,7 +106,7 @@ impl RaftNode {
             && (self.config.voters.get(id).is_some() || self.located.contains(&id))
     }
 
-    /// A leader that is no voter any more stays until that is committed: without it nobody could
+    /// Whether this leader's own removal is committed. It stays leader until then, in order to
     /// commit it.
     pub(super) fn is_removal_committed(&self) -> bool {
         let last = self.voters_in_log.last().map(|(offset, _)| *offset);
@@ -113,7 +114,7 @@ impl RaftNode {
             && last.is_none_or(|offset| self.high_watermark.is_some_and(|known| known > offset))
     }
 
-    /// The log was cut: what it said of the voters from there on was never true.
+    /// Reverts the voter changes at or above `end` after a truncation.
     pub(super) fn forget_voters_from(
         &mut self,
         now: Millis,
@@ -123,7 +124,7 @@ impl RaftNode {
         let before = self.voters_in_log.len();
         self.voters_in_log.retain(|(offset, _)| *offset < end);
         if self.voters_in_log.len() < before {
-            self.take_voters(now, effects);
+            self.apply_voters(now, effects);
         }
     }
 
@@ -145,11 +146,11 @@ impl RaftNode {
         if let Some(voters) = voters {
             self.voters_before = voters;
         }
-        self.take_voters(now, effects);
+        self.apply_voters(now, effects);
     }
 
-    /// Counts by the latest voters from now on.
-    pub(super) fn take_voters(&mut self, now: Millis, effects: &mut Vec<Effect>) {
+    /// Switches to the latest voter set.
+    pub(super) fn apply_voters(&mut self, now: Millis, effects: &mut Vec<Effect>) {
         let latest = self.voters_in_log.last().map_or(&self.voters_before, |(_, voters)| voters);
         if self.config.voters == *latest {
             return;
@@ -162,7 +163,7 @@ impl RaftNode {
         let Role::Leader(leader) = &mut self.role else { return };
         let is_voter = |id: &BrokerId| others.iter().any(|voter| voter.id == *id);
         leader.fetched.retain(is_voter);
-        leader.to_tell.retain(is_voter);
+        leader.to_notify.retain(is_voter);
         for voter in &others {
             leader.progress.entry(*voter).or_insert_with(Progress::unknown);
         }

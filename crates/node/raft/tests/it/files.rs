@@ -1,8 +1,8 @@
-//! The scenarios of `scenarios/*.txt`, as [`keld_scenario`] reads them.
+//! Runs the scenarios in `scenarios/*.txt`, parsed by [`keld_scenario`].
 //!
-//! Nodes are named by their numbers, places in the log as `epoch@offset`. What a command brings about
-//! stands there as it happens: who leads, who stops, what is cut; then how each node stands whose
-//! role, epoch or leader is another than before. A message takes a millisecond, and so does a flush.
+//! Nodes are named by ID and log positions as `epoch@offset`. A command's output lists its events
+//! in order (elections, stops, truncations), then each node whose role, epoch or leader changed. A
+//! message and a flush each take one millisecond.
 
 mod world;
 
@@ -21,7 +21,7 @@ impl Script for World {
     }
 }
 
-/// The number that stands at `position`.
+/// Parses the node ID at word `position`.
 fn node(command: &Given<'_>, position: usize) -> i32 {
     command.words[position].parse().unwrap()
 }

@@ -1,5 +1,4 @@
-//! The quorum core under a simulated network and simulated crashes, scenarios that read as text, and
-//! single rules by hand.
+//! Tests of the Raft state machine: fault simulation, text scenarios and single rules.
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 

@@ -1,4 +1,4 @@
-//! Single rules, each on one node by hand.
+//! Tests of single Raft rules, each driving one node directly.
 
 use keld_raft::{
     BatchSummary, Effect, ElectionState, EpochAnswer, Fetch, FetchAnswer, FetchOutcome,
@@ -175,7 +175,7 @@ fn a_pre_vote_changes_nothing_and_is_refused_by_a_follower_that_hears_its_leader
     assert!(!granted(&node.step(Millis::new(5), vote(2, 1, (0, 0), true)).unwrap()).1);
 }
 
-/// A voter of three that follows node 3, has heard of it, and asks it for more.
+/// Returns a follower of node 3 that has fetched successfully and has another fetch in flight.
 fn following(voters: &[i32]) -> (RaftNode, RequestId) {
     let election = ElectionState { epoch: epoch(1), leader: Some(BrokerId::new(3)), voted: None };
     let (mut node, effects) = node(voters, Some(election), LogView::empty());
@@ -460,8 +460,8 @@ fn a_follower_that_is_too_far_behind_takes_the_snapshot() {
     assert_eq!((fetch.offset, fetch.last_epoch), (Offset::new(50), epoch(1)));
 }
 
-/// An observer asks for no votes, so it must find the leader that others elect. It waits once for the
-/// one that went silent, and asks those that answer until one of them knows the next.
+/// An observer cannot start an election, so it must discover the new leader. It waits for the
+/// silent leader only once, then polls the responsive voters until one names the next.
 #[test]
 fn an_observer_does_not_wait_twice_for_a_silent_leader() {
     let (mut node, _) = following(&[2, 3, 4]);
@@ -480,7 +480,7 @@ fn an_observer_does_not_wait_twice_for_a_silent_leader() {
         }
     };
     let code = RaftCode::NotLeaderOrFollower;
-    // The request of the tenth millisecond has just expired. The others wait for the leader, too,
+    // The request sent at 10 ms has just expired. The others still report the old leader,
     let old = EpochAnswer { code, epoch: epoch(1), leader: Some(BrokerId::new(3)) };
     (2010..2300).for_each(|now| answers(&mut node, now, old));
     // and then elect another.

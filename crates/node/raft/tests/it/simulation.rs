@@ -1,5 +1,5 @@
-//! Nodes that lose messages, split, stop in the middle of an effect and forget what they had not
-//! flushed, while a checker watches every election and every commit. Each run prints its seed.
+//! A randomized simulation with message loss, partitions, crashes between effects and loss of
+//! unflushed records. A checker verifies every election and commit. Each run prints its seed.
 
 use keld_raft::{
     BatchSummary, Effect, ElectionState, EpochAnswer, FetchOutcome, FetchSnapshotAnswer, Input,
@@ -9,9 +9,9 @@ use keld_raft::{
 use keld_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -50,16 +50,16 @@ struct Machine {
     flush_at: Option<u64>,
     restart_at: u64,
     incoming: Vec<Entry>,
-    /// The log before it is gone; `entries` still has it, as the snapshot's content.
+    /// The log start. `entries` keeps the earlier records as the snapshot's content.
     log_start: usize,
     /// The latest snapshot: everything before its end.
     snapshot: Option<OffsetAndEpoch>,
-    /// The pieces of a snapshot that is being fetched.
+    /// The chunks of a snapshot that is being fetched.
     partial: Vec<Entry>,
 }
 
 struct World {
-    dice: Dice,
+    rng: Rng,
     now: u64,
     machines: Vec<Machine>,
     wire: BTreeMap<(u64, u64), (usize, usize, Packet)>,
@@ -69,7 +69,7 @@ struct World {
     leaders: BTreeMap<i32, usize>,
     committed: Vec<Entry>,
     next_payload: u64,
-    /// Who votes before any record says so.
+    /// The initial voter set.
     first_voters: VoterSet,
     /// Records of the voters, by payload.
     voter_records: BTreeMap<u64, VoterSet>,
@@ -95,10 +95,10 @@ impl World {
         Self::with_voters(seed, nodes, nodes, false)
     }
 
-    /// The first `voters` of the nodes vote; the others watch until they are added.
+    /// The first `voters` nodes are voters. The others are observers until they are added.
     fn with_voters(seed: u64, nodes: usize, voters: usize, changes: bool) -> Self {
         let mut world = Self {
-            dice: Dice(seed),
+            rng: Rng(seed),
             now: 0,
             machines: (0..nodes).map(|_| Machine::default()).collect(),
             wire: BTreeMap::new(),
@@ -135,7 +135,7 @@ impl World {
         }
         let mut epochs: Vec<(LeaderEpoch, Offset)> = Vec::new();
         if let Some(last) = machine.log_start.checked_sub(1) {
-            // What the snapshot's name says.
+            // The epoch from the snapshot ID.
             epochs.push((machine.entries[last].epoch, Offset::new(last as i64)));
         }
         for (offset, entry) in machine.entries.iter().enumerate().skip(machine.log_start) {
@@ -148,7 +148,7 @@ impl World {
         let snapshots = machine.snapshot.map(|id| (id, id));
         let log = LogView::recovered(log_start, end, epochs).with_snapshots(snapshots);
         machine.partial.clear();
-        let seed = self.dice.next();
+        let seed = self.rng.next();
         let config = RaftConfig { voters_in_log, ..RaftConfig::new(key(at), voters) };
         let (node, effects) =
             RaftNode::start(config, machine.election.clone(), log, seed, Millis::new(self.now))
@@ -160,16 +160,16 @@ impl World {
         }
     }
 
-    /// Stops a machine: what was not flushed is lost from some point on.
+    /// Crashes a machine, losing a random suffix of its unflushed records.
     fn crash(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let unflushed = (machine.entries.len() - machine.flushed) as u64;
-        let kept = machine.flushed + self.dice.below(unflushed + 1) as usize;
+        let kept = machine.flushed + self.rng.below(unflushed + 1) as usize;
         machine.entries.truncate(kept);
         machine.flushed = kept;
         machine.node = None;
         machine.flush_at = None;
-        machine.restart_at = self.now + 1 + self.dice.below(3000);
+        machine.restart_at = self.now + 1 + self.rng.below(3000);
     }
 
     fn step(&mut self, at: usize, input: Input) {
@@ -181,7 +181,7 @@ impl World {
 
     fn carry_out(&mut self, at: usize, effects: Vec<Effect>) {
         for effect in effects {
-            if self.faults && self.dice.one_in(20_000) {
+            if self.faults && self.rng.one_in(20_000) {
                 self.crash(at);
                 return;
             }
@@ -195,7 +195,7 @@ impl World {
                 }
                 Effect::ReplyRecords { to, request_id, mut answer, from, end } => {
                     let from = from.get() as usize;
-                    let end = (end.get() as usize).min(from + 1 + self.dice.below(30) as usize);
+                    let end = (end.get() as usize).min(from + 1 + self.rng.below(30) as usize);
                     let entries = self.machines[at].entries[from..end].to_vec();
                     answer.outcome = FetchOutcome::Records(summaries(from, &entries));
                     let response = Response::Fetch(answer);
@@ -233,7 +233,7 @@ impl World {
                             told.push((batch.base_offset, voters.clone()));
                         }
                     }
-                    let delay = self.dice.below(20);
+                    let delay = self.rng.below(20);
                     self.machines[at].flush_at.get_or_insert(self.now + delay);
                     for (offset, voters) in told {
                         self.step(at, Input::Voters { offset, voters });
@@ -285,7 +285,7 @@ impl World {
         }
     }
 
-    /// A piece of the snapshot; an entry of the log stands for a byte.
+    /// Serves a snapshot chunk. One log entry represents one byte.
     fn serve_snapshot(
         &mut self,
         at: usize,
@@ -301,7 +301,7 @@ impl World {
         } else if position >= size {
             (RaftCode::PositionOutOfRange, Vec::new())
         } else {
-            let end = size.min(position + 1 + self.dice.below(200));
+            let end = size.min(position + 1 + self.rng.below(200));
             (RaftCode::None, machine.entries[position as usize..end as usize].to_vec())
         };
         let response = Response::FetchSnapshot(FetchSnapshotAnswer {
@@ -315,8 +315,8 @@ impl World {
     }
 
     fn install(&mut self, at: usize, snapshot: OffsetAndEpoch) {
-        // Now and then what arrived is not sound.
-        if self.faults && self.dice.one_in(10) {
+        // Occasionally simulate a corrupt snapshot.
+        if self.faults && self.rng.one_in(10) {
             self.machines[at].partial.clear();
             self.step(at, Input::SnapshotRefused(snapshot));
             return;
@@ -337,7 +337,7 @@ impl World {
         self.step(at, Input::SnapshotInstalled { snapshot, voters: Some(voters) });
     }
 
-    /// Takes a snapshot of what is committed and lets the log before it go.
+    /// Snapshots the committed records and trims the log before them.
     fn take_snapshot(&mut self, at: usize) {
         let Some(node) = &self.machines[at].node else { return };
         let Some(end) = node.high_watermark() else { return };
@@ -356,7 +356,7 @@ impl World {
     /// Adds or removes a voter, if a leader may.
     fn change_voters(&mut self) {
         let now = Millis::new(self.now);
-        let chosen = key(self.dice.below(self.machines.len() as u64) as usize);
+        let chosen = key(self.rng.below(self.machines.len() as u64) as usize);
         for at in 0..self.machines.len() {
             let Some(node) = &self.machines[at].node else { continue };
             if node.role() != RoleName::Leader {
@@ -386,19 +386,19 @@ impl World {
     fn append(&mut self, at: usize, epoch: LeaderEpoch, payload: u64) {
         let offset = Offset::new(self.machines[at].entries.len() as i64);
         self.machines[at].entries.push(Entry { epoch, payload });
-        let delay = self.dice.below(20);
+        let delay = self.rng.below(20);
         self.machines[at].flush_at.get_or_insert(self.now + delay);
         let batch = BatchSummary { base_offset: offset, last_offset: offset, epoch };
         self.step(at, Input::Appended(batch));
     }
 
     fn post(&mut self, from: usize, to: usize, packet: Packet) {
-        let lost = self.faults && (self.dice.one_in(20) || self.cut.contains(&(from, to)));
+        let lost = self.faults && (self.rng.one_in(20) || self.cut.contains(&(from, to)));
         if lost {
             return;
         }
-        let slow = if self.faults && self.dice.one_in(30) { 3000 } else { 10 };
-        let at = self.now + 1 + self.dice.below(slow);
+        let slow = if self.faults && self.rng.one_in(30) { 3000 } else { 10 };
+        let at = self.now + 1 + self.rng.below(slow);
         self.sequence += 1;
         self.wire.insert((at, self.sequence), (from, to, packet));
     }
@@ -412,9 +412,9 @@ impl World {
             let from = key(sender).id;
             match packet {
                 Packet::Request(request_id, request) => {
-                    // Nobody listens where a machine does not run; now and then that is a lie.
+                    // A stopped machine refuses connections. Occasionally a running one does too.
                     let is_gone = self.machines[to].node.is_none();
-                    if is_gone || (self.faults && self.dice.one_in(500)) {
+                    if is_gone || (self.faults && self.rng.one_in(500)) {
                         self.step(sender, Input::Refused { to: key(to).id, request_id });
                         continue;
                     }
@@ -457,7 +457,7 @@ impl World {
     }
 
     fn write_something(&mut self) {
-        if !self.dice.one_in(15) {
+        if !self.rng.one_in(15) {
             return;
         }
         for at in 0..self.machines.len() {
@@ -475,32 +475,32 @@ impl World {
 
     fn inject(&mut self) {
         let count = self.machines.len();
-        if self.changes && self.dice.one_in(50) {
+        if self.changes && self.rng.one_in(50) {
             self.change_voters();
         }
-        if self.changes && self.dice.one_in(900) {
-            let at = self.dice.below(count as u64) as usize;
+        if self.changes && self.rng.one_in(900) {
+            let at = self.rng.below(count as u64) as usize;
             self.take_snapshot(at);
         }
-        if self.dice.one_in(8000) {
-            let at = self.dice.below(count as u64) as usize;
+        if self.rng.one_in(8000) {
+            let at = self.rng.below(count as u64) as usize;
             self.crash(at);
         }
-        if self.dice.one_in(10_000) {
-            let at = self.dice.below(count as u64) as usize;
+        if self.rng.one_in(10_000) {
+            let at = self.rng.below(count as u64) as usize;
             self.step(at, Input::Resign);
         }
-        if self.dice.one_in(6000) {
+        if self.rng.one_in(6000) {
             self.cut.clear();
-            let alone = self.dice.below(count as u64) as usize;
-            let one_way = self.dice.one_in(3);
+            let alone = self.rng.below(count as u64) as usize;
+            let one_way = self.rng.one_in(3);
             for other in 0..count {
                 self.cut.insert((alone, other));
                 if !one_way {
                     self.cut.insert((other, alone));
                 }
             }
-        } else if self.dice.one_in(6000) {
+        } else if self.rng.one_in(6000) {
             self.cut.clear();
         }
     }
@@ -517,7 +517,7 @@ fn summaries(from: usize, entries: &[Entry]) -> Vec<BatchSummary> {
         .collect()
 }
 
-/// Runs a quorum through faults, then in peace; gives the commits made while faults went on.
+/// Runs a quorum with faults and then without. Returns the counts from the faulty phase.
 fn run(seed: u64, nodes: usize, millis: u64) -> (usize, usize) {
     println!("seed {seed}, {nodes} nodes");
     finish(World::new(seed, nodes), seed, millis)

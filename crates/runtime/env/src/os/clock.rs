@@ -39,7 +39,7 @@ impl Clock for OsClock {
 
     fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<()> {
         let start = self.start;
-        // Made at the first poll: the timer belongs to the runtime that waits for it.
+        // Create the timer on the first poll, so that it belongs to the runtime that awaits it.
         Box::pin(async move {
             match start.checked_add(deadline) {
                 Some(instant) => tokio::time::sleep_until(instant.into()).await,

@@ -1,9 +1,8 @@
-//! The real disk: plain positional system calls on the page cache.
+//! The real disk, using buffered positional system calls.
 //!
-//! Paths are used as given. The directory lock is a POSIX record lock on the whole lock file, the
-//! kind Java's `FileChannel.lock` takes, so that an Apache Kafka on the same directory and a Keld
-//! keep each other out; because such locks do not exclude within one process, a table of the
-//! process's own locks stands beside it.
+//! Paths are used as given. The directory lock is a POSIX record lock on the whole lock file, like
+//! Java's `FileChannel.lock`, so Apache Kafka and Keld exclude each other. Such locks do not
+//! conflict within one process, so the process also keeps a table of its own locks.
 
 use super::reclaim;
 use crate::disk::{
@@ -29,7 +28,7 @@ const SYNCFS_REPORTS_FAILURES: (u32, u32) = (5, 8);
 /// Lock files that this process holds, by device and inode.
 static LOCKED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 
-/// The machine's files.
+/// The real file system.
 #[derive(Debug, Default)]
 pub struct OsDisk;
 
@@ -63,11 +62,11 @@ impl Drop for OsLock {
     }
 }
 
-/// Adds the path to an error, as every message to a user needs it.
+/// Adds the path to an I/O error for use in messages.
 fn at<T>(path: &Path, result: io::Result<T>) -> io::Result<T> {
     result.map_err(|error| {
         if is_out_of_descriptors(&error) {
-            // Known by its number alone.
+            // Keep the raw OS error code, which is the only way to recognize this error.
             return error;
         }
         io::Error::new(error.kind(), PathError { path: path.display().to_string(), error })
@@ -233,7 +232,7 @@ impl File for OsFile {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(Errno::INTR) => {}
-                // Not on this file system, or kernel.
+                // `RWF_NOWAIT` is not supported by this file system or kernel.
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => return self.read_at(buffer, position),
                 Err(error) => return Err(error.into()),
             }
@@ -261,7 +260,7 @@ impl File for OsFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        // Every fetch asks; `metadata` asks the system for more.
+        // Called on every fetch, so use `fstat`. `metadata` requests more fields.
         let size = rustix::fs::fstat(&self.0)?.st_size;
         u64::try_from(size).map_err(io::Error::other)
     }
@@ -286,24 +285,24 @@ impl File for OsFile {
     }
 }
 
-/// Keeps a large file that is gone through once from filling the page cache, where it would take the place
-/// of what brokers on the same machine serve.
+/// Evicts a large, sequentially accessed file from the page cache, so that it does not displace the
+/// data of brokers on the same machine.
 #[derive(Debug, Default)]
 pub struct Passing {
-    /// Up to where the system was told.
-    told: u64,
+    /// The position up to which eviction was last requested.
+    advised: u64,
 }
 
 impl Passing {
     const STEP_BYTES: u64 = 32 << 20;
 
-    /// What lies before a position is not needed again. What of it was written begins to go to the disk,
-    /// and leaves memory with a later call.
+    /// Marks the bytes before `position` as no longer needed. Dirty pages start write-back and are
+    /// evicted by a later call.
     pub fn passed(&mut self, file: &fs::File, position: u64) {
-        if position >= self.told + Self::STEP_BYTES {
-            self.told = position;
+        if position >= self.advised + Self::STEP_BYTES {
+            self.advised = position;
             let length = std::num::NonZeroU64::new(position);
-            // It is advice: a pipe, for one, takes none.
+            // This is only advice, and it fails on a pipe, for example.
             rustix::fs::fadvise(file, 0, length, rustix::fs::Advice::DontNeed).ok();
         }
     }

@@ -16,13 +16,13 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
-/// How much of a file is copied at once where `sendfile` cannot be used.
+/// Chunk size for copying a file when `sendfile` is not available.
 const COPY_BYTES: usize = 64 * 1024;
 
-/// Fewer bytes are not waited for together: each may be the one that was missing.
-const AWAITED_MIN: usize = 4 * 1024;
-/// More are not either: while they come, those that are there can be worked on.
-const AWAITED_MAX: usize = 32 * 1024;
+/// Below this size the receive low watermark stays at 1, because any read may complete the request.
+const LOW_WATERMARK_MIN: usize = 4 * 1024;
+/// Maximum receive low watermark, so that processing overlaps with receiving a large request.
+const LOW_WATERMARK_MAX: usize = 32 * 1024;
 
 /// The machine's network.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ struct OsListener {
 #[derive(Debug)]
 struct OsStream {
     socket: Registered<std::net::TcpStream, TcpStream>,
-    /// How many bytes have to be there until a reader is woken.
+    /// The socket's current receive low watermark (`SO_RCVLOWAT`).
     awaited: u32,
 }
 
@@ -54,7 +54,8 @@ impl Network for OsNetwork {
             let named = |error: io::Error| {
                 io::Error::new(error.kind(), format!("cannot listen on {address}: {error}"))
             };
-            let bound = at_first(&address, |at| std::future::ready(bind(at, backlog))).await;
+            let bound =
+                try_each_address(&address, |at| std::future::ready(bind(at, backlog))).await;
             let socket = bound.map_err(named)?;
             let address = socket.local_addr().map_err(named)?;
             let socket = Registered::Idle(Some(socket));
@@ -67,7 +68,7 @@ impl Network for OsNetwork {
             let named = |error: io::Error| {
                 io::Error::new(error.kind(), format!("cannot connect to {address}: {error}"))
             };
-            let stream = at_first(&address, TcpStream::connect).await.map_err(named)?;
+            let stream = try_each_address(&address, TcpStream::connect).await.map_err(named)?;
             prepare(&stream).map_err(named)?;
             Ok(Box::new(OsStream::new(Registered::Active(stream))) as Box<dyn Stream>)
         })
@@ -78,14 +79,14 @@ impl Network for OsNetwork {
             let named = |error: io::Error| {
                 io::Error::new(error.kind(), format!("cannot take datagrams at {address}: {error}"))
             };
-            let socket = at_first(&address, UdpSocket::bind).await.map_err(named)?;
+            let socket = try_each_address(&address, UdpSocket::bind).await.map_err(named)?;
             let address = socket.local_addr().map_err(named)?;
             Ok(Box::new(OsDatagrams { address, socket }) as Box<dyn Datagrams>)
         })
     }
 }
 
-/// Stays with the worker that opened it.
+/// A UDP socket, tied to the worker that opened it.
 #[derive(Debug)]
 struct OsDatagrams {
     address: SocketAddr,
@@ -108,9 +109,9 @@ impl Datagrams for OsDatagrams {
     }
 }
 
-/// A loopback port that was free a moment ago. It is none of those that the system gives to outgoing
-/// connections, 32768 and up by default: one of them would take it before it is listened at. Nor is
-/// it one that this process was given before, whose user may not listen yet.
+/// Returns a loopback port that was free a moment ago. The port is below the default ephemeral
+/// range (32768 and up), so that an outgoing connection cannot take it first. It also differs from
+/// the ports returned earlier in this process, which may not be bound yet.
 pub fn free_port() -> io::Result<u16> {
     const FIRST: u16 = 10_768;
     const COUNT: u16 = 22_000;
@@ -118,7 +119,7 @@ pub fn free_port() -> io::Result<u16> {
     let next = match NEXT.get() {
         Some(next) => next,
         None => {
-            // Each process begins elsewhere.
+            // Start each process at a different port.
             let drawn = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
             NEXT.get_or_init(|| AtomicU16::new(drawn % COUNT))
         }
@@ -135,8 +136,8 @@ pub fn free_port() -> io::Result<u16> {
     }
 }
 
-/// The addresses a name stands for. The empty name is every interface: both families first, as
-/// Java binds, then IPv4 alone for machines without IPv6.
+/// Resolves an address. An empty host means all interfaces: dual-stack first, as in Java, then IPv4
+/// only for machines without IPv6.
 async fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
     if address.host.is_empty() {
         return Ok(vec![
@@ -150,8 +151,8 @@ async fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
     Ok(tokio::net::lookup_host((address.host.as_str(), address.port)).await?.collect())
 }
 
-/// Opens something at the first address of a name where that can be done; else the last error.
-async fn at_first<T, F>(address: &Address, open: impl Fn(SocketAddr) -> F) -> io::Result<T>
+/// Tries `open` on each resolved address, returning the first success or the last error.
+async fn try_each_address<T, F>(address: &Address, open: impl Fn(SocketAddr) -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>>,
 {
@@ -179,7 +180,8 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Has the system report a socket as readable only when that many bytes are there, or its end.
+/// Sets `SO_RCVLOWAT`, so that the socket is readable only with `bytes` available or at end of
+/// stream.
 #[expect(unsafe_code, reason = "no library in the tree sets SO_RCVLOWAT")]
 fn await_bytes(stream: &TcpStream, bytes: u32) -> io::Result<()> {
     let (value, length) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
@@ -261,14 +263,14 @@ impl Stream for OsStream {
         buffer: &mut BytesMut,
         limit: usize,
     ) -> Poll<io::Result<usize>> {
-        // Before the limit, so that the reading sees one piece of room.
+        // Reserve first, so that the read gets one contiguous buffer.
         buffer.reserve(limit);
         let mut room = buffer.limit(limit);
         pin!(self.active()?.read_buf(&mut room)).poll(context)
     }
 
     fn await_bytes(&mut self, bytes: usize) {
-        let bytes = if bytes < AWAITED_MIN { 1 } else { bytes.min(AWAITED_MAX) as u32 };
+        let bytes = if bytes < LOW_WATERMARK_MIN { 1 } else { bytes.min(LOW_WATERMARK_MAX) as u32 };
         if bytes != self.awaited
             && let Registered::Active(stream) = &self.socket
             && await_bytes(stream, bytes).is_ok()
@@ -308,7 +310,7 @@ impl Stream for OsStream {
                 Ok(rustix::fs::sendfile(&*stream, descriptor, Some(&mut offset), length)?)
             });
             match sent {
-                // Somebody cut the file under the range.
+                // The file was truncated below the requested range.
                 Ok(0) if length > 0 => {
                     return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
                 }

@@ -2,7 +2,7 @@
 
 use crate::random::Random;
 
-/// A generator seeded by the operating system, one a thread.
+/// A thread-local generator seeded by the operating system.
 #[derive(Debug, Default)]
 pub struct OsRandom;
 

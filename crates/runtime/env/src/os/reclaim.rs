@@ -1,14 +1,13 @@
-//! Gives the space of removed files back bit by bit.
+//! Frees the space of deleted files gradually.
 //!
-//! A file system that is mounted with `discard` tells the device of all blocks of a file when the
-//! last descriptor goes, and whatever else wants the device waits meanwhile: beside the removal of
-//! ten segments of 64 MiB a sync of 128 KiB took 8 to 16 ms in the median and up to 46, without it
-//! 3.4 and 8 (a busy machine of two processors). So a large file loses its name at once, and its
-//! blocks from the end on in small steps, with pauses between in which others are served, on a
-//! thread that lives as long as there is work: with that the same syncs took 2.0 to 2.8 ms.
+//! On a file system mounted with `discard`, closing a deleted file discards all its blocks at once
+//! and stalls other I/O. While ten 64 MiB segments were deleted, a 128 KiB sync took 8 to 16 ms at
+//! the median and up to 46 ms, against 3.4 and 8 ms otherwise (on a busy two-core machine). A large
+//! file is therefore unlinked immediately and then truncated in small steps with pauses, on a
+//! thread that exits when idle. The same syncs then took 2.0 to 2.8 ms.
 //!
-//! Only blocks that no name leads to are taken: a file with another hard link is left alone.
-//! Whoever still has the file open finds it shorter.
+//! A file that has another hard link is not truncated. A reader that still has the file open sees
+//! it shrink.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -19,17 +18,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// What a step takes: 2 to 3 ms of a device that discards 1.6 GB/s.
+/// Bytes freed per step: 2 to 3 ms on a device that discards 1.6 GB/s.
 const STEP_BYTES: u64 = 4 << 20;
 
-/// Smaller files go at once.
+/// Smaller files are freed immediately.
 const LARGE_BYTES: u64 = 2 * STEP_BYTES;
 
-/// A pause is so many times as long as the step before it, so that others have most of the device.
+/// Each pause lasts this many times the previous step, leaving most of the device to other I/O.
 const PAUSE_STEPS: u32 = 2;
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// Each file that waits holds a descriptor; more are removed at once.
+/// Maximum queue length, since each file holds a descriptor. Further files are freed immediately.
 const WAITING_MAX: usize = 64;
 
 static QUEUE: Mutex<Queue> = Mutex::new(Queue { files: VecDeque::new(), has_thread: false });
@@ -40,7 +39,7 @@ struct Queue {
     has_thread: bool,
 }
 
-/// Removes a file; the space of a large one follows.
+/// Unlinks a file. The space of a large one is freed in the background.
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     let is_large = fs::symlink_metadata(path)
         .is_ok_and(|metadata| metadata.is_file() && allocated(&metadata) >= LARGE_BYTES);
@@ -50,7 +49,7 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a directory and all in it; the space of large files follows.
+/// Removes a directory recursively. The space of large files is freed in the background.
 pub(super) fn remove_dir_all(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -69,7 +68,7 @@ fn queue() -> MutexGuard<'static, Queue> {
     QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Takes a file whose name was removed.
+/// Queues an unlinked file for gradual truncation.
 fn reclaim(file: File) {
     if !file.metadata().is_ok_and(|metadata| metadata.nlink() == 0) {
         return;
@@ -80,7 +79,7 @@ fn reclaim(file: File) {
     }
     queue.files.push_back(file);
     if !queue.has_thread {
-        // Without a thread the files are closed, which removes them at once.
+        // If no thread can be started, close the files, which frees them immediately.
         queue.has_thread = thread::Builder::new().name("reclaim".to_owned()).spawn(work).is_ok();
         if !queue.has_thread {
             queue.files.clear();
@@ -103,7 +102,7 @@ fn work() {
     }
 }
 
-/// Cuts a file to nothing, step by step. What cannot be cut goes when the file is closed.
+/// Truncates a file to zero in steps. After an error, closing the file frees the rest.
 #[expect(clippy::disallowed_methods, reason = "this is the real side: how long the device took")]
 fn shrink(file: &File, mut pause: impl FnMut(Duration)) {
     let Ok(metadata) = file.metadata() else { return };
@@ -163,7 +162,7 @@ mod tests {
         assert_eq!(fs::metadata(&other).unwrap().len(), LENGTH);
     }
 
-    /// Whatever waits is done when a file that came later is.
+    /// Waits for the queue to drain by waiting for a newly queued file.
     fn wait_for_the_queue(dir: &Path) {
         let path = dir.join("later");
         let held = large_file(&path);

@@ -1,9 +1,9 @@
-//! Worker threads, each with a runtime of its own, and a few threads for blocking work.
+//! Worker threads, each with its own single-threaded runtime, and thread pools for blocking work.
 //!
-//! A task runs on one worker for its whole life, so what it owns is never moved between cores.
-//! Blocking threads are started when work waits and none is idle, up to a bound.
+//! A task stays on one worker, so its data never moves between threads. A pool starts a thread when
+//! work is queued and none is idle, up to a limit.
 
-use crate::spawn::{Bell, BoxFuture, Spawn};
+use crate::spawn::{BoxFuture, Spawn, Wakeup};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
@@ -14,11 +14,12 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 
 thread_local! {
-    /// The worker this thread is, if it is one.
+    /// This thread's worker index, if it is a worker.
     static WORKER: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
-/// The threads of a process. Dropping it stops the workers; their tasks are dropped where they are.
+/// A process's worker threads and blocking pools. Dropping it stops the workers and cancels their
+/// tasks.
 #[derive(Debug)]
 pub struct OsRuntime {
     spawn: Arc<OsSpawn>,
@@ -30,16 +31,16 @@ pub struct OsRuntime {
 #[derive(Debug)]
 pub struct OsSpawn {
     workers: Vec<Handle>,
-    blocking: Arc<Blocking>,
-    urgent: Arc<Blocking>,
-    spare: Arc<Blocking>,
+    blocking: Arc<BlockingPool>,
+    urgent: Arc<BlockingPool>,
+    spare: Arc<BlockingPool>,
 }
 
-/// Threads for urgent work: enough to keep the queue of a device filled.
+/// Size of the urgent pool: enough threads to keep a device's queue full.
 const URGENT_THREADS_MAX: usize = 16;
 
-struct Blocking {
-    /// What its threads are called.
+struct BlockingPool {
+    /// The name prefix of the pool's threads.
     name: &'static str,
     queue: Mutex<Queue>,
     waiting: Condvar,
@@ -56,11 +57,11 @@ struct Queue {
 
 struct Job {
     work: Box<dyn FnOnce() + Send>,
-    /// Who waits for it.
+    /// Signals completion to the caller, if it waits.
     done: Option<oneshot::Sender<()>>,
 }
 
-impl std::fmt::Debug for Blocking {
+impl std::fmt::Debug for BlockingPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Blocking").field("threads_max", &self.threads_max).finish_non_exhaustive()
     }
@@ -85,15 +86,16 @@ impl OsRuntime {
             let thread = thread::Builder::new().name(format!("keld-worker-{worker}"));
             threads.push(thread.spawn(run)?);
         }
-        let blocking = Blocking::new("keld-blocking", blocking_threads_max.max(1));
-        let urgent = Blocking::new("keld-sync", URGENT_THREADS_MAX);
-        // Processors share caches, cores and memory: work on all of them slows others, however it yields.
-        let spare = Blocking::new("keld-spare", (workers / 2).max(1));
+        let blocking = BlockingPool::new("keld-blocking", blocking_threads_max.max(1));
+        let urgent = BlockingPool::new("keld-sync", URGENT_THREADS_MAX);
+        // Cores share caches and memory bandwidth, so even idle-priority work on all of them slows
+        // others.
+        let spare = BlockingPool::new("keld-spare", (workers / 2).max(1));
         let spawn = Arc::new(OsSpawn { workers: handles, blocking, urgent, spare });
         Ok(Self { spawn, stop, threads })
     }
 
-    /// The seam to these threads.
+    /// The spawner for this runtime's threads.
     pub fn spawn(&self) -> Arc<OsSpawn> {
         Arc::clone(&self.spawn)
     }
@@ -124,7 +126,7 @@ impl Drop for OsRuntime {
             pool.waiting.notify_all();
         }
         for thread in self.threads.drain(..) {
-            // A worker that panicked outside of a task has already said so on stderr.
+            // The panic hook has already reported a worker that panicked outside a task.
             thread.join().ok();
         }
     }
@@ -153,7 +155,7 @@ impl Spawn for OsSpawn {
         let (done, finished) = oneshot::channel();
         self.blocking.push(Job { work, done: Some(done) });
         Box::pin(async move {
-            // An error means that the work panicked: it has run as far as it will.
+            // An error means that the work panicked, which also counts as finished.
             finished.await.ok();
         })
     }
@@ -165,7 +167,7 @@ impl Spawn for OsSpawn {
     fn spare(&self, _name: &'static str, work: Box<dyn FnOnce() + Send>) {
         let asker = thread::current().id();
         let work = move || {
-            // Where no thread could be started it is the caller's.
+            // If no thread could be started, this runs on the caller's thread. Keep its priority.
             if thread::current().id() != asker {
                 run_when_idle();
             }
@@ -179,15 +181,16 @@ impl Spawn for OsSpawn {
         thread::sleep(duration);
     }
 
-    fn bell(&self) -> Arc<dyn Bell> {
-        Arc::new(OsBell::default())
+    fn bell(&self) -> Arc<dyn Wakeup> {
+        Arc::new(OsWakeup::default())
     }
 }
 
-/// Has the calling thread run only when nothing else on the machine wants to; it cannot be undone.
+/// Irreversibly switches the calling thread to `SCHED_IDLE`, so that it runs only when the CPU is
+/// otherwise idle.
 ///
-/// Where the system refuses, the thread goes on as it did. The highest `nice` is not the same: it makes
-/// nobody leave a processor at once, and left producers' p99 nearly twice as high.
+/// A failure is ignored. The highest `nice` value is not enough: such a thread is not preempted
+/// immediately, which left producer p99 latency nearly twice as high.
 #[expect(unsafe_code, reason = "no library in the tree sets a thread's policy")]
 pub fn run_when_idle() {
     // SAFETY: the parameters are integers, for which zero is valid, and outlive the call, which only reads
@@ -196,18 +199,18 @@ pub fn run_when_idle() {
 }
 
 #[derive(Debug, Default)]
-struct OsBell {
+struct OsWakeup {
     is_rung: Mutex<bool>,
     heard: Condvar,
 }
 
-impl OsBell {
+impl OsWakeup {
     fn is_rung(&self) -> MutexGuard<'_, bool> {
         self.is_rung.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Bell for OsBell {
+impl Wakeup for OsWakeup {
     fn wait(&self, at_most: Duration) -> bool {
         let waited = self.heard.wait_timeout_while(self.is_rung(), at_most, |is_rung| !*is_rung);
         let (mut is_rung, _) = waited.unwrap_or_else(PoisonError::into_inner);
@@ -220,7 +223,7 @@ impl Bell for OsBell {
     }
 }
 
-impl Blocking {
+impl BlockingPool {
     fn new(name: &'static str, threads_max: usize) -> Arc<Self> {
         let queue = Mutex::new(Queue::default());
         Arc::new(Self { name, queue, waiting: Condvar::new(), threads_max })
@@ -246,7 +249,8 @@ impl Blocking {
             .name(format!("{}-{number}", self.name))
             .spawn(move || this.run());
         if started.is_err() {
-            // No thread to be had: other threads take the job, or, when there is none, this one.
+            // Starting a thread failed. An existing one takes the job, or the caller if there is
+            // none.
             let mut queue = self.queue();
             queue.threads -= 1;
             if queue.threads == 0 {
@@ -281,10 +285,10 @@ impl Job {
     fn run(self) {
         let work = std::panic::AssertUnwindSafe(self.work);
         if std::panic::catch_unwind(work).is_ok() {
-            // Nobody waits when the future was dropped.
+            // The receiver is gone if the future was dropped.
             self.done.map(|done| done.send(()));
         } else {
-            // The panic hook has said what happened; the thread lives on.
+            // The panic hook has reported the panic, and the thread continues.
             drop(self.done);
         }
     }

@@ -30,7 +30,7 @@ struct Sleep {
 }
 
 impl SimClock {
-    /// A clock at its start.
+    /// Creates a clock at monotonic time zero.
     pub fn new() -> Self {
         Self::default()
     }
@@ -39,7 +39,7 @@ impl SimClock {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Moves the time forward (never back) and wakes what waited for it.
+    /// Advances the time to `now`, never backwards, and fires the expired timers.
     pub fn advance_to(&self, now: Monotonic) {
         let mut due = Vec::new();
         {
@@ -55,7 +55,7 @@ impl SimClock {
         due.into_iter().for_each(Waker::wake);
     }
 
-    /// When the next sleeper wakes.
+    /// The deadline of the earliest pending timer.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.state().timers.first_key_value().map(|((deadline, _), _)| *deadline)
     }

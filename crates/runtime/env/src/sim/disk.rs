@@ -1,14 +1,13 @@
-//! The simulated disk: what a power loss may leave is decided here, by rule and by seed.
+//! The simulated disk, which models what survives a crash.
 //!
-//! Every file keeps what is durable (as of its last good sync) and the operations since; every
-//! directory keeps its durable entries, and the changes of names since its last sync wait in one
-//! ordered list. [`SimDisk::crashed`] makes the disk as a fresh process would find it: after a
-//! killed process everything is there, after a power loss un-synced writes are kept or dropped per
-//! sector of 512 bytes and un-synced names are kept or dropped per change.
+//! Each file keeps its content as of the last successful sync, and the operations since. Each
+//! directory keeps its durable entries, and unsynced entry changes are in one ordered list.
+//! [`SimDisk::crashed`] returns the disk as a new process would find it. A killed process loses
+//! nothing. A power loss keeps or drops unsynced writes per 512-byte sector and unsynced entry
+//! changes one by one.
 //!
-//! With [`SimDisk::record`] on, each change is also written to a list, and
-//! [`SimDisk::crashed_at`] makes the disk as it was after any prefix of it: a test can restart from
-//! every point of a workload.
+//! After [`SimDisk::record`], every change is also logged, and [`SimDisk::crashed_at`] returns the
+//! disk after any prefix of that log. A test can thus restart from every point of a workload.
 
 mod faults;
 mod tree;
@@ -27,10 +26,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tree::{Change, Inode, Tree};
 
-/// The size of the piece that a power loss keeps or drops as a whole.
+/// The unit, in bytes, that a power loss keeps or drops atomically.
 pub const SECTOR_BYTES: usize = 512;
 
-/// The capacity of a new disk: as good as endless.
+/// The default capacity, which is effectively unlimited.
 const CAPACITY_BYTES: u64 = 1 << 40;
 
 /// A disk in memory with the failures of a real one. Clones share the disk.
@@ -139,7 +138,7 @@ impl SimDisk {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The disk as the next process finds it after `crash` now. This disk is left as it is.
+    /// Returns a copy of the disk as it would be after `crash`. This disk is unchanged.
     pub fn crashed(&self, crash: Crash) -> Self {
         let tree = self.shared().tree.crashed(crash);
         Self::from_tree(tree, self.clock.clone())
@@ -157,8 +156,8 @@ impl SimDisk {
         self.shared().recording.as_ref().map_or(0, |recording| recording.changes.len())
     }
 
-    /// The disk as the next process finds it when `crash` came after the first `changes` recorded
-    /// changes; `None` when fewer were recorded.
+    /// Returns the disk as it would be after `crash` following the first `changes` recorded
+    /// changes, or `None` if fewer were recorded.
     pub fn crashed_at(&self, changes: usize, crash: Crash) -> Option<Self> {
         let tree = {
             let shared = self.shared();
@@ -172,8 +171,8 @@ impl SimDisk {
         Some(Self::from_tree(tree.crashed(crash), self.clock.clone()))
     }
 
-    /// How many un-synced operations (writes, cuts, names) stand now: the width of a
-    /// [`Crash::Keep`] mask.
+    /// The number of unsynced operations (writes, truncations and entry changes), which is the
+    /// length of a [`Crash::Keep`] mask.
     pub fn unsynced(&self) -> usize {
         self.shared().tree.unsynced()
     }
@@ -193,12 +192,12 @@ impl SimDisk {
         self.shared().capacity_bytes = bytes;
     }
 
-    /// Says how many files a process may have open. It is not held to that.
+    /// Sets the open file limit that the disk reports. The limit is not enforced.
     pub fn set_open_files_max(&self, max: usize) {
         self.shared().open_files_max = max;
     }
 
-    /// Flips bits of a file, in the durable bytes too: damage that no process did.
+    /// Flips bits in a file, including its durable copy, to simulate media corruption.
     pub fn flip_bits(&self, path: &Path, position: u64, mask: u8) -> io::Result<()> {
         let mut shared = self.shared();
         let inode = shared.tree.file(path)?;

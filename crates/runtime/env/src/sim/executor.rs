@@ -1,12 +1,13 @@
-//! The deterministic executor: one thread, ready tasks picked by the seed, time moved when idle.
+//! The deterministic executor. It runs on one thread, picks ready tasks by the seed, and advances
+//! virtual time when idle.
 //!
-//! Tasks belong to processes. Killing a process drops its tasks at once; what they had written to
-//! their disk and network stays as those seams say. The tasks of a process that is stopped wait, as
-//! ready as they are, until it goes on.
+//! Tasks belong to processes. Killing a process drops its tasks immediately, and the simulated disk
+//! and network decide what happens to its writes. The tasks of a suspended process keep their ready
+//! state until it resumes.
 
 use super::clock::SimClock;
 use super::random::SplitMix;
-use crate::spawn::{Bell, BoxFuture, Spawn};
+use crate::spawn::{BoxFuture, Spawn, Wakeup};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,16 +21,16 @@ pub(super) type ProcessId = u64;
 /// More steps than this without the wanted future completing is a livelock.
 const STEPS_MAX: u64 = 50_000_000;
 
-/// Why a simulation could not go on.
+/// Why a simulation stopped before its future completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Stalled {
     /// Nothing is ready and nothing waits for time: the future can never complete.
     #[error("deadlock: no task is ready and none waits for time")]
     Deadlock,
-    /// Tasks run for ever without getting anywhere.
+    /// Tasks keep running without completing the future.
     #[error("livelock: {STEPS_MAX} steps were not enough")]
     Livelock,
-    /// The time given was used up.
+    /// The virtual time limit was reached.
     #[error("the simulated time given was used up")]
     OutOfTime,
 }
@@ -48,8 +49,8 @@ impl std::fmt::Debug for Executor {
 
 struct Shared {
     tasks: BTreeMap<u64, Task>,
-    /// In the order of the numbers: in which order they were woken must not matter, because where
-    /// several wait for one thing (`tokio::sync::watch`) tokio wakes them in an order of its own.
+    /// Ordered by task ID. Wake order must not matter, because tokio wakes several waiters
+    /// (`tokio::sync::watch`) in a nondeterministic order.
     ready: BTreeSet<u64>,
     /// Ready tasks of processes that are stopped.
     held: BTreeSet<u64>,
@@ -138,7 +139,7 @@ impl Executor {
         drop(dropped);
     }
 
-    /// Lets no task of a process run until it goes on.
+    /// Suspends all tasks of a process until it resumes.
     pub(super) fn stop(&self, process: ProcessId) {
         let mut shared = lock(&self.shared);
         shared.stopped.insert(process);
@@ -172,7 +173,7 @@ impl Executor {
             shared.ready.remove(&id);
             let Some(task) = shared.tasks.get_mut(&id) else { continue };
             task.queued = false;
-            // Absent means that a task runs the executor it runs on: not supported, skipped.
+            // A missing future means that a task re-entered its own executor, which is unsupported.
             let Some(future) = task.future.take() else { continue };
             shared.steps += 1;
             break (id, future);
@@ -231,11 +232,12 @@ impl Executor {
     }
 }
 
-/// Nobody can ring it while somebody waits, so nobody waits.
+/// A signal that never blocks: on the simulator's single thread, nothing could send it during a
+/// wait.
 #[derive(Debug, Default)]
-struct SimBell(AtomicBool);
+struct SimWakeup(AtomicBool);
 
-impl Bell for SimBell {
+impl Wakeup for SimWakeup {
     fn wait(&self, _at_most: Duration) -> bool {
         self.0.swap(false, Ordering::Relaxed)
     }
@@ -245,7 +247,7 @@ impl Bell for SimBell {
     }
 }
 
-/// The spawning seam of one simulated process.
+/// The spawner of one simulated process.
 #[derive(Clone, Debug)]
 pub(super) struct SimSpawn {
     pub(super) executor: Executor,
@@ -271,7 +273,7 @@ impl Spawn for SimSpawn {
             name,
             Box::pin(async move {
                 work();
-                // Nobody waits when the future was dropped.
+                // The receiver is gone if the future was dropped.
                 done.send(()).ok();
             }),
         );
@@ -286,7 +288,7 @@ impl Spawn for SimSpawn {
 
     fn pause(&self, _duration: Duration) {}
 
-    fn bell(&self) -> Arc<dyn Bell> {
-        Arc::new(SimBell::default())
+    fn bell(&self) -> Arc<dyn Wakeup> {
+        Arc::new(SimWakeup::default())
     }
 }

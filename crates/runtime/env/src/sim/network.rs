@@ -1,8 +1,8 @@
-//! The simulated network: hosts by name, byte streams with latency, and links that fail.
+//! The simulated network: named hosts, byte streams with latency, and link failures.
 //!
-//! Each direction of a connection is a bounded queue of pieces with their arrival times. A blocked
-//! link holds what was sent until it is healed; a connect over it waits. A connection can be reset
-//! (both ends see it), or its peer can vanish without a word (a host that lost power).
+//! Each direction of a connection is a bounded queue of chunks with arrival times. A blocked link
+//! holds sent data and new connections until it is healed. A connection can be reset, which both
+//! ends see, or its peer can silently disappear in a power loss.
 
 use super::clock::SimClock;
 use super::random::SplitMix;
@@ -37,7 +37,7 @@ struct Shared {
     connections: BTreeMap<u64, Connection>,
     blocked: BTreeSet<(String, String)>,
     dead: BTreeSet<String>,
-    /// Who waits for the network to change: connects over blocked links.
+    /// Connection attempts that wait for a blocked link.
     waiting: Vec<Waker>,
     next_connection: u64,
     next_port: u16,
@@ -94,7 +94,7 @@ impl std::fmt::Debug for SimStream {
 }
 
 impl SimNet {
-    /// A network whose pieces arrive after 50 to 500 µs.
+    /// Creates a network with a latency of 50 to 500 µs.
     pub fn new(seed: u64, clock: SimClock) -> Self {
         let shared = Shared {
             random: SplitMix::new(seed),
@@ -115,13 +115,13 @@ impl SimNet {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets the least and the greatest time a piece travels.
+    /// Sets the minimum and maximum latency.
     pub fn set_latency(&self, least: Duration, greatest: Duration) {
         self.shared().latency = (least, greatest.max(least));
     }
 
-    /// Holds everything sent from one host to another from now on. One direction alone makes
-    /// half-open connections.
+    /// Holds all traffic from one host to another. Blocking only one direction makes connections
+    /// half-open.
     pub fn block(&self, from: &str, to: &str) {
         self.shared().blocked.insert((from.to_owned(), to.to_owned()));
     }
@@ -167,13 +167,13 @@ impl SimNet {
         drop(gone);
     }
 
-    /// The host's power fails: its listeners vanish, and its peers hear nothing more.
+    /// Powers a host off. Its listeners disappear and its peers receive nothing more.
     pub fn power_off(&self, host: &str) {
         self.shared().dead.insert(host.to_owned());
         self.stop_listening(host);
     }
 
-    /// The host is back; connections of its former life are answered with a reset.
+    /// Powers a host on again and resets the connections from before the power loss.
     pub fn power_on(&self, host: &str) {
         self.shared().dead.remove(host);
         self.reset(host, host);
@@ -428,7 +428,7 @@ impl Stream for SimStream {
         let piece: VecDeque<u8> =
             slices.iter().flat_map(|slice| slice.iter().copied()).take(room).collect();
         let written = piece.len();
-        // A stream keeps its order: no piece overtakes the one before it.
+        // Preserve stream order: no chunk arrives before its predecessor.
         let arrival = pipe.pieces.back().map_or(arrival, |(last, _)| arrival.max(*last));
         pipe.pieces.push_back((arrival, piece));
         pipe.bytes += written;

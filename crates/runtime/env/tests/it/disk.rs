@@ -1,4 +1,4 @@
-//! The disk seam: one suite on both sides, then what only the simulator can show.
+//! A conformance suite for the real and simulated disks, and tests of simulated crashes.
 
 use keld_env::os::OsDisk;
 use keld_env::sim::{Crash, DiskFault, DiskOperation, FaultEffect, SimDisk};
@@ -62,7 +62,7 @@ fn conformance(disk: &dyn Disk, root: &Path) {
     write(&file, 0, b"zz");
     assert_eq!(disk.read_file(&moved.join("file"), 100).unwrap(), b"zzab\0\0");
     assert_eq!(names(&root.join("a")), [("c".to_owned(), FileKind::Directory)]);
-    // A removed file can be read on by who has it open.
+    // A removed file stays readable through an open handle.
     disk.remove_file(&moved.join("file")).unwrap();
     assert_eq!(file.len().unwrap(), 6);
     let missing = disk.remove_file(&moved.join("file")).unwrap_err();

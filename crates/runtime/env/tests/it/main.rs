@@ -1,4 +1,4 @@
-//! Both sides of each seam keep the same promises; the simulator also breaks as promised.
+//! Tests that the real and simulated environments behave alike, and that injected faults work.
 
 #![expect(clippy::unwrap_used, reason = "a test's helper fails by panicking")]
 

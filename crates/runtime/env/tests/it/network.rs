@@ -1,4 +1,4 @@
-//! The network seam: one conversation on both sides, then failures of the simulated links.
+//! A conformance test for the real and simulated networks, and tests of simulated link failures.
 
 use bytes::BytesMut;
 use keld_env::os::{OsRuntime, free_port};
@@ -197,7 +197,7 @@ impl Wake for Wakes {
     }
 }
 
-/// Has the worker ask the system what came: it does when a task has to wait for a byte.
+/// Forces the worker to poll for I/O events by making a task wait for one byte.
 async fn look_around(there: &mut Box<dyn Stream>, back: &mut Box<dyn Stream>) {
     let waits = poll_fn(|context| Poll::Ready(back.poll_read(context, &mut [0]).is_pending()));
     assert!(waits.await);

@@ -1,4 +1,4 @@
-//! The spawning and time seams: one suite on both sides.
+//! A conformance suite for the real and simulated spawners and clocks.
 
 use keld_env::os::OsRuntime;
 use keld_env::sim::{Simulation, Stalled};

@@ -1,4 +1,4 @@
-//! Nodes with logs, a network between them, and what a scenario does to both.
+//! The simulated nodes, logs and network on which scenario commands run.
 
 use super::{node, place_given};
 use keld_raft::{
@@ -12,15 +12,15 @@ use keld_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// Requests by hand have ids from here on; the nodes' own stay far below.
+/// The first ID of scenario-injected requests, far above the nodes' own IDs.
 const BY_HAND: u64 = 1 << 40;
-/// Records in a piece of a snapshot.
+/// Records per snapshot chunk.
 const PIECE: usize = 2;
 
 #[derive(Clone, Debug)]
 struct Entry {
     epoch: LeaderEpoch,
-    /// The record names the voters.
+    /// Set if this is a voters record.
     voters: Option<VoterSet>,
 }
 
@@ -32,21 +32,21 @@ enum Packet {
 
 #[derive(Default)]
 struct Machine {
-    /// How often its disk was wiped: another directory each time.
+    /// The number of disk wipes. Each gives the node a new directory ID.
     wiped: u64,
     election: Option<ElectionState>,
     entries: Vec<Entry>,
     flushed: usize,
-    /// The log before it is gone; `entries` still has it, as the snapshot's content.
+    /// The log start. `entries` keeps the earlier records as the snapshot's content.
     log_start: usize,
     snapshot: Option<OffsetAndEpoch>,
     node: Option<RaftNode>,
-    /// Nothing is flushed meanwhile.
+    /// Whether flushes are suspended.
     is_disk_held: bool,
     flush_at: Option<u64>,
     incoming: Vec<Entry>,
     partial: Vec<Entry>,
-    /// How it stood when that was told last.
+    /// The node's status as last printed.
     told: String,
 }
 
@@ -57,11 +57,11 @@ pub(super) struct World {
     first_voters: VoterSet,
     wire: BTreeMap<(u64, u64), (i32, i32, Packet)>,
     sequence: u64,
-    /// Requests that arrived and are not answered: from whom, and at whom.
+    /// Unanswered requests: sender, receiver and ID.
     asked: BTreeSet<(i32, i32, RequestId)>,
-    /// Lost from one to the other.
+    /// Directed links that drop messages.
     cut: BTreeSet<(i32, i32)>,
-    /// Held back from one to the other.
+    /// Directed links that delay messages.
     held_links: BTreeSet<(i32, i32)>,
     held: Vec<(i32, i32, Packet)>,
     /// The last packet that each node got.
@@ -69,7 +69,7 @@ pub(super) struct World {
     /// Nodes whose next snapshot is damaged on the way, or cut short.
     damaged: BTreeSet<i32>,
     cut_short: BTreeSet<i32>,
-    /// The one whose patience ends first.
+    /// The node whose election timeout expires first.
     first: Option<i32>,
     by_hand: u64,
     is_answered: bool,
@@ -120,7 +120,7 @@ fn epochs(entries: &[Entry], from: usize) -> Vec<(LeaderEpoch, Offset)> {
 }
 
 impl World {
-    /// Does what a line asks for, and tells what came of it.
+    /// Runs one scenario command and returns its output.
     pub(super) fn command(&mut self, given: &Given<'_>) -> String {
         match given.verb {
             "nodes" => self.begin(given),
@@ -213,14 +213,14 @@ impl World {
                 }
             }
         }
-        // What the snapshot's name says stands for the record before the log.
+        // The snapshot ID supplies the epoch of the record before the log start.
         let known = epochs(&machine.entries, machine.log_start.saturating_sub(1));
         let (start, end) = (offset_of(machine.log_start), offset_of(machine.entries.len()));
         let log = LogView::recovered(start, end, known)
             .with_snapshots(machine.snapshot.map(|id| (id, id)));
         machine.flushed = machine.entries.len();
         let config = RaftConfig { voters_in_log, ..RaftConfig::new(key, voters) };
-        // With the one seed a node waits for no longer than it must, with the others half as long again.
+        // Seed 29 gives the shortest election timeout, and the other seeds about 1.5 times that.
         let is_first = self.now == 0 && self.first == Some(id);
         let seed = if is_first { 29 } else { 50 + u64::from(id.unsigned_abs()) };
         let started = RaftNode::start(config, machine.election.clone(), log, seed, now);
@@ -231,7 +231,7 @@ impl World {
         others.into_iter().for_each(|other| self.step(id, Input::Located(broker(other))));
     }
 
-    /// The process is gone; with `power` so is what was not flushed.
+    /// Stops the process. With `power`, its unflushed records are lost.
     fn stop(&mut self, id: i32, power: bool) {
         let machine = self.machine(id);
         machine.node = None;
@@ -438,7 +438,7 @@ impl World {
         }
     }
 
-    /// `cut 1`: from everybody; `cut 1 2`: both ways; `cut 1 to=2`: one way.
+    /// `cut 1` isolates a node, `cut 1 2` cuts both directions, and `cut 1 to=2` cuts one.
     fn block(&mut self, given: &Given<'_>) {
         let one = node(given, 0);
         let links: Vec<(i32, i32)> = match (given.number("to"), given.words.len()) {
@@ -453,7 +453,7 @@ impl World {
         blocked.extend(links);
     }
 
-    /// What was held back comes now, the last first.
+    /// Delivers the delayed messages in reverse order.
     fn release(&mut self) {
         self.held_links.clear();
         while let Some((from, to, packet)) = self.held.pop() {
@@ -552,7 +552,7 @@ impl World {
         self.step(leader, Input::Voters { offset, voters });
     }
 
-    /// A request by hand: whatever somebody could send.
+    /// Injects an arbitrary request.
     fn request(&mut self, given: &Given<'_>) {
         let id = node(given, 0);
         let from: i32 = given.number("from").unwrap();
@@ -609,7 +609,7 @@ impl World {
         }
     }
 
-    /// Whose standing changed.
+    /// Prints the nodes whose status changed.
     fn tell(&mut self) {
         let mut lines = Vec::new();
         for (id, machine) in &mut self.machines {

@@ -1,17 +1,17 @@
-//! Faults of the simulated disk: which operation on which path fails or dawdles, and how often.
+//! Fault injection for the simulated disk: errors or latency by operation, path and count.
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The operations a fault can name.
+/// The disk operations that a fault can target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskOperation {
     /// Opening (and creating) a file.
     Open,
     /// Listing a directory.
     List,
-    /// Asking for kind, length or space.
+    /// Querying a file's type or length, or the free space.
     Stat,
     /// Creating directories.
     CreateDir,
@@ -19,23 +19,23 @@ pub enum DiskOperation {
     Rename,
     /// Removing a file or directory.
     Remove,
-    /// Making names durable.
+    /// Syncing a directory.
     SyncDir,
     /// Reading bytes.
     Read,
     /// Writing bytes.
     Write,
-    /// Cutting a file.
+    /// Truncating a file.
     Truncate,
     /// Reserving space.
     Reserve,
-    /// Making bytes durable.
+    /// Syncing a file.
     Sync,
-    /// Making a whole volume durable.
+    /// Syncing a whole volume.
     SyncVolume,
 }
 
-/// What happens to an operation a fault matches.
+/// The effect of a fault on a matching operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FaultEffect {
     /// It fails with an error of this kind (`StorageFull` for a full disk, `Other` for EIO).
@@ -51,11 +51,11 @@ pub struct DiskFault {
     pub operation: Option<DiskOperation>,
     /// A part of the path; empty matches every path.
     pub path_contains: String,
-    /// How many matching operations pass first.
+    /// The number of matching operations to let through first.
     pub skip: u64,
-    /// How many then take effect.
+    /// The number of matching operations to affect after that.
     pub times: u64,
-    /// What happens to them.
+    /// The effect on those operations.
     pub effect: FaultEffect,
 }
 

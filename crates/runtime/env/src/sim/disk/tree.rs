@@ -16,14 +16,15 @@ pub(super) type Inode = u64;
 
 const ROOT: Inode = 0;
 
-/// How the disk came to be found by the next process.
+/// The kind of crash, which determines the unsynced operations that survive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Crash {
     /// The process was killed: all that was written is there.
     Killed,
     /// The power failed, and nothing un-synced had reached the disk.
     PowerLossAll,
-    /// The power failed: each un-synced name, cut and written sector is kept or dropped by the seed.
+    /// The power failed, and the seed decides which unsynced entry changes, truncations and sectors
+    /// survive.
     PowerLoss {
         /// Decides what is kept.
         seed: u64,
@@ -33,7 +34,7 @@ pub enum Crash {
     Keep(Vec<bool>),
 }
 
-/// One change of the disk, enough to repeat it.
+/// A replayable change to the disk.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     CreateFile { dir: Inode, name: String, inode: Inode },
@@ -75,7 +76,7 @@ struct FileNode {
 #[derive(Clone, Debug)]
 struct Pending<T> {
     sequence: u64,
-    /// A sync failed over it: no later sync makes it durable.
+    /// Whether a failed sync covered this operation, so that no later sync makes it durable.
     doomed: bool,
     change: T,
 }
@@ -295,7 +296,7 @@ impl Tree {
         }
     }
 
-    /// Makes changes of names durable.
+    /// Makes directory entry changes durable.
     fn settle(&mut self, changes: &[NameChange]) {
         for change in changes {
             if let Some(Node::Dir { durable, .. }) = self.nodes.get_mut(&change.dir) {
@@ -317,7 +318,7 @@ impl Tree {
         if crash == Crash::Killed {
             return tree;
         }
-        let mut kept = Kept::new(&tree, crash);
+        let mut kept = Survivors::new(&tree, crash);
         let names = std::mem::take(&mut tree.pending_names);
         for pending in &names {
             if kept.whole(pending.sequence) {
@@ -352,7 +353,7 @@ impl FileNode {
         }
     }
 
-    /// A sync failed: what it was to make durable never will be.
+    /// Marks the pending operations as lost to a failed sync.
     fn doom(&mut self) {
         self.pending.iter_mut().for_each(|pending| pending.doomed = true);
     }
@@ -388,13 +389,13 @@ fn write_at(content: &mut Vec<u8>, position: u64, data: &[u8]) {
 }
 
 /// Which un-synced operations a crash keeps.
-enum Kept {
+enum Survivors {
     None,
     Random(SplitMix),
     Mask(BTreeMap<u64, bool>),
 }
 
-impl Kept {
+impl Survivors {
     fn new(tree: &Tree, crash: Crash) -> Self {
         match crash {
             Crash::Killed | Crash::PowerLossAll => Self::None,

@@ -1,8 +1,8 @@
-//! Reading from the disk what is not in memory, beside the workers, a few reads at a time.
+//! Loads file ranges into the page cache on blocking threads, with limited concurrency.
 //!
-//! A worker that finds a range cold ([`File::is_in_memory`]) has it read here and goes on with
-//! others. The bytes are not kept: the read brings them into the page cache, and whoever wanted them
-//! reads again from there.
+//! A worker that finds a range uncached ([`File::is_in_memory`]) has it loaded here and serves
+//! other tasks meanwhile. The bytes are discarded, and the caller then reads them from the page
+//! cache.
 
 use crate::disk::File;
 use crate::spawn::{BoxFuture, Spawn};
@@ -10,13 +10,13 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// How many such reads run at once in a process: a disk gains little from more, and other blocking
-/// work must find a thread.
+/// Maximum concurrent page cache loads per process. A disk gains little from more, and other
+/// blocking work needs threads too.
 const READS_MAX: usize = 4;
-/// How much is read by one system call.
+/// Bytes per read system call.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// The slow reads of a process.
+/// Loads uncached file ranges into the page cache, off the worker threads.
 #[derive(Debug)]
 pub struct ColdReads {
     spawn: Arc<dyn Spawn>,
@@ -24,13 +24,12 @@ pub struct ColdReads {
 }
 
 impl ColdReads {
-    /// Slow reads that run as blocking work of `spawn`.
+    /// Creates a loader that runs its reads on the blocking pool of `spawn`.
     pub fn new(spawn: Arc<dyn Spawn>) -> Arc<Self> {
         Arc::new(Self { spawn, permits: Arc::new(Semaphore::new(READS_MAX)) })
     }
 
-    /// Reads a range, so that it is in memory when this completes. A range that ends behind the
-    /// file's end is read as far as there is something.
+    /// Loads a range into the page cache. The part beyond the end of the file is ignored.
     pub fn warm(
         self: &Arc<Self>,
         file: Arc<dyn File>,
@@ -39,7 +38,8 @@ impl ColdReads {
     ) -> BoxFuture<io::Result<()>> {
         let this = Arc::clone(self);
         Box::pin(async move {
-            // The semaphore is never closed; were it, the read would only be unbounded.
+            // The semaphore is never closed. If it were, the read would simply run without a
+            // permit.
             let permit = Arc::clone(&this.permits).acquire_owned().await.ok();
             let result = Arc::new(Mutex::new(Ok(())));
             let slot = Arc::clone(&result);
@@ -54,12 +54,12 @@ impl ColdReads {
         })
     }
 
-    /// Has a range read that will be asked for soon, unless as much as may be is being read.
+    /// Starts loading a range in the background, unless the concurrency limit is reached.
     pub fn prefetch(&self, file: Arc<dyn File>, position: u64, length: usize) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else { return };
         let read = move || {
             if !file.is_in_memory(position, length) {
-                // Whoever needs the range meets the error.
+                // The request that needs this range will report any error.
                 read_through(file.as_ref(), position, length).ok();
             }
             drop(permit);

@@ -1,14 +1,14 @@
-//! What DescribeLogDirs tells beside Kafka's fields: the replicas of a directory that cannot be
-//! served whole, and why. It is a tagged field, which whoever does not know it passes over.
+//! Keld's extension to DescribeLogDirs: the replicas in a directory that cannot be fully served,
+//! with the reasons. It is a tagged field, which other implementations ignore.
 
 use crate::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use bytes::Bytes;
 
-/// Far above the tags that Kafka gives out, one by one from 0.
+/// Far above Kafka's tags, which count up from 0.
 const TAG: u32 = 10_000;
 
 impl DescribeLogDirsResult {
-    /// Names replicas, each with what is wrong with it.
+    /// Sets the unhealthy replicas, as pairs of partition and reason.
     pub fn set_troubled(&mut self, troubled: &[(String, String)]) {
         if troubled.is_empty() {
             return;
@@ -20,7 +20,7 @@ impl DescribeLogDirsResult {
         self.unknown_tagged_fields.insert(TAG, Bytes::from(text));
     }
 
-    /// The replicas that were named, each with what is wrong with it; none from others than Keld.
+    /// The unhealthy replicas, as pairs of partition and reason. Only Keld brokers send them.
     pub fn troubled(&self) -> Vec<(String, String)> {
         let text = self.unknown_tagged_fields.get(TAG);
         let text = text.and_then(|text| std::str::from_utf8(text).ok()).unwrap_or_default();

@@ -1,32 +1,32 @@
-//! What a controller tells a broker of a request that this one forwarded: what it has changed, for the
-//! broker's audit log. Only the controller knows the values before. Both are tagged fields of the
-//! envelope, which whoever does not know them passes over.
+//! Keld's extension to Envelope: the controller reports what a forwarded request changed, for the
+//! broker's audit log. Only the controller knows the previous values. The request flag and the
+//! report are tagged fields, which other implementations ignore.
 
 use crate::messages::{EnvelopeRequest, EnvelopeResponse};
 use bytes::Bytes;
 
-/// Far above the tags that Kafka gives out, one by one from 0.
+/// Far above Kafka's tags, which count up from 0.
 const TAG: u32 = 10_000;
 
 impl EnvelopeRequest {
-    /// Asks for the account.
+    /// Requests an audit report of the changes.
     pub fn ask_account(&mut self) {
         self.unknown_tagged_fields.insert(TAG, Bytes::new());
     }
 
-    /// Whether it is asked for.
+    /// Whether an audit report is requested.
     pub fn asks_account(&self) -> bool {
         self.unknown_tagged_fields.get(TAG).is_some()
     }
 }
 
 impl EnvelopeResponse {
-    /// Adds the account.
+    /// Attaches the encoded audit report.
     pub fn set_account(&mut self, account: Bytes) {
         self.unknown_tagged_fields.insert(TAG, account);
     }
 
-    /// The account; none of others than Keld.
+    /// The encoded audit report, which only Keld controllers send.
     pub fn account(&self) -> Option<&Bytes> {
         self.unknown_tagged_fields.get(TAG)
     }

@@ -1,10 +1,10 @@
-//! The groups of a principal in an envelope, which Apache Kafka's principals do not have: a tagged field
-//! that it passes over.
+//! Keld's extension to the principal in an Envelope: its groups, in a tagged field that Apache
+//! Kafka ignores.
 
 use crate::messages::DefaultPrincipalData;
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Str};
 
-/// Far above the tags that Kafka gives out, one by one from 0.
+/// Far above Kafka's tags, which count up from 0.
 const TAG: u32 = 10_000;
 const FIELD: &str = "DefaultPrincipalData.Groups";
 
@@ -21,7 +21,7 @@ impl DefaultPrincipalData {
         Ok(())
     }
 
-    /// The groups; none from others than Keld.
+    /// The principal's groups, which only Keld brokers send.
     pub fn groups(&self) -> Result<Vec<String>, DecodeError> {
         let Some(groups) = self.unknown_tagged_fields.get(TAG) else { return Ok(Vec::new()) };
         let groups = Decoder::new(groups.clone()).strings(true, FIELD)?;

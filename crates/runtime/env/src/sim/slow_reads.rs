@@ -1,14 +1,14 @@
-//! A disk whose reads take time: what was not read lately is not in memory.
+//! A simulated page cache in front of a slow disk.
 //!
-//! Wraps an [`Env`]: files whose path contains a text have a page cache that a test can empty
-//! ([`SlowReads::chill`]). A read that would wait fails where it may not wait; blocking work takes
-//! as long as was asked for, in virtual time, while everything else goes on. Reads that waited on a
-//! worker are counted.
+//! It wraps an [`Env`] and gives matching files a page cache that a test can empty
+//! ([`SlowReads::chill`]). A non-blocking read fails on a miss. Blocking work takes the configured
+//! latency in virtual time while other tasks continue. Reads that would have blocked a worker are
+//! counted.
 
 use crate::Env;
 use crate::clock::Clock;
 use crate::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
-use crate::spawn::{Bell, BoxFuture, Spawn};
+use crate::spawn::{BoxFuture, Spawn, Wakeup};
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -17,10 +17,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What is in memory is counted in pages of this size.
+/// Page size of the simulated page cache.
 const PAGE_BYTES: u64 = 4096;
 
-/// What a slow disk has in memory, and what waited for it.
+/// The state and miss counters of the simulated page cache.
 #[derive(Debug)]
 pub struct SlowReads {
     path_contains: String,
@@ -28,7 +28,7 @@ pub struct SlowReads {
     is_blocking: AtomicBool,
     stalls: AtomicUsize,
     cold_reads: AtomicUsize,
-    /// Before the first chill everything is in memory.
+    /// The cached pages. `None` until the first `chill`, meaning that everything is cached.
     warm: Mutex<Option<BTreeSet<(PathBuf, u64)>>>,
 }
 
@@ -53,8 +53,8 @@ struct SlowSpawn {
 }
 
 impl SlowReads {
-    /// An environment whose blocking work takes `latency`, and whose files with such a path can be
-    /// chilled.
+    /// Wraps `env` so that blocking work takes `latency` and files whose path contains
+    /// `path_contains` use the simulated page cache.
     pub fn wrap(env: &Env, path_contains: &str, latency: Duration) -> (Env, Arc<Self>) {
         let slow = Arc::new(Self {
             path_contains: path_contains.to_owned(),
@@ -79,12 +79,12 @@ impl SlowReads {
         *self.warm() = Some(BTreeSet::new());
     }
 
-    /// How often a read waited for the disk where nothing may wait.
+    /// The number of cache misses that blocked a worker thread.
     pub fn stalls(&self) -> usize {
         self.stalls.load(Ordering::Relaxed)
     }
 
-    /// How often one waited beside the workers.
+    /// The number of cache misses in blocking work.
     pub fn cold_reads(&self) -> usize {
         self.cold_reads.load(Ordering::Relaxed)
     }
@@ -93,7 +93,7 @@ impl SlowReads {
         self.warm.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether all the pages were in memory; they are from now on if `fetch`.
+    /// Returns whether all pages of the range are cached. With `fetch`, also loads them.
     fn touch(&self, path: &Path, position: u64, length: usize, fetch: bool) -> bool {
         let mut warm = self.warm();
         let Some(warm) = warm.as_mut() else { return true };
@@ -236,7 +236,7 @@ impl Spawn for SlowSpawn {
             slow.is_blocking.store(true, Ordering::Relaxed);
             work();
             slow.is_blocking.store(false, Ordering::Relaxed);
-            // Nobody waits when the future was dropped.
+            // The receiver is gone if the future was dropped.
             done.send(()).ok();
         };
         self.spawn.spawn(name, Box::pin(task));
@@ -253,7 +253,7 @@ impl Spawn for SlowSpawn {
         self.spawn.pause(duration);
     }
 
-    fn bell(&self) -> Arc<dyn Bell> {
+    fn bell(&self) -> Arc<dyn Wakeup> {
         self.spawn.bell()
     }
 }

@@ -1,12 +1,13 @@
-//! Keld's own addition to Fetch: a reader says what he seeks, and the broker leaves out batches that
-//! have none of it.
+//! Keld's extension to Fetch: the consumer sends a filter, and the broker skips the batches that
+//! have no matching record.
 //!
-//! Both ways it is a tagged field, from version 12 on. A broker that does not know it, or has no time,
-//! answers as ever and without its field: the reader looks at all that he gets in any case.
+//! The filter and the result are tagged fields, from version 12. A broker that does not support
+//! them or is too busy responds as usual without the field. The consumer always filters the records
+//! itself as well.
 //!
 //! ```text
-//! of the request     until int64 | ignore case bool | patterns, conditions: compact arrays of strings
-//! of the partition   next int64 | records int64 | bytes int64
+//! request     until int64 | ignore case bool | patterns, conditions: compact arrays of strings
+//! partition   next int64 | records int64 | bytes int64
 //! ```
 
 use crate::messages::FetchRequest;
@@ -14,37 +15,37 @@ use crate::messages::fetch_response::PartitionData;
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Str};
 use keld_types::Offset;
 
-/// Far from the tags that Kafka gives out from 0 up.
+/// Far above Kafka's tags, which count up from 0.
 const TAG: u32 = 27_500;
 
-/// What is longer is not read: more than people type, and a bound on what a broker compiles.
-const SOUGHT_BYTES_MAX: usize = 1024;
+/// A longer filter is ignored. This exceeds hand-typed filters and limits what a broker compiles.
+const FILTER_BYTES_MAX: usize = 1024;
 
-/// What a reader seeks, in the words of `keld consume --grep` and `--where`.
+/// A broker-side fetch filter, in the syntax of `keld consume --grep` and `--where`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Sought {
-    /// All of them are in a record that is sought.
+pub struct FetchFilter {
+    /// Patterns that must all occur in a matching record.
     pub patterns: Vec<Str>,
-    /// All of them hold of it.
+    /// Conditions that a matching record must all satisfy.
     pub conditions: Vec<Str>,
-    /// Whether capital and small letters are the same.
+    /// Whether matching is case-insensitive.
     pub ignore_case: bool,
 }
 
-/// What a broker has left out.
+/// The records that a broker skipped in a filtered fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Sifted {
-    /// Where to read on: all before it was sent or has nothing that is sought.
+pub struct SkippedRecords {
+    /// The offset to fetch next. All earlier records were returned or do not match.
     pub next: Offset,
-    /// Records that were left out.
+    /// The number of skipped records.
     pub records: u64,
-    /// Their bytes.
+    /// The size of the skipped records in bytes.
     pub bytes: u64,
 }
 
 impl FetchRequest {
-    /// Lets the broker leave out what is not sought, of the offsets below `until`.
-    pub fn seek(&mut self, sought: &Sought, until: Offset) {
+    /// Allows the broker to skip non-matching records below offset `until`.
+    pub fn seek(&mut self, sought: &FetchFilter, until: Offset) {
         let encode = || {
             let mut out = Encoder::new();
             out.i64(until.get());
@@ -54,40 +55,40 @@ impl FetchRequest {
             out.finish_bytes()
         };
         let encoded: Result<_, EncodeError> = encode();
-        // What cannot be said is looked for by the reader.
+        // If the filter cannot be encoded, only the consumer applies it.
         if let Ok(value) = encoded {
             self.unknown_tagged_fields.insert(TAG, value);
         }
     }
 
-    /// What the reader seeks and below which offset, if he has said so in a way that can be read.
-    pub fn sought(&self) -> Option<(Sought, Offset)> {
+    /// Returns the request's filter and its end offset, if present and valid.
+    pub fn sought(&self) -> Option<(FetchFilter, Offset)> {
         let value = self.unknown_tagged_fields.get(TAG)?;
-        let mut input = (value.len() <= SOUGHT_BYTES_MAX).then(|| Decoder::new(value.clone()))?;
+        let mut input = (value.len() <= FILTER_BYTES_MAX).then(|| Decoder::new(value.clone()))?;
         let mut decode = || -> Result<_, DecodeError> {
             let (until, ignore_case) = (Offset::new(input.i64()?), input.bool()?);
             let patterns = input.strings(true, "patterns")?;
             let conditions = input.strings(true, "conditions")?;
-            Ok((Sought { patterns, conditions, ignore_case }, until))
+            Ok((FetchFilter { patterns, conditions, ignore_case }, until))
         };
-        // More may follow in a later release, and may change what is sought.
+        // Trailing bytes from a later release could change the filter's meaning, so ignore it then.
         decode().ok().filter(|_| input.remaining() == 0)
     }
 }
 
 impl PartitionData {
-    /// Tells the reader what was left out.
-    pub fn tell_sifted(&mut self, sifted: Sifted) {
-        let Sifted { next, records, bytes } = sifted;
+    /// Reports the skipped records to the consumer.
+    pub fn tell_sifted(&mut self, sifted: SkippedRecords) {
+        let SkippedRecords { next, records, bytes } = sifted;
         let words = [next.get().to_be_bytes(), records.to_be_bytes(), bytes.to_be_bytes()];
         self.unknown_tagged_fields.insert(TAG, words.concat().into());
     }
 
-    /// What the broker has left out, if it has looked.
-    pub fn sifted(&self) -> Option<Sifted> {
+    /// The records that the broker skipped, if it applied the filter.
+    pub fn sifted(&self) -> Option<SkippedRecords> {
         let (words, _) = self.unknown_tagged_fields.get(TAG)?.as_chunks::<8>();
         let [next, records, bytes] = *words.first_chunk()?;
-        Some(Sifted {
+        Some(SkippedRecords {
             next: Offset::new(i64::from_be_bytes(next)),
             records: u64::from_be_bytes(records),
             bytes: u64::from_be_bytes(bytes),
@@ -101,7 +102,7 @@ mod tests {
 
     #[test]
     fn what_is_sought_is_read_as_it_was_written_or_not_at_all() {
-        let sought = |pattern: &str| Sought {
+        let sought = |pattern: &str| FetchFilter {
             patterns: vec![Str::from(pattern), Str::from("☃")],
             conditions: vec![Str::from(".a = 1")],
             ignore_case: true,
@@ -116,13 +117,13 @@ mod tests {
             request.unknown_tagged_fields.insert(TAG, value);
             assert_eq!(request.sought(), None);
         }
-        request.seek(&sought(&"a".repeat(SOUGHT_BYTES_MAX)), Offset::new(7));
+        request.seek(&sought(&"a".repeat(FILTER_BYTES_MAX)), Offset::new(7));
         assert_eq!(request.sought(), None);
     }
 
     #[test]
     fn what_was_left_out_is_read_as_it_was_told() {
-        let sifted = Sifted { next: Offset::new(9), records: 8, bytes: 1 << 40 };
+        let sifted = SkippedRecords { next: Offset::new(9), records: 8, bytes: 1 << 40 };
         let mut data = PartitionData::default();
         assert_eq!(data.sifted(), None);
         data.tell_sifted(sifted);
