@@ -281,7 +281,7 @@ pub fn validate(
     }
 }
 
-/// What Kafka's `analyzeAndValidateRecords` checks of one batch.
+/// Checks the base offset, size and CRC, like Kafka's `analyzeAndValidateRecords`.
 fn check_frame(batch: &RecordBatch, options: &ValidateOptions<'_>) -> Result<(), ValidateError> {
     let header = batch.header();
     if options.origin == AppendOrigin::Client && header.base_offset != Offset::ZERO {
@@ -311,7 +311,7 @@ fn exceeded(size: usize, options: &ValidateOptions<'_>) -> Option<i32> {
     options.message_bytes_max.filter(|limit| i32::try_from(size).is_ok_and(|size| size > *limit))
 }
 
-/// What Kafka's `validateBatch` checks.
+/// Checks a client batch's header fields, like Kafka's `validateBatch`.
 fn check_header(header: &BatchHeader, options: &ValidateOptions<'_>) -> Result<(), ValidateError> {
     let AppendOrigin::Client = options.origin else { return Ok(()) };
     let partition = options.partition;

@@ -54,7 +54,7 @@ impl PartitionLog {
         self.load_first_timestamp(base)
     }
 
-    /// Reads the active segment's indexes from their files, or builds them anew when the files do
+    /// Reads the active segment's indexes from their files, or rebuilds them if the files do
     /// not agree with the log.
     fn load_active_indexes(&mut self, base: Offset) -> Result<(), LogError> {
         // A clean shutdown writes no more than the configured index size, so ignore anything beyond
