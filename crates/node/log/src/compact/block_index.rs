@@ -218,13 +218,13 @@ mod tests {
             let summary = placed.iter().filter(|(_, _, stays)| *stays);
             let ranges = block_index.ranges(&header, &winners_at(summary.map(|(_, d, _)| *d)));
             let starts: Vec<usize> = placed.iter().map(|(range, ..)| range.start).collect();
-            for range in &ranges.records {
-                prop_assert!(starts.contains(&range.start));
-                prop_assert!(range.end == at || starts.contains(&range.end));
+            for selected in &ranges.records {
+                prop_assert!(starts.contains(&selected.start));
+                prop_assert!(selected.end == at || starts.contains(&selected.end));
                 let holds_one = placed
                     .iter()
-                    .any(|(range, _, stays)| *stays && range.contains(&range.start));
-                prop_assert!(holds_one, "{:?} is of no use", range);
+                    .any(|(range, _, stays)| *stays && selected.contains(&range.start));
+                prop_assert!(holds_one, "{:?} is of no use", selected);
             }
             for (range, _, stays) in &placed {
                 let is_within =
