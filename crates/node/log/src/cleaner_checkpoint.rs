@@ -1,0 +1,69 @@
+//! `cleaner-offset-checkpoint`: the offset up to which each partition has been compacted.
+//!
+//! The checkpoint only avoids repeated work. If an offset is missing or too low, the cleaner reads
+//! the log again. An offset outside the log is ignored.
+
+use crate::checkpoint::{self, PartitionOffsets};
+use crate::error::LogError;
+use keld_types::{Offset, TopicPartition};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// In-memory copy of a log directory's `cleaner-offset-checkpoint`.
+#[derive(Debug, Default)]
+pub(crate) struct CleanerOffsets {
+    held: Mutex<Held>,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    offsets: PartitionOffsets,
+    is_changed: bool,
+}
+
+impl CleanerOffsets {
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces the offsets with those read from the file.
+    pub(crate) fn load(&self, offsets: PartitionOffsets) {
+        self.held().offsets = offsets;
+    }
+
+    /// Returns the offset up to which the partition has been compacted, if any.
+    pub(crate) fn get(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.held().offsets.get(partition).copied()
+    }
+
+    /// Records that the partition was compacted up to `offset`, or restarts there.
+    pub(crate) fn set(&self, partition: &TopicPartition, offset: Offset) {
+        let mut held = self.held();
+        held.is_changed |= held.offsets.insert(partition.clone(), offset) != Some(offset);
+    }
+
+    /// Lowers the partition's entry after a truncation to `offset`.
+    pub(crate) fn lower(&self, partition: &TopicPartition, offset: Offset) {
+        if self.get(partition).is_some_and(|known| known > offset) {
+            self.set(partition, offset);
+        }
+    }
+
+    /// Removes the entry of a partition that has left this log directory.
+    pub(crate) fn forget(&self, partition: &TopicPartition) {
+        let mut held = self.held();
+        held.is_changed |= held.offsets.remove(partition).is_some();
+    }
+
+    /// Calls `replace_file` with the encoded checkpoint if it changed since the last write.
+    pub(crate) fn write(
+        &self,
+        replace_file: impl FnOnce(&str) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        let mut held = self.held();
+        if held.is_changed {
+            replace_file(&checkpoint::encode_offsets(&held.offsets))?;
+            held.is_changed = false;
+        }
+        Ok(())
+    }
+}

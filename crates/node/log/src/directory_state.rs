@@ -1,0 +1,416 @@
+//! State shared by the logs of one log directory: the disk, the offline flag, the checkpoints and a
+//! bounded cache of open segment files.
+
+use crate::checkpoint::{self, PartitionOffsets};
+use crate::cleaner_checkpoint::CleanerOffsets;
+use crate::error::LogError;
+use crate::file_names;
+use crate::free_space::{FreeSpace, SpaceShortage};
+use crate::open_files::OpenFiles;
+use keld_env::{Disk, File, OpenMode, Volume, is_out_of_descriptors};
+use keld_types::{Offset, TopicPartition};
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Maximum number of open files of sealed segments per log directory.
+const CACHED_FILES_MAX: usize = 256;
+/// Capacity of the file cache while file descriptors are scarce.
+const CACHED_FILES_MIN: usize = 16;
+
+/// Maximum number of inaccessible files that are logged. Each is logged once.
+const LOGGED_FILES_MAX: usize = 1000;
+
+/// State shared by all logs of one log directory.
+#[derive(Debug)]
+pub(crate) struct DirectoryState {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) path: PathBuf,
+    /// The directory's volume, held open so that it reports every write-back error. `None` if
+    /// syncing a whole volume is not supported.
+    pub(crate) volume: Option<Arc<dyn Volume>>,
+    /// The files of active segments.
+    pub(crate) open_files: OpenFiles,
+    offline: AtomicBool,
+    cache: Mutex<VecDeque<(FileKey, Arc<dyn File>)>>,
+    next_log: AtomicU64,
+    checkpoints: Mutex<Checkpoints>,
+    /// Inaccessible partition files that have already been logged.
+    logged_files: Mutex<BTreeSet<PathBuf>>,
+    pub(crate) space: FreeSpace,
+    /// The offset up to which each partition has been compacted.
+    pub(crate) cleaned: CleanerOffsets,
+}
+
+/// In-memory copy of a log directory's offset checkpoints.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Checkpoints {
+    pub(crate) recovery_points: PartitionOffsets,
+    pub(crate) log_starts: PartitionOffsets,
+    pub(crate) high_watermarks: PartitionOffsets,
+    /// Dirty flags for the three checkpoints, in field order.
+    pub(crate) changed: [bool; 3],
+}
+
+/// Key of the file cache: the log's ID and the file name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct FileKey {
+    pub(crate) log: u64,
+    pub(crate) name: String,
+}
+
+impl DirectoryState {
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
+        Self {
+            volume: disk.volume(&path).ok(),
+            open_files: OpenFiles::new(disk.open_files_max()),
+            disk,
+            path,
+            offline: AtomicBool::new(false),
+            cache: Mutex::new(VecDeque::new()),
+            next_log: AtomicU64::new(0),
+            checkpoints: Mutex::new(Checkpoints::default()),
+            logged_files: Mutex::default(),
+            space: FreeSpace::default(),
+            cleaned: CleanerOffsets::default(),
+        }
+    }
+
+    fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
+        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_checkpoints(&self, checkpoints: Checkpoints) {
+        *self.checkpoints() = checkpoints;
+    }
+
+    /// Recovery point, log start offset and high watermark of a partition, 0 where unknown.
+    pub(crate) fn checkpointed(&self, partition: &TopicPartition) -> (Offset, Offset, Offset) {
+        let held = self.checkpoints();
+        let of = |offsets: &PartitionOffsets| offsets.get(partition).copied();
+        (
+            of(&held.recovery_points).unwrap_or(Offset::ZERO),
+            of(&held.log_starts).unwrap_or(Offset::ZERO),
+            of(&held.high_watermarks).unwrap_or(Offset::ZERO),
+        )
+    }
+
+    /// Stages a partition's offsets for the next checkpoint write.
+    pub(crate) fn note_offsets(
+        &self,
+        partition: &TopicPartition,
+        durable: Offset,
+        log_start: Option<Offset>,
+        high_watermark: Offset,
+    ) {
+        let mut held = self.checkpoints();
+        let changed = [
+            held.recovery_points.insert(partition.clone(), durable) != Some(durable),
+            match log_start {
+                Some(start) => held.log_starts.insert(partition.clone(), start) != Some(start),
+                None => held.log_starts.remove(partition).is_some(),
+            },
+            held.high_watermarks.insert(partition.clone(), high_watermark) != Some(high_watermark),
+        ];
+        held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
+    }
+
+    /// Removes a partition from all checkpoints.
+    pub(crate) fn forget_offsets(&self, partition: &TopicPartition) {
+        self.cleaned.forget(partition);
+        let mut held = self.checkpoints();
+        let changed = [
+            held.recovery_points.remove(partition).is_some(),
+            held.log_starts.remove(partition).is_some(),
+            held.high_watermarks.remove(partition).is_some(),
+        ];
+        held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
+    }
+
+    /// Raises a recovery point to `durable`, to be persisted by the next checkpoint write.
+    pub(crate) fn raise_recovery_point(&self, partition: &TopicPartition, durable: Offset) {
+        let mut held = self.checkpoints();
+        let known = held.recovery_points.get(partition).copied();
+        if known.is_none_or(|known| known < durable) {
+            held.recovery_points.insert(partition.clone(), durable);
+            held.changed[0] = true;
+        }
+    }
+
+    /// Lowers a recovery point to `offset` if it is higher, and persists it before returning.
+    pub(crate) fn lower_recovery_point(
+        &self,
+        partition: &TopicPartition,
+        offset: Offset,
+    ) -> Result<(), LogError> {
+        let is_above = {
+            let mut held = self.checkpoints();
+            match held.recovery_points.get_mut(partition) {
+                Some(point) if *point > offset => {
+                    *point = offset;
+                    held.changed[0] = true;
+                    true
+                }
+                Some(_) | None => false,
+            }
+        };
+        if is_above { self.write_checkpoints() } else { Ok(()) }
+    }
+
+    /// Writes the checkpoints that changed. The lock is held meanwhile, so that an older state
+    /// never overwrites a newer one.
+    pub(crate) fn write_checkpoints(&self) -> Result<(), LogError> {
+        let mut held = self.checkpoints();
+        let files =
+            [file_names::RECOVERY_POINTS, file_names::LOG_STARTS, file_names::HIGH_WATERMARKS];
+        for (index, name) in files.into_iter().enumerate() {
+            if !held.changed.get(index).is_some_and(|changed| *changed) {
+                continue;
+            }
+            let offsets = match index {
+                0 => &held.recovery_points,
+                1 => &held.log_starts,
+                _ => &held.high_watermarks,
+            };
+            let text = checkpoint::encode_offsets(offsets);
+            self.replace_file(&self.path.join(name), text.as_bytes())?;
+            if let Some(changed) = held.changed.get_mut(index) {
+                *changed = false;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes `cleaner-offset-checkpoint` if it changed.
+    pub(crate) fn write_cleaned(&self) -> Result<(), LogError> {
+        let path = self.path.join(file_names::CLEANER_OFFSETS);
+        self.cleaned.write(|text| self.replace_file(&path, text.as_bytes()))
+    }
+
+    /// Refuses an append of `bytes` that would leave less than `reserve` bytes of the volume free.
+    pub(crate) fn take_space(&self, reserve: u64, bytes: u64) -> Result<(), LogError> {
+        if reserve == 0 {
+            return Ok(());
+        }
+        let ask = || self.disk.space(&self.path).ok();
+        let taken = self.space.take(&self.path, reserve, bytes, ask);
+        taken.map_err(|SpaceShortage { usable_bytes, missing_bytes }| LogError::Full {
+            path: self.path.clone(),
+            usable_bytes,
+            missing_bytes,
+        })
+    }
+
+    /// Allocates a log ID that is unique within this directory.
+    pub(crate) fn next_log(&self) -> u64 {
+        self.next_log.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_offline(&self) -> bool {
+        self.offline.load(Ordering::Acquire)
+    }
+
+    /// Takes the directory offline until the process exits.
+    pub(crate) fn go_offline(&self) {
+        self.offline.store(true, Ordering::Release);
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.open_files.close_all();
+    }
+
+    /// Runs an operation that needs a file descriptor, closing cached files and retrying if none is
+    /// left.
+    pub(crate) fn with_descriptor<T>(
+        &self,
+        mut take: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        loop {
+            match take() {
+                Err(error) if is_out_of_descriptors(&error) && self.release_descriptors() => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Closes cached files to free descriptors. Returns whether there were any.
+    fn release_descriptors(&self) -> bool {
+        let cached =
+            std::mem::take(&mut *self.cache.lock().unwrap_or_else(PoisonError::into_inner));
+        let had_cached = !cached.is_empty();
+        drop(cached);
+        had_cached || self.open_files.release_descriptors()
+    }
+
+    /// Syncs everything on the volume.
+    pub(crate) fn sync_volume(&self) -> Result<(), LogError> {
+        let Some(volume) = &self.volume else { return Ok(()) };
+        volume.sync().map_err(|error| self.failure("sync", &self.path, error))
+    }
+
+    /// Returns an error if the directory is offline.
+    pub(crate) fn check(&self) -> Result<(), LogError> {
+        if self.is_offline() {
+            return Err(LogError::Offline { path: self.path.clone() });
+        }
+        Ok(())
+    }
+
+    /// Converts an I/O error to a `LogError` and takes the directory offline if it is fatal. A full
+    /// disk, a lack of descriptors and an externally changed file are not fatal, but a failed sync
+    /// is.
+    pub(crate) fn failure(&self, action: &'static str, path: &Path, error: io::Error) -> LogError {
+        let error = match action {
+            // Fatal even on `ENOSPC`: the kernel drops the pages that it could not write back.
+            "sync" if !is_out_of_descriptors(&error) => {
+                LogError::Io { action, path: path.to_owned(), source: error }
+            }
+            _ => self.isolate_file_error(LogError::io(action, path)(error)),
+        };
+        if error.is_fatal() {
+            tracing::error!(
+                dir = %self.path.display(), path = %path.display(), %error,
+                "log directory goes offline"
+            );
+            self.go_offline();
+        }
+        error
+    }
+
+    /// Downgrades an I/O error to `Unusable` if a partition's file is missing or inaccessible but
+    /// the log directory itself is intact.
+    fn isolate_file_error(&self, error: LogError) -> LogError {
+        let LogError::Io { action, path, source } = error else { return error };
+        let is_changed = matches!(
+            source.kind(),
+            io::ErrorKind::NotFound
+                | io::ErrorKind::PermissionDenied
+                | io::ErrorKind::IsADirectory
+                | io::ErrorKind::NotADirectory
+        );
+        let first = path.strip_prefix(&self.path).ok().and_then(|rest| rest.iter().next());
+        let is_of_partition = first
+            .and_then(|name| name.to_str())
+            .is_some_and(|name| file_names::parse_directory_name(name).is_some());
+        let is_spared = is_changed && is_of_partition && action != "write" && self.is_there();
+        if !is_spared {
+            return LogError::Io { action, path, source };
+        }
+        let mut logged_files = self.logged_files.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged_files.len() < LOGGED_FILES_MAX && logged_files.insert(path.clone()) {
+            tracing::error!(
+                path = %path.display(), error = %source,
+                "cannot {action} a file of a partition: was it removed, or its owner changed?"
+            );
+        }
+        LogError::Unusable { action, path, source }
+    }
+
+    /// Whether the directory's `meta.properties` is still accessible.
+    fn is_there(&self) -> bool {
+        matches!(self.disk.stat(&self.path.join(file_names::META_PROPERTIES)), Ok(Some(_)))
+    }
+
+    /// Returns a cached file, opening it read-only on a miss. Returns `None` if it does not exist.
+    pub(crate) fn cached_if_there(
+        &self,
+        key: FileKey,
+        path: &Path,
+    ) -> Result<Option<Arc<dyn File>>, LogError> {
+        {
+            let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(found) = cache.iter().position(|(held, _)| *held == key)
+                && let Some(entry) = cache.remove(found)
+            {
+                let file = Arc::clone(&entry.1);
+                cache.push_back(entry);
+                return Ok(Some(file));
+            }
+        }
+        let file = match self.with_descriptor(|| self.disk.open(path, OpenMode::Read)) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(self.failure("open", path, error)),
+        };
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_scarce = self.open_files.is_scarce(file.as_ref());
+        if cache.len() >= if is_scarce { CACHED_FILES_MIN } else { CACHED_FILES_MAX } {
+            cache.pop_front();
+        }
+        cache.push_back((key, Arc::clone(&file)));
+        Ok(Some(file))
+    }
+
+    /// Closes the cached files of a log whose name satisfies `gone`.
+    pub(crate) fn forget(&self, log: u64, gone: impl Fn(&str) -> bool) {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.retain(|(key, _)| key.log != log || !gone(&key.name));
+    }
+
+    pub(crate) fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>, LogError> {
+        let opened = self.with_descriptor(|| self.disk.open(path, mode));
+        opened.map_err(|error| self.failure("open", path, error))
+    }
+
+    /// Reads a small file. Returns `None` if it does not exist.
+    pub(crate) fn read_small(
+        &self,
+        path: &Path,
+        bytes_max: u64,
+    ) -> Result<Option<Vec<u8>>, LogError> {
+        match self.with_descriptor(|| self.disk.read_file(path, bytes_max)) {
+            Ok(content) => Ok(Some(content)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                Err(LogError::InvalidFile { path: path.to_owned(), reason: error.to_string() })
+            }
+            Err(error) => Err(self.failure("read", path, error)),
+        }
+    }
+
+    pub(crate) fn replace_file(&self, path: &Path, content: &[u8]) -> Result<(), LogError> {
+        let replaced = self.with_descriptor(|| self.disk.replace_file(path, content));
+        replaced.map_err(|error| self.failure("replace", path, error))
+    }
+
+    pub(crate) fn rename(&self, from: &Path, to: &Path) -> Result<(), LogError> {
+        self.disk.rename(from, to).map_err(|error| self.failure("rename", from, error))
+    }
+
+    /// Renames a file if it exists, and returns whether it did.
+    pub(crate) fn rename_if_there(&self, from: &Path, to: &Path) -> Result<bool, LogError> {
+        match self.disk.rename(from, to) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(self.failure("rename", from, error)),
+        }
+    }
+
+    /// Removes a file if it exists, and returns whether it did.
+    pub(crate) fn remove_if_there(&self, path: &Path) -> Result<bool, LogError> {
+        match self.disk.remove_file(path) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(self.failure("remove", path, error)),
+        }
+    }
+
+    /// Syncs a file if it exists.
+    pub(crate) fn sync_file(&self, path: &Path) -> Result<(), LogError> {
+        let file = match self.with_descriptor(|| self.disk.open(path, OpenMode::Read)) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => {
+                let error = self.failure("open", path, error);
+                // This process cannot have written to a file that it may not open.
+                return if error.is_unusable() { Ok(()) } else { Err(error) };
+            }
+        };
+        file.sync_data().map_err(|error| self.failure("sync", path, error))
+    }
+
+    pub(crate) fn sync_dir(&self, path: &Path) -> Result<(), LogError> {
+        let synced = self.with_descriptor(|| self.disk.sync_dir(path));
+        synced.map_err(|error| self.failure("sync", path, error))
+    }
+}

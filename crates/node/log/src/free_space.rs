@@ -1,0 +1,184 @@
+//! The free space reserve of a log directory, which keeps the metadata log, checkpoints and indexes
+//! writable when records fill the disk.
+//!
+//! Free space is not queried on every append. Each query grants an allowance of at most half of the
+//! space above the reserve, and the next query happens when that is used up. While appends are
+//! rejected, each one queries again, and they resume once free space exceeds the reserve by a
+//! quarter.
+//!
+//! Logs without a reserve, such as the metadata log, keep writing while other appends are rejected,
+//! so their success does not end a shortage. The exception is a shortage reported by the OS, which
+//! ends when a write of at least the failed size succeeds.
+
+use keld_env::DiskSpace;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+/// Upper limit of the allowance. Space used by other writers goes unnoticed until it runs out.
+const ALLOWANCE_MAX: u64 = 64 << 20;
+
+/// The reserve is capped at the volume's size divided by this.
+const RESERVE_DIVISOR: u64 = 20;
+
+/// Tracks the free space of one log directory.
+#[derive(Debug, Default)]
+pub(crate) struct FreeSpace {
+    /// Bytes that may be appended before free space is queried again.
+    allowance: AtomicI64,
+    /// Whether free space is below the reserve.
+    is_full: AtomicBool,
+    /// Size of the largest write that failed with `ENOSPC`, or 0 if writes succeed.
+    refused_bytes: AtomicU64,
+}
+
+/// The disk space shortfall that caused an append to be rejected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SpaceShortage {
+    /// Bytes that this process could still fill.
+    pub(crate) usable_bytes: u64,
+    /// Bytes that must be freed for the append to succeed.
+    pub(crate) missing_bytes: u64,
+}
+
+impl FreeSpace {
+    /// Checks that appending `bytes` leaves `reserve` bytes free. `ask` queries the free space. If
+    /// the query fails, the append is allowed and reports any error itself.
+    pub(crate) fn take(
+        &self,
+        dir: &Path,
+        reserve: u64,
+        bytes: u64,
+        ask: impl FnOnce() -> Option<DiskSpace>,
+    ) -> Result<(), SpaceShortage> {
+        let taken = i64::try_from(bytes).unwrap_or(i64::MAX);
+        let was_refused = self.refused_bytes.load(Ordering::Relaxed) > 0;
+        let is_full = self.is_full.load(Ordering::Relaxed) || was_refused;
+        if !is_full && self.allowance.fetch_sub(taken, Ordering::Relaxed) >= taken {
+            return Ok(());
+        }
+        let Some(space) = ask() else { return Ok(()) };
+        let reserve = reserve.min(space.total_bytes / RESERVE_DIVISOR);
+        let margin = if is_full { reserve / 4 } else { 0 };
+        let needed = reserve.saturating_add(margin).saturating_add(bytes);
+        let usable_bytes = space.usable_bytes;
+        if usable_bytes < needed {
+            let missing_bytes = needed - usable_bytes;
+            if !self.is_full.swap(true, Ordering::Relaxed) && !was_refused {
+                tracing::error!(
+                    dir = %dir.display(), usable_bytes, missing_bytes, reserve,
+                    "log directory is full: records are refused until there is space again"
+                );
+            }
+            return Err(SpaceShortage { usable_bytes, missing_bytes });
+        }
+        let allowance = ((usable_bytes - needed) / 2).min(ALLOWANCE_MAX);
+        self.allowance.store(i64::try_from(allowance).unwrap_or(i64::MAX), Ordering::Relaxed);
+        if is_full {
+            self.is_full.store(false, Ordering::Relaxed);
+            self.refused_bytes.store(0, Ordering::Relaxed);
+            note_space(dir);
+        }
+        Ok(())
+    }
+
+    /// Records a write that failed with `ENOSPC`, logging only the first.
+    pub(crate) fn note_full(&self, dir: &Path, missing_bytes: u64) {
+        let refused = self.refused_bytes.fetch_max(missing_bytes.max(1), Ordering::Relaxed);
+        if refused == 0 && !self.is_full.load(Ordering::Relaxed) {
+            tracing::error!(
+                dir = %dir.display(), missing_bytes,
+                "no space left in log directory: records are refused until there is"
+            );
+        }
+    }
+
+    /// Records a successful write of `bytes` that bypassed the reserve check.
+    pub(crate) fn note_written(&self, dir: &Path, bytes: u64) {
+        let refused = self.refused_bytes.load(Ordering::Relaxed);
+        if refused > 0 && bytes >= refused {
+            self.refused_bytes.store(0, Ordering::Relaxed);
+            if !self.is_full.load(Ordering::Relaxed) {
+                note_space(dir);
+            }
+        }
+    }
+
+    /// Whether appends are currently rejected for lack of space.
+    #[cfg(test)]
+    fn is_short(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed) || self.refused_bytes.load(Ordering::Relaxed) > 0
+    }
+}
+
+fn note_space(dir: &Path) {
+    tracing::info!(dir = %dir.display(), "log directory has space again: records are taken");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Calls `take` on a 4 GiB volume with `usable` bytes free. Also returns whether space was
+    /// queried.
+    fn take(space: &FreeSpace, reserve: u64, bytes: u64, usable: u64) -> (Result<(), u64>, bool) {
+        let asked = Cell::new(false);
+        let ask = || {
+            asked.set(true);
+            Some(DiskSpace { total_bytes: 4096 * MIB, usable_bytes: usable })
+        };
+        let taken = space.take(Path::new("/d"), reserve, bytes, ask);
+        (taken.map_err(|shortage| shortage.missing_bytes), asked.get())
+    }
+
+    #[test]
+    fn the_volume_is_asked_when_the_allowance_is_used_up() {
+        let space = FreeSpace::default();
+        assert_eq!(take(&space, 100 * MIB, MIB, 121 * MIB), (Ok(()), true));
+        // Half of the 20 MiB that were left.
+        for _ in 0..10 {
+            assert_eq!(take(&space, 100 * MIB, MIB, 0), (Ok(()), false));
+        }
+        assert_eq!(take(&space, 100 * MIB, MIB, 111 * MIB), (Ok(()), true));
+    }
+
+    #[test]
+    fn records_are_refused_below_the_reserve_and_taken_again_well_above_it() {
+        let space = FreeSpace::default();
+        assert_eq!(take(&space, 100 * MIB, 2 * MIB, 101 * MIB), (Err(MIB), true));
+        assert_eq!(take(&space, 100 * MIB, 2 * MIB, 126 * MIB), (Err(MIB), true));
+        assert_eq!(take(&space, 100 * MIB, 2 * MIB, 127 * MIB), (Ok(()), true));
+        assert_eq!(take(&space, 100 * MIB, MIB, 101 * MIB), (Ok(()), true), "no margin now");
+    }
+
+    #[test]
+    fn what_is_written_without_a_reserve_says_nothing_of_space_for_records() {
+        let (space, dir) = (FreeSpace::default(), Path::new("/d"));
+        assert_eq!(take(&space, 100 * MIB, MIB, 50 * MIB), (Err(51 * MIB), true));
+        space.note_written(dir, 100);
+        space.note_full(dir, 100);
+        space.note_written(dir, 100);
+        assert!(space.is_short(), "the metadata log is written on");
+        assert_eq!(take(&space, 100 * MIB, MIB, 200 * MIB), (Ok(()), true));
+        assert!(!space.is_short());
+    }
+
+    #[test]
+    fn a_refused_write_is_made_good_by_one_as_large() {
+        let (space, dir) = (FreeSpace::default(), Path::new("/d"));
+        space.note_full(dir, 1000);
+        space.note_written(dir, 999);
+        assert!(space.is_short(), "small ones fit in what is left");
+        space.note_written(dir, 1000);
+        assert!(!space.is_short());
+    }
+
+    #[test]
+    fn a_small_volume_keeps_a_twentieth() {
+        let space = FreeSpace::default();
+        assert_eq!(take(&space, u64::MAX, MIB, 4096 * MIB / 20 + MIB), (Ok(()), true));
+        assert_eq!(take(&space, u64::MAX, MIB, 4096 * MIB / 20), (Err(MIB), true));
+    }
+}

@@ -1,0 +1,156 @@
+//! Saves a cleanly closed log to the manifest, and restores it without reading the partition
+//! directory.
+
+use super::{LogSetup, PartitionLog};
+use crate::directory_state::DirectoryState;
+use crate::epochs::LeaderEpochCache;
+use crate::error::LogError;
+use crate::file_names::SegmentFile;
+use crate::index::Index;
+use crate::manifest::{LogEntry, PRODUCERS_MAX, SegmentEntry};
+use crate::producers::Producers;
+use crate::segment::{MaxTimestamp, Segment};
+use keld_env::File;
+use keld_types::Offset;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// How a log was loaded, and whether it still matches the manifest.
+#[derive(Debug, Default)]
+pub(super) struct LoadOrigin {
+    /// Whether the log was restored from the manifest instead of its files.
+    is_manifest: bool,
+    /// Whether the log was restored from the manifest and is unmodified.
+    pub(super) is_unchanged: bool,
+    /// Whether a segment file was found to differ from the manifest.
+    is_suspect: bool,
+}
+
+impl PartitionLog {
+    /// Returns the manifest entry of a closed log, or `None` if the next startup must read its
+    /// files.
+    pub(crate) fn manifest_entry(&self) -> Option<LogEntry> {
+        let is_plain = self.damaged.is_empty()
+            && !self.failed
+            && !self.origin.is_suspect
+            && self.durable == self.log_end
+            && self.unsynced.sealed.is_empty()
+            && self.metadata_files.has_topic_id
+            && self.is_compaction_settled()
+            && super::retention::locked(&self.removed).is_empty()
+            && self.producers.entries().len() <= PRODUCERS_MAX
+            && self.producers.is_decided();
+        let topic_id = self.topic_id.filter(|_| is_plain)?;
+        let epochs = self.epochs.entries().iter();
+        Some(LogEntry {
+            topic_id,
+            log_start: self.log_start,
+            high_watermark: self.high_watermark,
+            log_end: self.log_end,
+            // Omit an epoch without records: the next epoch will start at the same offset.
+            epochs: epochs.filter(|(_, start)| *start < self.log_end).copied().collect(),
+            segments: self.segments.values().map(segment_entry).collect::<Option<_>>()?,
+            snapshots: self.snapshots.iter().copied().collect(),
+            producers: self.producers.entries().iter().map(|(id, known)| (*id, *known)).collect(),
+        })
+    }
+
+    /// Restores a log from its manifest entry without I/O. Each segment is checked when first
+    /// opened.
+    pub(crate) fn from_manifest(
+        shared: &Arc<DirectoryState>,
+        dir: PathBuf,
+        setup: LogSetup,
+        entry: LogEntry,
+    ) -> Result<Self, LogError> {
+        shared.check()?;
+        let found = entry.topic_id;
+        if let Some(expected) = setup.topic_id.filter(|expected| *expected != found) {
+            let partition = setup.partition;
+            return Err(LogError::InconsistentTopicId { partition, expected, found });
+        }
+        let (now_ms, expiration_ms) = (setup.now_ms, setup.config.producer_id_expiration_ms);
+        let mut log = Self::blank(shared, dir, setup);
+        log.topic_id = Some(found);
+        log.metadata_files.has_topic_id = true;
+        log.log_start = entry.log_start;
+        log.log_end = entry.log_end;
+        log.durable = entry.log_end;
+        log.epochs = LeaderEpochCache::from_entries(&entry.epochs);
+        log.producers = Producers::from_entries(entry.producers, now_ms, expiration_ms);
+        log.snapshots = entry.snapshots.into_iter().collect();
+        for known in entry.segments {
+            let segment = log.segment_of(&known, now_ms);
+            log.segments.insert(known.base_offset, segment);
+        }
+        if log.segments.is_empty() {
+            let start = log.log_end;
+            log.segments.insert(start, Segment::empty(start, now_ms, log.jitter(start)));
+        }
+        log.set_high_watermark(entry.high_watermark);
+        log.origin.is_manifest = true;
+        log.origin.is_unchanged = true;
+        Ok(log)
+    }
+
+    fn segment_of(&self, known: &SegmentEntry, now_ms: i64) -> Segment {
+        let base = known.base_offset;
+        let jitter_ms = self.jitter(base);
+        let max_timestamp =
+            known.max_timestamp.map(|(timestamp, offset)| MaxTimestamp { timestamp, offset });
+        let is_ready = known.first_timestamp.is_some() && max_timestamp.is_some();
+        if known.size == 0 || (!known.has_index && is_ready) {
+            // The segment has no index entries yet, so the next append needs nothing from disk.
+            return Segment {
+                size: known.size,
+                has_no_index_files: true,
+                bytes_since_entry: known.size,
+                first_timestamp: known.first_timestamp,
+                max_timestamp,
+                ..Segment::empty(base, now_ms, jitter_ms)
+            };
+        }
+        let first_timestamp = known.first_timestamp;
+        let on_disk = Segment::on_disk(base, known.size, now_ms, jitter_ms);
+        Segment { first_timestamp, max_timestamp, ..on_disk }
+    }
+
+    /// Rejects a segment file whose length differs from the manifest because of an external change.
+    /// The next startup then loads the log from its files.
+    pub(super) fn check_segment_file(
+        &mut self,
+        base: Offset,
+        file: &dyn File,
+    ) -> Result<(), LogError> {
+        if !self.origin.is_manifest {
+            return Ok(());
+        }
+        let path = SegmentFile::Log.path(&self.dir, base);
+        let found = file.len().map_err(|error| self.shared.failure("stat", &path, error))?;
+        let expected = self.segment_size(base);
+        let ends_in_zeros = found > expected && base == self.active_base() && self.has_zeros();
+        if found == expected || ends_in_zeros {
+            return Ok(());
+        }
+        self.origin.is_suspect = true;
+        let reason = format!("the file has {found} bytes, the last clean stop left {expected}");
+        tracing::error!(path = %path.display(), reason, "a segment was changed from outside");
+        Err(LogError::Corrupt { path, position: found.min(expected), reason })
+    }
+}
+
+/// Returns `None` if the segment has an unwritten index, which the next startup must rebuild.
+fn segment_entry(segment: &Segment) -> Option<SegmentEntry> {
+    let has_index = match (&segment.offsets, &segment.times) {
+        (Index::File, Index::File) => true,
+        (Index::Memory(offsets), Index::Memory(_)) if offsets.is_empty() => false,
+        _ => return None,
+    };
+    Some(SegmentEntry {
+        base_offset: segment.base_offset,
+        size: segment.size,
+        first_timestamp: segment.first_timestamp,
+        max_timestamp: segment.max_timestamp.map(|max| (max.timestamp, max.offset)),
+        has_index,
+    })
+}

@@ -1,0 +1,208 @@
+//! A log's metadata files: the leader epoch checkpoint, producer snapshots and the topic ID.
+
+use super::PartitionLog;
+use crate::checkpoint;
+use crate::error::LogError;
+use crate::file_names::{self, SegmentFile};
+use crate::metadata_files;
+use crate::producers::{self, Producers};
+use keld_env::{File, OpenMode};
+use keld_types::{LeaderEpoch, Offset, TopicId};
+use smallvec::SmallVec;
+use std::io::IoSlice;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Sector size in bytes: the unit that a disk writes atomically.
+const SECTOR_BYTES: usize = 512;
+
+impl PartitionLog {
+    /// Records that `epoch` starts at `start`, even if it never gets a record, so that a follower
+    /// with a lost epoch learns where to truncate (KAFKA-10706). Rejects an epoch older than the
+    /// records before `start`, which would leave them without an epoch.
+    pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) -> Result<(), LogError> {
+        self.check_usable()?;
+        if let Some(newest) = self.epochs.newer_before(epoch, start) {
+            let partition = self.partition.clone();
+            return Err(LogError::StaleEpoch { partition, epoch, start, newest });
+        }
+        if self.epochs.assign(epoch, start) {
+            self.metadata_files.lacks_epochs = true;
+        }
+        Ok(())
+    }
+
+    /// Writes the epoch cache, durable when this returns.
+    pub(super) fn write_epochs(&mut self) -> Result<(), LogError> {
+        let text = checkpoint::encode_epochs(self.epochs.entries());
+        self.shared.replace_file(&self.dir.join(file_names::LEADER_EPOCHS), text.as_bytes())?;
+        self.metadata_files.lacks_epochs = false;
+        Ok(())
+    }
+
+    /// Writes the epoch checkpoint if it is out of date. The next flush makes it durable. Until
+    /// then, recovery can rebuild it from the batches after the recovery point.
+    pub(super) fn write_new_epochs(&mut self) -> Result<(), LogError> {
+        if !self.metadata_files.lacks_epochs {
+            return Ok(());
+        }
+        let text = checkpoint::encode_epochs(self.epochs.entries());
+        let path = self.dir.join(file_names::LEADER_EPOCHS);
+        if text.len() <= SECTOR_BYTES && self.overwrite_small(&path, text.as_bytes())? {
+            self.metadata_files.lacks_epochs = false;
+            return Ok(());
+        }
+        let temporary = path.with_added_extension("tmp");
+        self.write_small(&temporary, text.as_bytes())?;
+        self.shared.rename(&temporary, &path)?;
+        self.metadata_files.lacks_epochs = false;
+        Ok(())
+    }
+
+    /// Writes a small file that is not synced before the next flush.
+    fn write_small(&mut self, path: &Path, content: &[u8]) -> Result<(), LogError> {
+        let file = self.shared.open(path, OpenMode::Truncate)?;
+        file.write_all_at(&mut [IoSlice::new(content)], 0)
+            .map_err(|error| self.shared.failure("write", path, error))?;
+        self.metadata_files.writes.made += 1;
+        self.names.inside.made += 1;
+        Ok(())
+    }
+
+    /// Overwrites a small file in place. Returns false if the file is longer than the new content.
+    /// After a power loss the single sector holds the old content, the new content or a truncated
+    /// version. A checkpoint with a wrong entry count is rebuilt from the batches.
+    fn overwrite_small(&mut self, path: &Path, content: &[u8]) -> Result<bool, LogError> {
+        let file = match self.shared.open(path, OpenMode::Create) {
+            // The caller can still replace the file by renaming.
+            Err(LogError::Unusable { .. }) => return Ok(false),
+            opened => opened?,
+        };
+        let length = file.len().map_err(|error| self.shared.failure("stat", path, error))?;
+        if length > content.len() as u64 {
+            return Ok(false);
+        }
+        file.write_all_at(&mut [IoSlice::new(content)], 0)
+            .map_err(|error| self.shared.failure("write", path, error))?;
+        self.metadata_files.writes.made += 1;
+        self.names.inside.made += u64::from(length == 0);
+        Ok(true)
+    }
+
+    /// The paths of the metadata files that need a sync.
+    pub(super) fn unsynced_small_files(&self) -> SmallVec<[PathBuf; 2]> {
+        if self.metadata_files.writes.are_synced() {
+            return SmallVec::new();
+        }
+        let names = [file_names::PARTITION_METADATA, file_names::LEADER_EPOCHS];
+        names.into_iter().map(|name| self.dir.join(name)).collect()
+    }
+
+    /// Sets the topic ID. Fails if the log already has a different one.
+    pub fn assign_topic_id(&mut self, topic_id: TopicId) -> Result<(), LogError> {
+        match self.topic_id {
+            Some(found) if found != topic_id => Err(LogError::InconsistentTopicId {
+                partition: self.partition.clone(),
+                expected: topic_id,
+                found,
+            }),
+            Some(_) => Ok(()),
+            None => {
+                self.topic_id = Some(topic_id);
+                self.write_partition_metadata()
+            }
+        }
+    }
+
+    /// Writes `partition.metadata`, once: before the first record, and at a clean stop. The next
+    /// flush makes it durable.
+    pub(super) fn write_partition_metadata(&mut self) -> Result<(), LogError> {
+        if let (Some(id), false) = (self.topic_id, self.metadata_files.has_topic_id) {
+            let text = metadata_files::encode_partition_metadata(id);
+            let path = self.dir.join(file_names::PARTITION_METADATA);
+            self.write_small(&path, text.as_bytes())?;
+            self.metadata_files.has_topic_id = true;
+        }
+        Ok(())
+    }
+
+    /// Writes a producer snapshot named after `offset` and returns the file to sync. A full disk
+    /// skips the snapshot, which only makes a later replay longer.
+    pub(super) fn write_snapshot(
+        &mut self,
+        offset: Offset,
+    ) -> Result<Option<Arc<dyn File>>, LogError> {
+        if self.snapshots.last().is_some_and(|last| *last >= offset) {
+            return Ok(None);
+        }
+        let bytes = producers::encode(self.producers.entries().iter());
+        let written = self.open_truncated(SegmentFile::Snapshot, offset).and_then(|file| {
+            file.write_all_at(&mut [IoSlice::new(&bytes)], 0)
+                .map_err(|error| self.write_failure(SegmentFile::Snapshot, offset, error))?;
+            Ok(file)
+        });
+        match written {
+            Ok(file) => {
+                self.snapshots.insert(offset);
+                self.names.inside.made += 1;
+                Ok(Some(file))
+            }
+            Err(LogError::NoSpace { path }) => {
+                tracing::warn!(path = %path.display(), "disk full: no producer snapshot");
+                self.shared.remove_if_there(&path)?;
+                Ok(None)
+            }
+            Err(LogError::Unusable { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Removes the snapshots whose offset satisfies `gone`. Returns whether there were any.
+    pub(super) fn remove_snapshots(
+        &mut self,
+        gone: impl Fn(Offset) -> bool,
+    ) -> Result<bool, LogError> {
+        let offsets: Vec<Offset> =
+            self.snapshots.iter().copied().filter(|offset| gone(*offset)).collect();
+        for offset in &offsets {
+            match self.shared.remove_if_there(&SegmentFile::Snapshot.path(&self.dir, *offset)) {
+                // A file that cannot be removed is ignored from now on.
+                Ok(_) | Err(LogError::Unusable { .. }) => {}
+                Err(error) => return Err(error),
+            }
+            self.snapshots.remove(offset);
+            self.names.inside.made += 1;
+        }
+        Ok(!offsets.is_empty())
+    }
+
+    /// Loads the newest valid snapshot in `(log start, end]`, removing corrupt ones. Returns the
+    /// offset from which the log must be replayed.
+    pub(super) fn load_snapshot(&mut self, end: Offset, now_ms: i64) -> Result<Offset, LogError> {
+        self.producers = Producers::default();
+        let start = self.log_start;
+        self.remove_snapshots(|offset| offset > end || offset <= start)?;
+        while let Some(offset) = self.snapshots.last().copied() {
+            let path = SegmentFile::Snapshot.path(&self.dir, offset);
+            let decoded = match self.shared.read_small(&path, producers::BYTES_MAX) {
+                Ok(Some(bytes)) => producers::decode(&bytes),
+                Ok(None) => Err("the file is gone".to_owned()),
+                Err(LogError::InvalidFile { reason, .. }) => Err(reason),
+                Err(error) if error.is_unusable() => Err(error.to_string()),
+                Err(error) => return Err(error),
+            };
+            match decoded {
+                Ok(entries) => {
+                    let expiration_ms = self.config.producer_id_expiration_ms;
+                    self.producers = Producers::from_entries(entries, now_ms, expiration_ms);
+                    return Ok(offset);
+                }
+                Err(reason) => {
+                    tracing::warn!(path = %path.display(), reason, "dropping a broken snapshot");
+                    self.remove_snapshots(|other| other == offset)?;
+                }
+            }
+        }
+        Ok(start)
+    }
+}

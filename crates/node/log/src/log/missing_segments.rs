@@ -1,0 +1,126 @@
+//! Handles segment files that were removed externally, while the node was running or after the
+//! clean shutdown that wrote the manifest.
+//!
+//! If the oldest segments are missing, the log starts at the first remaining one, as after
+//! retention. A missing middle segment leaves a gap that reads skip. If the newest are missing, the
+//! log is damaged: clients and replicas may have seen those offsets, so they are not reassigned
+//! until the range is explicitly deleted or truncated.
+
+use super::{DamagedRange, PartitionLog};
+use crate::error::LogError;
+use crate::file_names::{FileMark, SegmentFile};
+use crate::segment::Segment;
+use keld_env::OpenMode;
+use keld_types::Offset;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// A record of a file that was missing or inaccessible.
+#[derive(Debug)]
+pub(super) struct UnusableFile {
+    path: PathBuf,
+    /// Whether the failed operation was an open, which may succeed on retry.
+    was_opened: bool,
+    reason: String,
+}
+
+impl UnusableFile {
+    pub(super) fn new(action: &str, path: &Path, error: &io::Error) -> Self {
+        let reason = format!("cannot {action} {}: {}", path.display(), error.kind());
+        Self { path: path.to_owned(), was_opened: action == "open", reason }
+    }
+}
+
+impl PartitionLog {
+    /// Describes why the log cannot be fully served, or returns `None` if it is healthy. Also
+    /// checks whether a previously inaccessible file can be opened again.
+    pub fn trouble(&mut self) -> Option<String> {
+        if self.shared.is_offline() {
+            return None;
+        }
+        if let (Some(first), Some(last)) = (self.damaged.first(), self.damaged.last()) {
+            let (from, to, dir) = (first.from, last.to, self.dir.display());
+            return Some(format!(
+                "records from offset {from} to {to} are damaged or gone in {dir}: they are not \
+                 served, and nothing is written"
+            ));
+        }
+        let held = self.unusable.take()?;
+        let is_active = held.path == SegmentFile::Log.path(&self.dir, self.active_base());
+        let mode = if is_active { OpenMode::Write } else { OpenMode::Read };
+        let is_well = held.was_opened && !self.failed;
+        if is_well && self.shared.disk.open(&held.path, mode).is_ok() {
+            return None;
+        }
+        Some(self.unusable.insert(held).reason.clone())
+    }
+
+    /// Runs `work`, retrying after dropping any segments whose files turn out to be missing.
+    pub(super) fn skipping_missing_segments<T>(
+        &mut self,
+        mut work: impl FnMut(&mut Self) -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        loop {
+            let result = work(self);
+            let is_missing = matches!(&result, Err(error) if error.is_missing());
+            if !is_missing || !self.forget_missing()? {
+                return self.note(result);
+            }
+        }
+    }
+
+    /// Drops the segments whose `.log` file is missing. Returns whether there were any.
+    pub(super) fn forget_missing(&mut self) -> Result<bool, LogError> {
+        let result = self.find_missing();
+        self.note(result)
+    }
+
+    fn find_missing(&mut self) -> Result<bool, LogError> {
+        // File names are unreliable during a compaction swap.
+        if !self.is_compaction_settled() {
+            return Ok(false);
+        }
+        let files = self.list_files()?;
+        let there: BTreeSet<Offset> = files
+            .iter()
+            .filter(|(_, kind, mark)| *kind == SegmentFile::Log && *mark == FileMark::None)
+            .map(|(base, _, _)| *base)
+            .collect();
+        let is_missing =
+            |segment: &&Segment| segment.size > 0 && !there.contains(&segment.base_offset);
+        let missing: Vec<Offset> =
+            self.segments.values().filter(is_missing).map(|segment| segment.base_offset).collect();
+        let (Some(first), Some(last)) = (missing.first(), missing.last()) else { return Ok(false) };
+        self.interrupt_compaction()?;
+        tracing::error!(
+            partition = %self.partition, count = missing.len(),
+            first = %SegmentFile::Log.path(&self.dir, *first).display(),
+            last = %SegmentFile::Log.path(&self.dir, *last).display(),
+            "segment files are gone: the records in them are lost here"
+        );
+        let was_active = *last == self.active_base();
+        missing.iter().for_each(|base| self.forget_segment(*base));
+        if was_active {
+            self.mark_tail_damaged(&missing)?;
+        }
+        let start = self.segments.first_key_value().map_or(self.log_end, |(base, _)| *base);
+        if start > self.log_start && self.damaged.first().is_none_or(|range| range.from >= start) {
+            self.log_start = start;
+            self.epochs.truncate_from_start(start);
+            self.set_high_watermark(self.high_watermark);
+        }
+        Ok(true)
+    }
+
+    /// Marks the range from the first of the missing newest segments to the log end as damaged.
+    fn mark_tail_damaged(&mut self, missing: &[Offset]) -> Result<(), LogError> {
+        let kept = self.segments.last_key_value().map(|(base, _)| *base);
+        let from = missing.iter().copied().find(|base| kept.is_none_or(|kept| *base > kept));
+        let range = DamagedRange { from: from.unwrap_or(self.log_end), to: self.log_end };
+        self.damaged.push(range);
+        let (end, jitter_ms) = (self.log_end, self.jitter(self.log_end));
+        self.segments.insert(end, Segment::alone(end, 0, jitter_ms));
+        self.write_damage_mark()
+    }
+}

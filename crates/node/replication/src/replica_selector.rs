@@ -1,0 +1,53 @@
+//! Rack-aware replica selection for follower fetching (KIP-392). The leader redirects a consumer to
+//! a nearby replica, which serves the records it knows to be committed.
+
+use crate::error::PartitionError;
+use crate::partition::Partition;
+use crate::read::{Read, ReadRequest, offsets_of};
+use crate::state::Role;
+use crate::throttle::Throttled;
+use crate::waiter::Seen;
+use keld_types::BrokerId;
+
+/// The preferred read replica, which the leader returns instead of records.
+#[derive(Clone, Debug)]
+pub struct NearerReplica {
+    /// The broker to fetch from.
+    pub id: BrokerId,
+    /// The leader's offsets, without data.
+    pub read: Read,
+}
+
+impl Partition {
+    /// Selects the preferred read replica among the nearby ISR members that have the offset: the
+    /// highest log end offset wins, then the most recently caught up. Returns `None` if this node
+    /// is not the leader or is itself nearby, or if no replica qualifies.
+    ///
+    /// Out-of-sync replicas are never selected, because a consumer that fell behind on one would be
+    /// redirected to it forever.
+    pub fn nearer_replica(
+        &self,
+        request: &ReadRequest,
+        is_near: impl Fn(BrokerId) -> bool,
+    ) -> Result<Option<NearerReplica>, PartitionError> {
+        let mut state = self.state();
+        let Role::Leader(leadership) = &state.role else { return Ok(None) };
+        if state.followers.is_empty() || is_near(state.local) {
+            return Ok(None);
+        }
+        let offset = request.offset;
+        let candidates = state.followers.replicas().iter().filter(|replica| {
+            leadership.isr.contains(&replica.id)
+                && (replica.log_start..=replica.log_end).contains(&offset)
+                && is_near(replica.id)
+        });
+        let best = candidates
+            .max_by_key(|replica| (replica.log_end, replica.last_caught_up_ms, replica.id));
+        let Some(id) = best.map(|replica| replica.id) else { return Ok(None) };
+        let (log, leadership) = state.leader(request.current_leader_epoch)?;
+        let offsets = offsets_of(log);
+        let seen = Seen { end: offsets.high_watermark, leader_epoch: leadership.epoch };
+        let read = Read { offsets, seen, data: None, diverging: None, throttled: Throttled::No };
+        Ok(Some(NearerReplica { id, read }))
+    }
+}

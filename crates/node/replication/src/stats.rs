@@ -1,0 +1,85 @@
+//! A snapshot of a leader partition, for diagnosing what producers are waiting for. It is derived
+//! on demand from existing state and adds no bookkeeping.
+
+use crate::partition::{CountsWhen, Partition};
+use crate::state::{Role, State};
+use keld_log::PartitionLog;
+use keld_types::{BrokerId, Offset};
+use std::sync::Arc;
+
+/// A snapshot of a leader partition's offsets, size and replication state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Glance {
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The log end offset.
+    pub log_end: Offset,
+    /// The start offset of the current leader epoch.
+    pub led_from: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The last stable offset.
+    pub last_stable: Offset,
+    /// Size of the log in bytes.
+    pub bytes: u64,
+    /// What pending appends are waiting for, or `None` if none is waiting.
+    pub awaited: Option<Awaited>,
+    /// The out-of-sync replicas, each with the milliseconds since it was last caught up, if known.
+    pub out_of_sync: Vec<(BrokerId, Option<i64>)>,
+}
+
+/// The disk sync and followers that keep pending appends from being committed.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Awaited {
+    /// Whether the appends wait for the local disk.
+    pub is_disk: bool,
+    /// The in-sync replicas that have not fetched the appends yet.
+    pub replicas: Vec<BrokerId>,
+}
+
+impl Partition {
+    /// Returns a snapshot, or `None` unless this node is the leader and its log is usable.
+    pub fn glance(&self) -> Option<Glance> {
+        self.peek(|state| {
+            let log = state.log.as_ref().filter(|log| !log.is_failed())?;
+            let Role::Leader(leadership) = &state.role else { return None };
+            let now_ms = state.brokers.as_ref().map(|brokers| brokers.now_ms());
+            let replicas = state.followers.replicas().iter();
+            let out_of_sync = replicas.filter(|replica| !leadership.isr.contains(&replica.id));
+            let out_of_sync = out_of_sync.map(|replica| {
+                let behind_ms = now_ms.map(|now_ms| now_ms - replica.last_caught_up_ms);
+                // A replica that was never caught up has no lag time.
+                (replica.id, behind_ms.filter(|ms| *ms < i64::MAX / 4))
+            });
+            Some(Glance {
+                log_start: log.log_start_offset(),
+                log_end: log.log_end_offset(),
+                led_from: leadership.epoch_start,
+                high_watermark: log.high_watermark(),
+                last_stable: log.last_stable_offset(),
+                bytes: log.size_bytes(),
+                awaited: awaited(state, log, &leadership.isr),
+                out_of_sync: out_of_sync.collect(),
+            })
+        })
+    }
+
+    /// Size of the local log in bytes, in any role. Zero while its directory is offline.
+    pub fn size_bytes(&self) -> u64 {
+        self.peek(|state| state.log.as_ref().map_or(0, PartitionLog::size_bytes))
+    }
+}
+
+fn awaited(state: &State, log: &PartitionLog, isr: &[BrokerId]) -> Option<Awaited> {
+    // Ignore the slots of futures that were dropped.
+    let waits = state.commits.iter().filter(|(_, slot)| Arc::strong_count(slot) > 1);
+    let required = waits.map(|(required, _)| *required).max()?;
+    let counts_durable =
+        state.settings.counts_when == CountsWhen::Durable || state.held_at.is_some();
+    let replicas = state.followers.replicas().iter();
+    let lacking = replicas.filter(|it| isr.contains(&it.id) && it.log_end < required);
+    Some(Awaited {
+        is_disk: counts_durable && log.durable_offset() < required,
+        replicas: lacking.map(|replica| replica.id).collect(),
+    })
+}
