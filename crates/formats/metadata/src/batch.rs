@@ -1,4 +1,4 @@
-//! Metadata records in record batches.
+//! Encodes and decodes record batches of metadata records.
 
 use crate::record::{RecordFrameError, VersionedRecord};
 use bytes::Bytes;
@@ -9,53 +9,53 @@ use keld_record::{
 use keld_types::{LeaderEpoch, Offset};
 use keld_wire::EncodeError;
 
-/// What a batch of the metadata log holds.
+/// The decoded contents of a metadata log batch.
 #[derive(Clone, PartialEq, Debug)]
 pub enum BatchContent {
     /// Metadata records.
     Data(Vec<VersionedRecord>),
-    /// Records of the quorum itself.
+    /// Raft control records.
     Control(Vec<ControlRecord>),
 }
 
-/// A batch could not be read.
+/// A metadata batch could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum BatchReadError {
-    /// The batch is damaged.
+    /// The batch is corrupt.
     #[error("metadata batch at offset {offset}: {source}")]
     Batch {
-        /// Its base offset.
+        /// The batch's base offset.
         offset: Offset,
-        /// What is wrong.
+        /// The underlying error.
         source: BatchError,
     },
-    /// A record of the batch is damaged.
+    /// A record in the batch is corrupt.
     #[error("metadata batch at offset {offset}: {source}")]
     Record {
         /// The batch's base offset.
         offset: Offset,
-        /// What is wrong.
+        /// The underlying error.
         source: RecordError,
     },
-    /// A metadata record cannot be read.
+    /// A metadata record cannot be decoded.
     #[error("metadata record at offset {offset}: {source}")]
     Frame {
         /// The record's offset.
         offset: Offset,
-        /// What is wrong.
+        /// The underlying error.
         source: RecordFrameError,
     },
-    /// A control record cannot be read.
+    /// A control record cannot be decoded.
     #[error("control record at offset {offset}: {source}")]
     Control {
         /// The record's offset.
         offset: Offset,
-        /// What is wrong.
+        /// The underlying error.
         source: ControlRecordError,
     },
 }
 
-/// Reads a batch, its checksum first.
+/// Verifies a batch's checksum and decodes its records.
 pub fn read_batch(batch: &RecordBatch) -> Result<BatchContent, BatchReadError> {
     let offset = batch.header().base_offset;
     batch.verify_crc().map_err(|source| BatchReadError::Batch { offset, source })?;
@@ -79,10 +79,10 @@ pub fn read_batch(batch: &RecordBatch) -> Result<BatchContent, BatchReadError> {
     Ok(if is_control { BatchContent::Control(control) } else { BatchContent::Data(data) })
 }
 
-/// Records could not be written.
+/// Metadata records could not be encoded.
 #[derive(Debug, thiserror::Error)]
 pub enum BatchWriteError {
-    /// A record does not fit its schema's version.
+    /// A record cannot be represented in its schema version.
     #[error(transparent)]
     Encode(#[from] EncodeError),
     /// The batch cannot be built.
@@ -90,19 +90,19 @@ pub enum BatchWriteError {
     Build(#[from] BuildError),
 }
 
-/// Where a batch is to stand and what it is stamped with.
+/// The base offset, epoch and timestamp to give a new batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchPlace {
-    /// Offset of its first record.
+    /// Offset of the batch's first record.
     pub base_offset: Offset,
-    /// The quorum's epoch.
+    /// The quorum's leader epoch.
     pub epoch: LeaderEpoch,
-    /// When, in milliseconds since 1970.
+    /// The batch's timestamp in Unix milliseconds.
     pub timestamp_ms: i64,
 }
 
-/// The records as batches of at most about `bytes_max` each (a single record may exceed it), one
-/// after the other from `place` on.
+/// Encodes `records` as consecutive batches starting at `place`. Each has at most about `bytes_max`
+/// bytes, unless a single record is larger.
 pub fn data_batches(
     records: &[VersionedRecord],
     place: BatchPlace,
@@ -127,7 +127,7 @@ pub fn data_batches(
     Ok(batches)
 }
 
-/// Control records as one batch.
+/// Encodes control records as one batch.
 pub fn control_batch(
     records: &[ControlRecord],
     place: BatchPlace,

@@ -1,4 +1,4 @@
-//! A registered broker.
+//! Broker registrations.
 
 use crate::metadata_version::MetadataVersion;
 use crate::record::{MetadataRecord, VersionedRecord};
@@ -8,57 +8,57 @@ use keld_wire::metadata_records::RegisterBrokerRecord;
 use keld_wire::metadata_records::register_broker_record as wire;
 use std::collections::BTreeMap;
 
-/// Where a broker can be reached.
+/// An advertised listener of a broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerEndpoint {
     /// The listener's name.
     pub name: String,
     /// Host name or address.
     pub host: String,
-    /// Port.
+    /// The TCP port.
     pub port: u16,
-    /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
+    /// The security protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
 }
 
-/// Lowest and highest level of a feature.
+/// The supported range of a feature's levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VersionRange {
-    /// Lowest.
+    /// The lowest supported level.
     pub min: i16,
-    /// Highest.
+    /// The highest supported level.
     pub max: i16,
 }
 
-/// What the controller knows of a broker.
+/// A broker's registration in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerRegistration {
-    /// Its node id.
+    /// The broker's node ID.
     pub id: BrokerId,
-    /// Offset of the registration record.
+    /// The broker epoch, taken from the metadata log offset at registration.
     pub epoch: BrokerEpoch,
-    /// Drawn anew by each start of the process.
+    /// A random ID that changes each time the broker process starts.
     pub incarnation_id: Uuid,
-    /// In the order of the registration.
+    /// The advertised listeners, in registration order.
     pub endpoints: Vec<BrokerEndpoint>,
-    /// Feature levels it supports.
+    /// The feature levels that the broker supports.
     pub features: BTreeMap<String, VersionRange>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// Whether it must not lead or be in an ISR.
+    /// Whether the broker is fenced, and so cannot lead or join an ISR.
     pub fenced: bool,
-    /// Whether it is about to stop.
+    /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: bool,
-    /// Whether it was a broker of ZooKeeper times.
+    /// Whether this is a ZooKeeper-mode broker that is being migrated.
     pub is_migrating_zk_broker: bool,
-    /// Its directories that are online, sorted.
+    /// The broker's online log directories, sorted.
     pub directories: Vec<DirectoryId>,
-    /// Directories that take no new replicas; `None` before 4.3.
+    /// Log directories that accept no new replicas. `None` before Kafka 4.3.
     pub cordoned_directories: Option<Vec<DirectoryId>>,
 }
 
 impl BrokerRegistration {
-    /// Whether a replica lies in a directory that works, by what its partition says of where it lies.
+    /// Whether `directory`, a replica's assigned log directory, is online on this broker.
     pub fn has_online(&self, directory: Option<DirectoryId>) -> bool {
         match directory {
             None | Some(DirectoryId::LOST) => false,
@@ -108,7 +108,7 @@ impl BrokerRegistration {
         }
     }
 
-    /// The record that says all of this, in the form of `version`.
+    /// Converts the registration to a `RegisterBrokerRecord` for metadata `version`.
     pub fn to_record(&self, version: MetadataVersion) -> VersionedRecord {
         let directories = if version.has_directories() { self.directories.as_slice() } else { &[] };
         let record = RegisterBrokerRecord {
@@ -151,12 +151,13 @@ impl BrokerRegistration {
         MetadataRecord::from(record).at(version.register_broker_version())
     }
 
-    /// Whether it may lead and be in an ISR.
+    /// Whether the broker is neither fenced nor in controlled shutdown, and so may lead and join an
+    /// ISR.
     pub const fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// The endpoint of a listener.
+    /// The broker's endpoint for `listener`.
     pub fn endpoint(&self, listener: &str) -> Option<&BrokerEndpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.name == listener)
     }

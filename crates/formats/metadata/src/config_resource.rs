@@ -1,26 +1,26 @@
-//! What a config belongs to.
+//! Config resources: the topics, brokers and other entities that dynamic configs apply to.
 
 use std::fmt;
 
-/// Kind of a config resource, with the numbers of the protocol.
+/// The type of a config resource. Each variant lists its protocol ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ConfigResourceType {
     /// 2: a topic.
     Topic,
-    /// 4: a broker; the empty name is the default of all brokers.
+    /// 4: a broker. The empty name is the cluster-wide default.
     Broker,
-    /// 8: log levels of a broker; never in the metadata.
+    /// 8: a broker's log levels. Never stored in the metadata.
     BrokerLogger,
     /// 16: a client-metrics subscription.
     ClientMetrics,
     /// 32: a group.
     Group,
-    /// A kind that this release does not know.
+    /// A resource type unknown to this release.
     Unknown(i8),
 }
 
 impl ConfigResourceType {
-    /// The kind of a number.
+    /// Converts a protocol ID.
     pub const fn from_id(id: i8) -> Self {
         match id {
             2 => Self::Topic,
@@ -32,7 +32,7 @@ impl ConfigResourceType {
         }
     }
 
-    /// The number.
+    /// The protocol ID.
     pub const fn id(self) -> i8 {
         match self {
             Self::Topic => 2,
@@ -44,7 +44,7 @@ impl ConfigResourceType {
         }
     }
 
-    /// The name in messages.
+    /// The type's name as Kafka prints it.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Topic => "TOPIC",
@@ -57,44 +57,44 @@ impl ConfigResourceType {
     }
 }
 
-/// A kind and a name.
+/// An entity that has dynamic configs, identified by type and name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConfigResource {
-    /// What kind.
+    /// The resource type.
     pub resource_type: ConfigResourceType,
-    /// Which one.
+    /// The resource name.
     pub name: String,
 }
 
 impl ConfigResource {
-    /// Pairs a kind and a name.
+    /// Creates a config resource.
     pub fn new(resource_type: ConfigResourceType, name: impl Into<String>) -> Self {
         Self { resource_type, name: name.into() }
     }
 
-    /// A topic.
+    /// The config resource of a topic.
     pub fn topic(name: impl Into<String>) -> Self {
         Self::new(ConfigResourceType::Topic, name)
     }
 
-    /// A group.
+    /// The config resource of a group.
     pub fn group(name: impl Into<String>) -> Self {
         Self::new(ConfigResourceType::Group, name)
     }
 
-    /// One broker.
+    /// The config resource of one broker.
     pub fn broker(id: keld_types::BrokerId) -> Self {
         Self::new(ConfigResourceType::Broker, id.to_string())
     }
 
-    /// The default of all brokers.
+    /// The config resource for cluster-wide broker defaults.
     pub fn broker_default() -> Self {
         Self::new(ConfigResourceType::Broker, "")
     }
 }
 
 impl fmt::Display for ConfigResource {
-    /// As Kafka prints it in messages: `ConfigResource(type=TOPIC, name='x')`.
+    /// Formats the resource as Kafka does: `ConfigResource(type=TOPIC, name='x')`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ConfigResource(type={}, name='{}')", self.resource_type.name(), self.name)
     }

@@ -1,4 +1,4 @@
-//! Records replayed on an image, and what they touched.
+//! Applies metadata records to an image and tracks what they changed.
 
 use crate::broker::BrokerRegistration;
 use crate::config_resource::{ConfigResource, ConfigResourceType};
@@ -15,81 +15,80 @@ use keld_wire::metadata_records as wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A record that does not fit the image: the log is not what this node thinks it is.
+/// A record cannot be applied to the image, so the log and this node's state disagree.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// A record about a topic that is not there.
+    /// The record refers to an unknown topic ID.
     #[error("metadata record about topic id {topic_id}, which does not exist")]
     UnknownTopicId {
-        /// The topic.
+        /// The topic ID.
         topic_id: Uuid,
     },
-    /// A record about a topic that is not there.
+    /// The record refers to an unknown topic name.
     #[error("metadata record about topic {topic}, which does not exist")]
     UnknownTopic {
-        /// The topic.
+        /// The topic name.
         topic: String,
     },
-    /// A change of a partition that is not there.
+    /// The record changes an unknown partition.
     #[error("metadata record about partition {topic_id}:{partition}, which does not exist")]
     UnknownPartition {
-        /// The topic.
+        /// The topic ID.
         topic_id: Uuid,
-        /// The partition.
+        /// The partition index.
         partition: i32,
     },
-    /// A change of a broker that is not there in that epoch.
+    /// The record changes a broker that is not registered with that epoch.
     #[error("metadata record about broker {broker} in epoch {epoch}, which is not registered")]
     UnknownBroker {
-        /// The broker.
+        /// The broker ID.
         broker: i32,
-        /// Its epoch.
+        /// The broker epoch in the record.
         epoch: i64,
     },
-    /// A level of `metadata.version` this release does not know.
+    /// The record sets a `metadata.version` level unknown to this release.
     #[error("metadata.version {level} is not known to this release: {reason}")]
     MetadataVersion {
-        /// The level.
+        /// The unknown level.
         level: i16,
-        /// Why.
+        /// The underlying error message.
         reason: String,
     },
-    /// A transaction record out of place.
+    /// A metadata transaction marker is out of order.
     #[error("{record} record {problem}")]
     Transaction {
-        /// Which one.
+        /// The marker's record type.
         record: &'static str,
-        /// What is wrong.
+        /// A description of the problem.
         problem: &'static str,
     },
 }
 
-/// An image in the making. [`Self::finish`] gives the new image; the sets name what changed, for
-/// whoever acts on changes.
+/// A new metadata image under construction, with the sets of entities that changed.
+/// [`Self::finish`] returns the image.
 #[derive(Clone, Debug)]
 pub struct ClusterDelta {
     image: ClusterImage,
-    /// Topics that are new.
+    /// Newly created topics.
     pub created_topics: BTreeSet<TopicId>,
-    /// Topics of the old image that are gone, with their names.
+    /// Topics deleted from the old image, with their names.
     pub deleted_topics: BTreeMap<TopicId, TopicName>,
     /// Partitions that are new or changed.
     pub changed_partitions: BTreeSet<TopicIdPartition>,
     /// Resources whose configs changed.
     pub changed_configs: BTreeSet<ConfigResource>,
-    /// Brokers that came, changed or went.
+    /// Brokers that were registered, changed or unregistered.
     pub changed_brokers: BTreeSet<BrokerId>,
-    /// Controllers that came, changed or went.
+    /// Controllers that were registered, changed or unregistered.
     pub changed_controllers: BTreeSet<BrokerId>,
     /// Whether a finalized feature changed.
     pub features_changed: bool,
-    /// Whether it changed who may come in, what he may do, or how much: credentials, delegation
-    /// tokens, ACLs, quotas.
+    /// Whether SCRAM credentials, delegation tokens, ACLs or client quotas changed.
     pub access_changed: bool,
 }
 
 impl ClusterDelta {
-    /// No change yet.
+    /// Creates an empty delta on top of `image`.
     pub fn new(image: &ClusterImage) -> Self {
         Self {
             image: image.clone(),
@@ -104,8 +103,8 @@ impl ClusterDelta {
         }
     }
 
-    /// Takes over a whole image, as if every record of it were new.
-    pub(crate) fn jump_to(&mut self, image: &ClusterImage) {
+    /// Replaces the image and marks all of its contents as changed.
+    pub(crate) fn replace_image(&mut self, image: &ClusterImage) {
         self.image = image.clone();
         self.created_topics = image.topics.keys().copied().collect();
         self.changed_partitions = image
@@ -125,18 +124,18 @@ impl ClusterDelta {
         self.access_changed = true;
     }
 
-    /// The image so far.
+    /// The image with the records replayed so far.
     pub fn image(&self) -> &ClusterImage {
         &self.image
     }
 
-    /// The new image.
+    /// Returns the new image, with `provenance` as its last record.
     pub fn finish(&mut self, provenance: Provenance) -> ClusterImage {
         self.image.provenance = provenance;
         self.image.clone()
     }
 
-    /// Whether nothing changed that anybody acts on.
+    /// Whether the delta has no tracked changes.
     pub fn is_empty(&self) -> bool {
         self.created_topics.is_empty()
             && self.deleted_topics.is_empty()
@@ -148,9 +147,9 @@ impl ClusterDelta {
             && !self.access_changed
     }
 
-    /// Applies a record. Transaction records are the loader's business and change nothing here.
+    /// Applies a record. Transaction markers are ignored here, because `ImageLoader` handles them.
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
-        self.access_changed |= is_about_access(record);
+        self.access_changed |= changes_access(record);
         match record {
             MetadataRecord::RegisterBroker(record) => {
                 self.put_broker(BrokerRegistration::from_record(record));
@@ -267,7 +266,7 @@ impl ClusterDelta {
         record: &wire::BrokerRegistrationChangeRecord,
     ) -> Result<(), ReplayError> {
         let mut broker = self.broker(record.broker_id, record.broker_epoch)?;
-        // 1 sets, −1 unsets, 0 leaves.
+        // 1 sets the flag, -1 clears it, 0 leaves it unchanged.
         broker.fenced = changed(broker.fenced, record.fenced);
         broker.in_controlled_shutdown =
             changed(broker.in_controlled_shutdown, record.in_controlled_shutdown);
@@ -392,7 +391,7 @@ impl ClusterDelta {
                 })?;
                 features.metadata_version = Some(version);
             }
-            // Its level stands in control records; some releases wrote it here by mistake.
+            // This level belongs in control records. Some releases wrote it here by mistake.
             Feature::KRAFT_VERSION => return Ok(()),
             name if level == 0 => {
                 features.finalized.remove(name);
@@ -429,8 +428,8 @@ const fn changed(before: bool, change: i8) -> bool {
     }
 }
 
-/// Whether a record says who may come in, what he may do, or how much.
-const fn is_about_access(record: &MetadataRecord) -> bool {
+/// Whether a record changes credentials, delegation tokens, ACLs or client quotas.
+const fn changes_access(record: &MetadataRecord) -> bool {
     matches!(
         record,
         MetadataRecord::AccessControlEntry(_)

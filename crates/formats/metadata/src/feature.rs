@@ -1,28 +1,28 @@
-//! Features that a cluster finalizes, beside `metadata.version`.
+//! Cluster feature flags other than `metadata.version`.
 
 use crate::metadata_version::MetadataVersion;
 use std::collections::BTreeMap;
 
-/// A feature's level as a number; 0 is "not finalized".
+/// A feature level. 0 means that the feature is not finalized.
 pub type FeatureLevel = i16;
 
-/// What a feature's level may be and what it needs.
+/// A cluster feature with its supported levels and their dependencies.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Feature {
-    /// Its name in ApiVersions and UpdateFeatures.
+    /// The feature's name in ApiVersions and UpdateFeatures.
     pub name: &'static str,
-    /// For each level from 0: the `metadata.version` from which on it is the default.
+    /// Indexed by level: the first `metadata.version` in which that level is the default.
     bootstrap: &'static [i16],
-    /// Levels of other features that a level needs: (level, feature, its level).
+    /// Dependencies as (own level, other feature, required level of that feature).
     dependencies: &'static [(FeatureLevel, &'static str, FeatureLevel)],
 }
 
-/// A set of levels that cannot be, in Kafka's words.
+/// An invalid combination of feature levels. The messages match Kafka's.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct FeatureError(String);
 
-/// In Kafka's order.
+/// The production features, in Kafka's order.
 static PRODUCTION: [Feature; 6] = [
     Feature { name: "kraft.version", bootstrap: &[7, 21], dependencies: &[] },
     Feature { name: "transaction.version", bootstrap: &[7, 24, 24], dependencies: &[] },
@@ -50,17 +50,18 @@ impl Feature {
     /// `streams.version`.
     pub const STREAMS_VERSION: &'static str = "streams.version";
 
-    /// The features of Kafka 4.4.0 for production, in Kafka's order, without `metadata.version`.
+    /// The production features of Kafka 4.4.0, in Kafka's order, without `metadata.version`.
     pub fn production() -> &'static [Self] {
         &PRODUCTION
     }
 
-    /// The feature of that name.
+    /// Looks up a feature by name.
     pub fn named(name: &str) -> Option<&'static Self> {
         PRODUCTION.iter().find(|feature| feature.name == name)
     }
 
-    /// Lowest and highest level this release supports of a feature, `metadata.version` included.
+    /// The lowest and highest level of a feature that this release supports. Covers
+    /// `metadata.version` too.
     pub fn supported(name: &str) -> Option<(FeatureLevel, FeatureLevel)> {
         if name == MetadataVersion::FEATURE_NAME {
             return Some((
@@ -71,23 +72,23 @@ impl Feature {
         Self::named(name).map(|feature| (0, feature.latest()))
     }
 
-    /// The newest level.
+    /// The feature's highest level.
     pub fn latest(&self) -> FeatureLevel {
         FeatureLevel::try_from(self.bootstrap.len().saturating_sub(1)).unwrap_or(0)
     }
 
-    /// The `metadata.version` from which on this level is the default.
+    /// The first `metadata.version` in which `level` is the default.
     pub fn bootstrap_version(&self, level: FeatureLevel) -> Option<i16> {
         usize::try_from(level).ok().and_then(|level| self.bootstrap.get(level)).copied()
     }
 
-    /// The level a new cluster of that `metadata.version` gets.
+    /// The feature's level in a new cluster with metadata `version`.
     pub fn default_level(&self, version: MetadataVersion) -> FeatureLevel {
         let levels = self.bootstrap.iter().take_while(|least| **least <= version.level()).count();
         FeatureLevel::try_from(levels.saturating_sub(1)).unwrap_or(0)
     }
 
-    /// The levels of other features that `level` needs.
+    /// The levels of other features that `level` requires.
     pub fn dependencies(
         &self,
         level: FeatureLevel,
@@ -98,7 +99,7 @@ impl Feature {
             .map(|(_, name, needed)| (*name, *needed))
     }
 
-    /// Whether `level` may stand beside `levels`.
+    /// Checks that `levels` satisfies the dependencies of this feature at `level`.
     pub fn validate(
         &self,
         level: FeatureLevel,

@@ -1,4 +1,4 @@
-//! The state of the cluster at one point of the metadata log.
+//! The cluster metadata as of one offset of the metadata log.
 
 use crate::broker::BrokerRegistration;
 use crate::config_resource::ConfigResource;
@@ -19,39 +19,39 @@ use keld_wire::metadata_records::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The last record an image contains.
+/// Identifies the last record that an image contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Provenance {
-    /// Its offset; −1 when there is none.
+    /// The record's offset, or -1 for the empty image.
     pub offset: Offset,
-    /// Its epoch.
+    /// The record's leader epoch.
     pub epoch: LeaderEpoch,
-    /// When its batch was written, in milliseconds since 1970.
+    /// The timestamp of the record's batch in Unix milliseconds.
     pub timestamp_ms: i64,
 }
 
 impl Provenance {
-    /// Of the empty image.
+    /// The provenance of the empty image.
     pub const EMPTY: Self =
         Self { offset: Offset::NONE, epoch: LeaderEpoch::NONE, timestamp_ms: -1 };
 }
 
-/// Finalized features.
+/// The cluster's finalized feature levels.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FeaturesImage {
-    /// `metadata.version`; `None` before the first record.
+    /// `metadata.version`, or `None` before it is first set.
     pub metadata_version: Option<MetadataVersion>,
     /// Every other finalized feature, never at level 0.
     pub finalized: BTreeMap<String, FeatureLevel>,
 }
 
 impl FeaturesImage {
-    /// The version to write records in; the oldest until one is known.
+    /// The metadata version to write records in. Defaults to the minimum until one is set.
     pub fn metadata_version(&self) -> MetadataVersion {
         self.metadata_version.unwrap_or(MetadataVersion::MINIMUM)
     }
 
-    /// A feature's level; 0 when it is not finalized.
+    /// A feature's level, or 0 if it is not finalized.
     pub fn level(&self, name: &str) -> FeatureLevel {
         if name == MetadataVersion::FEATURE_NAME {
             return self.metadata_version.map_or(0, MetadataVersion::level);
@@ -65,15 +65,16 @@ impl FeaturesImage {
     }
 }
 
-/// The configs of one resource that were set.
+/// The dynamic configs that are set on one resource.
 pub type ConfigMap = BTreeMap<String, String>;
 
-/// The state after a prefix of the metadata log. Cloning costs a few reference counts.
+/// The cluster metadata after a prefix of the metadata log. Cloning only bumps a few reference
+/// counts.
 ///
 /// Invariant: `topic_ids` has exactly the names of `topics`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ClusterImage {
-    /// The last record it contains.
+    /// The last record that the image contains.
     pub provenance: Provenance,
     /// Finalized features.
     pub features: Arc<FeaturesImage>,
@@ -81,21 +82,21 @@ pub struct ClusterImage {
     pub brokers: Arc<BTreeMap<BrokerId, Arc<BrokerRegistration>>>,
     /// Registered controllers.
     pub controllers: Arc<BTreeMap<BrokerId, Arc<RegisterControllerRecord>>>,
-    /// Topics by id.
+    /// Topics by ID.
     pub topics: Arc<BTreeMap<TopicId, Arc<TopicImage>>>,
-    /// Ids of topics by name.
+    /// Topic IDs by name.
     pub topic_ids: Arc<BTreeMap<TopicName, TopicId>>,
-    /// Configs that were set; no resource without any.
+    /// Dynamic configs by resource. Resources without configs are omitted.
     pub configs: Arc<BTreeMap<ConfigResource, Arc<ConfigMap>>>,
     /// Client quotas.
     pub client_quotas: Arc<BTreeMap<QuotaEntity, BTreeMap<String, f64>>>,
-    /// The first producer id nobody was given; −1 before the first block.
+    /// The first unallocated producer ID, or -1 before the first block is allocated.
     pub next_producer_id: i64,
     /// ACLs.
     pub acls: Arc<BTreeMap<Uuid, AccessControlEntryRecord>>,
     /// SCRAM credentials by mechanism and user.
     pub scram: Arc<BTreeMap<(i8, String), UserScramCredentialRecord>>,
-    /// Delegation tokens by id.
+    /// Delegation tokens by token ID.
     pub delegation_tokens: Arc<BTreeMap<String, DelegationTokenRecord>>,
 }
 
@@ -106,7 +107,7 @@ impl Default for ClusterImage {
 }
 
 impl ClusterImage {
-    /// Before the first record.
+    /// The image of an empty metadata log.
     pub fn empty() -> Self {
         Self {
             provenance: Provenance::EMPTY,
@@ -124,27 +125,27 @@ impl ClusterImage {
         }
     }
 
-    /// A topic by name.
+    /// Looks up a topic by name.
     pub fn topic(&self, name: &TopicName) -> Option<&Arc<TopicImage>> {
         self.topic_ids.get(name).and_then(|id| self.topics.get(id))
     }
 
-    /// A topic by id.
+    /// Looks up a topic by ID.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
 
-    /// Topics in the order of their names.
+    /// All topics, sorted by name.
     pub fn topics_by_name(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topic_ids.values().filter_map(|id| self.topics.get(id))
     }
 
-    /// A partition by topic id.
+    /// Looks up a partition by topic ID and index.
     pub fn partition(&self, id: TopicIdPartition) -> Option<&Arc<PartitionRegistration>> {
         self.topics.get(&id.topic_id).and_then(|topic| topic.partition(id.partition))
     }
 
-    /// A partition by topic name.
+    /// Looks up a partition by topic name and index.
     pub fn partition_of(
         &self,
         topic: &TopicName,
@@ -153,7 +154,7 @@ impl ClusterImage {
         self.topic(topic).and_then(|topic| topic.partition(partition))
     }
 
-    /// A broker.
+    /// Looks up a broker's registration.
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
     }
@@ -163,8 +164,8 @@ impl ClusterImage {
         self.configs.get(resource)
     }
 
-    /// The whole image as records, in the order in which Kafka writes a snapshot: the features
-    /// first, so that a reader knows the versions of the rest.
+    /// Converts the image to records in Kafka's snapshot order. Features come first, because they
+    /// determine the versions of the other records.
     pub fn to_records(&self) -> Vec<VersionedRecord> {
         let version = self.features.metadata_version();
         let mut records = Vec::new();

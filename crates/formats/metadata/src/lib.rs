@@ -1,13 +1,13 @@
-//! Cluster state as Kafka's metadata records: image, delta, features, snapshots.
+//! Cluster metadata in Kafka's KRaft format: records, images, deltas, features and snapshots.
 //!
-//! [`MetadataRecord`] is one record of `__cluster_metadata`, framed as Kafka frames it.
-//! [`ClusterImage`] is the state after some prefix of that log: immutable, cheap to clone.
-//! [`ClusterDelta`] replays records on an image and remembers what they touched; [`ImageLoader`]
-//! does so for whole batches and honours metadata transactions (KIP-868). [`snapshot`] writes and
-//! reads `.checkpoint` files. What Keld does not use yet (quotas, ACLs, SCRAM, delegation tokens) is
-//! kept, so that no snapshot loses what Kafka put into the log.
+//! - [`MetadataRecord`] is one record of `__cluster_metadata`.
+//! - [`ClusterImage`] is the state after a prefix of that log. It is immutable and cheap to clone.
+//! - [`ClusterDelta`] replays records on an image and tracks what changed.
+//! - [`ImageLoader`] replays whole batches and honours metadata transactions (KIP-868).
+//! - [`snapshot`] reads and writes `.checkpoint` files.
 //!
-//! Sans-IO: bytes and records in, bytes and images out.
+//! Quotas, ACLs, SCRAM credentials and delegation tokens are stored as Kafka wrote them, so that a
+//! snapshot loses nothing. The crate does no I/O.
 
 mod batch;
 mod broker;

@@ -1,44 +1,44 @@
-//! Batches of the log into images, with metadata transactions (KIP-868) made whole.
+//! Applies committed batches to the image, making metadata transactions (KIP-868) atomic.
 
 use crate::delta::{ClusterDelta, ReplayError};
 use crate::image::{ClusterImage, Provenance};
 use crate::record::{MetadataRecord, VersionedRecord};
 
-/// Follows the committed log.
+/// Builds the metadata image from the committed log.
 ///
-/// Records between BeginTransaction and EndTransaction show only once the end is there; a
-/// transaction may span batches, and AbortTransaction makes it never to have been.
+/// Records after `BeginTransaction` become visible only at `EndTransaction`, and `AbortTransaction`
+/// discards them. A transaction may span batches.
 #[derive(Clone, Debug)]
 pub struct ImageLoader {
     image: ClusterImage,
     transaction: Option<Vec<MetadataRecord>>,
 }
 
-/// What a batch changed.
+/// The metadata change made by one batch or snapshot.
 #[derive(Clone, Debug)]
 pub struct LoadedDelta {
-    /// The image before.
+    /// The image before the change.
     pub before: ClusterImage,
-    /// The image after.
+    /// The image after the change.
     pub after: ClusterImage,
-    /// What changed between the two.
+    /// The entities that changed.
     pub delta: ClusterDelta,
 }
 
 impl LoadedDelta {
-    /// The change from nothing to `image`: what a node does at start.
+    /// The change from the empty image to `image`, which a node applies at startup.
     pub fn from_empty(image: &ClusterImage) -> Self {
         let before = ClusterImage::empty();
         let mut delta = ClusterDelta::new(&before);
-        delta.jump_to(image);
+        delta.replace_image(image);
         Self { before, after: image.clone(), delta }
     }
 
-    /// The change from one image to another that a snapshot brought: all of the new one counts as
-    /// changed, and what only the old one has as gone.
+    /// The change from `before` to a snapshot's image. Everything in the new image counts as
+    /// changed, and anything only in the old one as removed.
     pub fn between(before: ClusterImage, after: &ClusterImage) -> Self {
         let mut delta = ClusterDelta::new(&before);
-        delta.jump_to(after);
+        delta.replace_image(after);
         let gone = before.topics.values().filter(|topic| !after.topics.contains_key(&topic.id));
         delta.deleted_topics = gone.map(|topic| (topic.id, topic.name.clone())).collect();
         delta.changed_configs.extend(before.configs.keys().cloned());
@@ -48,17 +48,17 @@ impl LoadedDelta {
 }
 
 impl ImageLoader {
-    /// Starts on an image: the empty one or a snapshot's.
+    /// Creates a loader that starts from the empty image or a snapshot's.
     pub const fn new(image: ClusterImage) -> Self {
         Self { image, transaction: None }
     }
 
-    /// The image so far; records of an open transaction are not in it.
+    /// The current image, without the records of an open transaction.
     pub const fn image(&self) -> &ClusterImage {
         &self.image
     }
 
-    /// Whether a transaction is open: no snapshot may be taken then.
+    /// Whether a metadata transaction is open. No snapshot may be taken meanwhile.
     pub const fn in_transaction(&self) -> bool {
         self.transaction.is_some()
     }

@@ -1,4 +1,4 @@
-//! `metadata.version`: which records and fields the cluster may write.
+//! `metadata.version`, which determines the records and fields that the cluster may write.
 
 use std::fmt;
 
@@ -6,20 +6,25 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MetadataVersion(i16);
 
-struct Row {
+struct VersionInfo {
     level: i16,
     release: &'static str,
     sub: &'static str,
-    /// Whether records or fields came that an older controller could not read.
+    /// Whether this level adds records or fields that an older controller cannot read.
     changes_metadata: bool,
 }
 
-const fn row(level: i16, release: &'static str, sub: &'static str, changes_metadata: bool) -> Row {
-    Row { level, release, sub, changes_metadata }
+const fn row(
+    level: i16,
+    release: &'static str,
+    sub: &'static str,
+    changes_metadata: bool,
+) -> VersionInfo {
+    VersionInfo { level, release, sub, changes_metadata }
 }
 
 /// Every level that Kafka 4.4 knows, in order.
-static ROWS: [Row; 28] = [
+static VERSIONS: [VersionInfo; 28] = [
     row(7, "3.3", "IV3", true),
     row(8, "3.4", "IV0", true),
     row(9, "3.5", "IV0", false),
@@ -50,7 +55,7 @@ static ROWS: [Row; 28] = [
     row(34, "4.5", "IV0", false),
 ];
 
-/// No such version, in Kafka's words.
+/// An unknown `metadata.version`. The messages match Kafka's.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UnknownMetadataVersion(String);
@@ -60,14 +65,14 @@ impl MetadataVersion {
     pub const FEATURE_NAME: &'static str = "metadata.version";
     /// The oldest level that Kafka 4 reads: 3.3-IV3.
     pub const MINIMUM: Self = Self(7);
-    /// The newest level of Kafka 4.4.0 for production: 4.4-IV2.
+    /// The newest production level of Kafka 4.4.0: 4.4-IV2.
     pub const LATEST_PRODUCTION: Self = Self(33);
-    /// The newest level known, behind `unstable.feature.versions.enable`.
+    /// The newest known level. Requires `unstable.feature.versions.enable`.
     pub const LATEST_TESTING: Self = Self(34);
 
-    /// The level of a number.
+    /// Converts a numeric feature level.
     pub fn from_level(level: i16) -> Result<Self, UnknownMetadataVersion> {
-        if ROWS.iter().any(|row| row.level == level) {
+        if VERSIONS.iter().any(|row| row.level == level) {
             Ok(Self(level))
         } else {
             Err(UnknownMetadataVersion(format!(
@@ -78,7 +83,7 @@ impl MetadataVersion {
         }
     }
 
-    /// The level of a release (`4.4`, `4.4.0`) or a full version (`4.4-IV2`).
+    /// Parses a release (`4.4`, `4.4.0`) or a full version (`4.4-IV2`).
     pub fn from_release(text: &str, unstable: bool) -> Result<Self, UnknownMetadataVersion> {
         let latest = if unstable { Self::LATEST_TESTING } else { Self::LATEST_PRODUCTION };
         let mut segments = text.split('.');
@@ -86,17 +91,18 @@ impl MetadataVersion {
             (Some(major), Some(minor), Some(_)) => format!("{major}.{minor}"),
             (Some(_) | None, Some(_) | None, Some(_) | None) => text.to_owned(),
         };
-        let exact = ROWS.iter().find(|row| format!("{}-{}", row.release, row.sub) == key);
-        // A release alone means its newest level that is ready for production.
+        let exact = VERSIONS.iter().find(|row| format!("{}-{}", row.release, row.sub) == key);
+        // A release without a suffix means its newest production level.
         let of_release = || {
-            ROWS.iter()
+            VERSIONS
+                .iter()
                 .rev()
                 .find(|row| row.release == key && row.level <= Self::LATEST_PRODUCTION.0)
         };
         match exact.or_else(of_release) {
             Some(row) if row.level <= latest.0 => Ok(Self(row.level)),
             Some(_) | None => {
-                let known: Vec<_> = ROWS
+                let known: Vec<_> = VERSIONS
                     .iter()
                     .filter(|row| row.level <= latest.0)
                     .map(|row| format!("{}-{}", row.release, row.sub))
@@ -111,72 +117,72 @@ impl MetadataVersion {
 
     /// Every level, oldest first.
     pub fn all() -> impl DoubleEndedIterator<Item = Self> {
-        ROWS.iter().map(|row| Self(row.level))
+        VERSIONS.iter().map(|row| Self(row.level))
     }
 
-    /// The number.
+    /// The numeric feature level.
     pub const fn level(self) -> i16 {
         self.0
     }
 
-    /// Whether it is meant for production in 4.4.0.
+    /// Whether this is a production level in Kafka 4.4.0.
     pub fn is_production(self) -> bool {
         self <= Self::LATEST_PRODUCTION
     }
 
-    /// Whether records or fields were added between the two, in either direction: such a downgrade
-    /// would lose metadata.
+    /// Whether records or fields were added between the two versions, in either order. A downgrade
+    /// across such a change would lose metadata.
     pub fn metadata_changed(from: Self, to: Self) -> bool {
         let (low, high) = if from < to { (from, to) } else { (to, from) };
-        ROWS.iter().any(|row| row.level > low.0 && row.level <= high.0 && row.changes_metadata)
+        VERSIONS.iter().any(|row| row.level > low.0 && row.level <= high.0 && row.changes_metadata)
     }
 
-    /// Registered controllers are written.
+    /// Whether controller registration is supported.
     pub fn has_controller_registration(self) -> bool {
         self.0 >= 15
     }
 
-    /// SCRAM credentials are written.
+    /// Whether SCRAM credentials are supported.
     pub fn has_scram(self) -> bool {
         self.0 >= 11
     }
 
-    /// Multi-record changes may be wrapped in transactions.
+    /// Whether metadata transactions (KIP-868) are supported.
     pub fn has_transactions(self) -> bool {
         self.0 >= 13
     }
 
-    /// Delegation tokens are written.
+    /// Whether delegation tokens are supported.
     pub fn has_delegation_tokens(self) -> bool {
         self.0 >= 14
     }
 
-    /// Replicas name their directories.
+    /// Whether partitions record the log directory of each replica.
     pub fn has_directories(self) -> bool {
         self.0 >= 17
     }
 
-    /// Partitions name eligible leader replicas.
+    /// Whether eligible leader replicas (ELR) are supported.
     pub fn has_elr(self) -> bool {
         self.0 >= 23
     }
 
-    /// Brokers name cordoned directories.
+    /// Whether brokers can cordon log directories.
     pub fn has_cordoned_directories(self) -> bool {
         self.0 >= 30
     }
 
-    /// The host of an ACL may be a range of addresses.
+    /// Whether an ACL's host may be a CIDR range.
     pub fn has_address_ranges_in_acls(self) -> bool {
         self.0 >= 32
     }
 
-    /// Controllers can be forgotten.
+    /// Whether controllers can be unregistered.
     pub fn has_controller_unregistration(self) -> bool {
         self.0 >= 33
     }
 
-    /// A shrinking ISR bumps the leader epoch.
+    /// Whether shrinking the ISR bumps the leader epoch.
     pub fn bumps_leader_epoch_on_shrink(self) -> bool {
         self.0 < 12
     }
@@ -212,7 +218,7 @@ impl MetadataVersion {
 
 impl fmt::Display for MetadataVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match ROWS.iter().find(|row| row.level == self.0) {
+        match VERSIONS.iter().find(|row| row.level == self.0) {
             Some(row) => write!(f, "{}-{}", row.release, row.sub),
             None => self.0.fmt(f),
         }

@@ -1,22 +1,22 @@
-//! Client quotas, kept as they came.
+//! The entities that client quotas apply to.
 
 use keld_wire::Str;
 use keld_wire::metadata_records::client_quota_record::EntityData;
 
-/// Whom a quota is for: pairs of kind (`user`, `client-id`, `ip`) and name, `None` being the default
-/// entity of that kind.
+/// The target of a client quota: pairs of entity type (`user`, `client-id`, `ip`) and name. A name
+/// of `None` is the default entity of that type.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct QuotaEntity(Vec<(String, Option<String>)>);
 
 impl QuotaEntity {
-    /// The given pairs, in a fixed order.
+    /// Creates an entity from type-name pairs in any order.
     pub fn new(pairs: impl IntoIterator<Item = (String, Option<String>)>) -> Self {
         let mut pairs: Vec<_> = pairs.into_iter().collect();
         pairs.sort();
         Self(pairs)
     }
 
-    /// The pairs.
+    /// The sorted type-name pairs.
     pub fn pairs(&self) -> &[(String, Option<String>)] {
         &self.0
     }

@@ -1,58 +1,58 @@
-//! One record of the metadata log, and the frame around it.
+//! Metadata log records and their framing.
 //!
 //! | field | type |
 //! |---|---|
 //! | frame version, 1 | unsigned varint |
 //! | record type | unsigned varint |
 //! | record version | unsigned varint |
-//! | record | as the type's schema says |
+//! | record | defined by the type's schema |
 
 use bytes::Bytes;
 use keld_wire::metadata_records as wire;
 use keld_wire::{Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message};
 
-/// A record could not be read.
+/// A metadata record could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordFrameError {
-    /// Written by a release with another frame.
+    /// The frame version is not 1.
     #[error("metadata record has frame version {version}, only 1 is known")]
     FrameVersion {
-        /// What the frame says.
+        /// The frame version found.
         version: u32,
     },
-    /// Written by a release with more record types.
+    /// The record type is unknown to this release.
     #[error("metadata record has the unknown type {record_type}")]
     UnknownType {
-        /// What the frame says.
+        /// The record type found.
         record_type: u32,
     },
-    /// Written by a release with more versions.
+    /// The record version is unknown to this release.
     #[error("metadata record of type {record_type} has the unknown version {version}")]
     UnknownVersion {
-        /// The type's number.
+        /// The record type.
         record_type: u32,
-        /// What the frame says.
+        /// The record version found.
         version: u32,
     },
-    /// Bytes are left after the record.
+    /// Extra bytes follow the record.
     #[error("metadata record of type {record_type} is followed by {length} more bytes")]
     Trailing {
-        /// The type's number.
+        /// The record type.
         record_type: u32,
-        /// How many.
+        /// The number of extra bytes.
         length: usize,
     },
-    /// The body does not follow its schema.
+    /// The body does not match its schema.
     #[error(transparent)]
     Body(#[from] DecodeError),
 }
 
-/// A record and the version of its schema it is (or is to be) written in.
+/// A metadata record with the schema version it is encoded in.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VersionedRecord {
-    /// The record.
+    /// The metadata record.
     pub record: MetadataRecord,
-    /// Version of its schema.
+    /// The record's schema version.
     pub version: i16,
 }
 
@@ -65,7 +65,7 @@ macro_rules! metadata_records {
         }
 
         impl MetadataRecord {
-            /// The number of the record's type.
+            /// The record's numeric type.
             pub fn record_type(&self) -> i16 {
                 match self {
                     $(Self::$name(_) => wire::$message::KEY.unwrap_or(-1),)*
@@ -110,71 +110,71 @@ macro_rules! metadata_records {
 }
 
 metadata_records! {
-    /// 0: a broker came.
+    /// Type 0: registers a broker.
     RegisterBroker(RegisterBrokerRecord),
-    /// 1: a broker is forgotten.
+    /// Type 1: unregisters a broker.
     UnregisterBroker(UnregisterBrokerRecord),
-    /// 2: a topic is created.
+    /// Type 2: creates a topic.
     Topic(TopicRecord),
-    /// 3: a partition is created.
+    /// Type 3: creates a partition.
     Partition(PartitionRecord),
-    /// 4: a config is set or, with a null value, removed.
+    /// Type 4: sets a config, or removes it if the value is null.
     Config(ConfigRecord),
-    /// 5: a partition changes.
+    /// Type 5: changes a partition's leader, ISR or replicas.
     PartitionChange(PartitionChangeRecord),
-    /// 7: a broker is fenced (old form).
+    /// Type 7: fences a broker (legacy).
     FenceBroker(FenceBrokerRecord),
-    /// 8: a broker is unfenced (old form).
+    /// Type 8: unfences a broker (legacy).
     UnfenceBroker(UnfenceBrokerRecord),
-    /// 9: a topic is deleted.
+    /// Type 9: deletes a topic.
     RemoveTopic(RemoveTopicRecord),
-    /// 10: a delegation token.
+    /// Type 10: creates or updates a delegation token.
     DelegationToken(DelegationTokenRecord),
-    /// 11: a SCRAM credential.
+    /// Type 11: sets a SCRAM credential.
     UserScramCredential(UserScramCredentialRecord),
-    /// 12: a feature is finalized.
+    /// Type 12: finalizes a feature level.
     FeatureLevel(FeatureLevelRecord),
-    /// 14: a client quota.
+    /// Type 14: sets or removes a client quota.
     ClientQuota(ClientQuotaRecord),
-    /// 15: producer ids are handed out.
+    /// Type 15: allocates a block of producer IDs.
     ProducerIds(ProducerIdsRecord),
-    /// 17: a broker's registration changes.
+    /// Type 17: changes a broker's registration.
     BrokerRegistrationChange(BrokerRegistrationChangeRecord),
-    /// 18: an ACL.
+    /// Type 18: creates an ACL.
     AccessControlEntry(AccessControlEntryRecord),
-    /// 19: an ACL is removed.
+    /// Type 19: removes an ACL.
     RemoveAccessControlEntry(RemoveAccessControlEntryRecord),
-    /// 20: nothing; keeps the log moving.
+    /// Type 20: changes nothing and only advances the log.
     NoOp(NoOpRecord),
-    /// 21: state of the ZooKeeper migration.
+    /// Type 21: records the state of the ZooKeeper migration.
     ZkMigrationState(ZkMigrationStateRecord),
-    /// 22: a SCRAM credential is removed.
+    /// Type 22: removes a SCRAM credential.
     RemoveUserScramCredential(RemoveUserScramCredentialRecord),
-    /// 23: what follows belongs together.
+    /// Type 23: begins a metadata transaction.
     BeginTransaction(BeginTransactionRecord),
-    /// 24: what belongs together is complete.
+    /// Type 24: commits a metadata transaction.
     EndTransaction(EndTransactionRecord),
-    /// 25: what belongs together is void.
+    /// Type 25: aborts a metadata transaction.
     AbortTransaction(AbortTransactionRecord),
-    /// 26: a delegation token is removed.
+    /// Type 26: removes a delegation token.
     RemoveDelegationToken(RemoveDelegationTokenRecord),
-    /// 27: a controller came.
+    /// Type 27: registers a controller.
     RegisterController(RegisterControllerRecord),
-    /// 28: the ELR of one or all topics is void.
+    /// Type 28: clears the ELR of one topic or all topics.
     ClearElr(ClearElrRecord),
-    /// 29: a controller is forgotten.
+    /// Type 29: unregisters a controller.
     UnregisterController(UnregisterControllerRecord),
 }
 
 impl MetadataRecord {
-    /// With the version of the schema to write it in.
+    /// Pairs the record with the schema version to encode it in.
     pub fn at(self, version: i16) -> VersionedRecord {
         VersionedRecord { record: self, version }
     }
 }
 
 impl VersionedRecord {
-    /// The framed bytes, the value of a record of the log.
+    /// Encodes the record with its frame, as the value of a log record.
     pub fn encode(&self) -> Result<Bytes, EncodeError> {
         let mut out = Encoder::new();
         out.unsigned_varint(1);
@@ -184,7 +184,7 @@ impl VersionedRecord {
         out.finish_bytes()
     }
 
-    /// Reads framed bytes.
+    /// Decodes the value of a log record.
     pub fn decode(bytes: &Bytes) -> Result<Self, RecordFrameError> {
         let mut input = Decoder::new(bytes.clone());
         let frame_version = input.unsigned_varint()?;

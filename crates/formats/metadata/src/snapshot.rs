@@ -1,4 +1,4 @@
-//! Snapshots: the image as a file of record batches, `<end offset>-<epoch>.checkpoint`.
+//! Metadata snapshots: the image as a file of record batches, `<end offset>-<epoch>.checkpoint`.
 //!
 //! ```text
 //! control batch   SnapshotHeader, and for dynamic quorums KRaftVersion and KRaftVoters
@@ -6,7 +6,7 @@
 //! control batch   SnapshotFooter
 //! ```
 //!
-//! `bootstrap.checkpoint` has the same form: the records a new cluster starts with.
+//! `bootstrap.checkpoint` has the same format and holds a new cluster's initial records.
 
 use crate::batch::{
     BatchContent, BatchPlace, BatchReadError, BatchWriteError, control_batch, data_batches,
@@ -23,23 +23,23 @@ use keld_wire::quorum_records::{
 use keld_wire::{Decode, DecodeError, Decoder, Encode, EncodeError, Encoder};
 use std::fmt;
 
-/// Kafka's largest batch in snapshots and the metadata log.
+/// Kafka's maximum batch size in snapshots and the metadata log.
 pub const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Which prefix of the log a snapshot stands for.
+/// Identifies a snapshot by the prefix of the log that it covers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SnapshotId {
-    /// The offset after the last record it contains.
+    /// The offset after the last record in the snapshot.
     pub end_offset: Offset,
-    /// That record's epoch.
+    /// The leader epoch of the last record.
     pub epoch: LeaderEpoch,
 }
 
 impl SnapshotId {
-    /// What Kafka's formatter writes for a dynamic quorum: only the voters.
+    /// The ID of the voters-only snapshot that formatting writes for a dynamic quorum.
     pub const BOOTSTRAP: Self = Self { end_offset: Offset::ZERO, epoch: LeaderEpoch::new(0) };
 
-    /// Reads a file name; `None` when it is not a finished snapshot's.
+    /// Parses the file name of a complete snapshot. Returns `None` for any other name.
     pub fn from_file_name(name: &str) -> Option<Self> {
         let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         let digits = |text: &str, count: usize| {
@@ -62,21 +62,21 @@ impl fmt::Display for SnapshotId {
     }
 }
 
-/// What the header says of the quorum.
+/// The quorum state in a snapshot's first control batch.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SnapshotHeader {
-    /// When the last contained record was written, in milliseconds since 1970.
+    /// Timestamp of the last record in the snapshot, in Unix milliseconds.
     pub last_contained_timestamp_ms: i64,
-    /// `kraft.version`; 0 is a static quorum, written as nothing.
+    /// `kraft.version`. 0 means a static quorum and is not written.
     pub kraft_version: i16,
     /// The voters of a dynamic quorum.
     pub voters: Option<VotersRecord>,
 }
 
-/// A snapshot's content.
+/// The decoded contents of a snapshot.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Snapshot {
-    /// What the header says.
+    /// The snapshot's header.
     pub header: SnapshotHeader,
     /// The image's records.
     pub records: Vec<VersionedRecord>,
@@ -85,40 +85,40 @@ pub struct Snapshot {
 /// A snapshot could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotReadError {
-    /// A batch is no batch.
+    /// A batch is malformed.
     #[error("snapshot has a damaged batch after {position} bytes: {source}")]
     Batch {
-        /// Bytes before it.
+        /// Byte position of the batch.
         position: usize,
-        /// What is wrong.
+        /// The underlying error.
         source: BatchError,
     },
     /// The file ends inside a batch.
     #[error("snapshot of {length} bytes ends within a batch that begins after {position} bytes")]
     Truncated {
-        /// Bytes in all.
+        /// The file's length in bytes.
         length: usize,
-        /// Bytes before the batch.
+        /// Byte position of the truncated batch.
         position: usize,
     },
-    /// A batch's content cannot be read.
+    /// A batch's records cannot be decoded.
     #[error("snapshot: {0}")]
     Content(#[from] BatchReadError),
-    /// A control record's value cannot be read.
+    /// A control record's value cannot be decoded.
     #[error("snapshot: {0}")]
     Control(#[from] DecodeError),
-    /// The header is not where it belongs.
+    /// The snapshot does not begin with a header.
     #[error("snapshot does not begin with a header record")]
     NoHeader,
-    /// The footer is not where it belongs: the writer was interrupted.
+    /// The footer is missing, so the writer was interrupted.
     #[error("snapshot does not end with a footer record")]
     NoFooter,
-    /// Something follows the footer, or a header comes twice.
+    /// Data follows the footer, or the header is repeated.
     #[error("snapshot has records where none belong")]
     OutOfPlace,
 }
 
-/// The file's bytes. `place.base_offset` is 0 in every snapshot; its epoch is the snapshot's.
+/// Encodes a snapshot file. Offsets start at 0 and all batches carry `epoch`.
 pub fn write(
     snapshot: &Snapshot,
     epoch: LeaderEpoch,
@@ -149,7 +149,7 @@ pub fn write(
     Ok(file)
 }
 
-/// The control records that say `kraft.version` and the voters; none for a static quorum.
+/// Builds the control records for `kraft.version` and the voters. Empty for a static quorum.
 pub fn kraft_records(
     kraft_version: i16,
     voters: Option<&VotersRecord>,
@@ -173,23 +173,23 @@ pub fn kraft_records(
     Ok(records)
 }
 
-/// The control record that begins a leader's epoch.
+/// Builds the control record that begins a leader's epoch.
 pub fn leader_change_record(message: &LeaderChangeMessage) -> Result<ControlRecord, EncodeError> {
     Ok(ControlRecord { record_type: ControlRecordType::LeaderChange, value: value_of(message)? })
 }
 
-/// Reads the value of a KRaftVersion record.
+/// Decodes a `KRaftVersion` control record.
 pub fn kraft_version_of(record: &ControlRecord) -> Result<i16, DecodeError> {
     let value = KRaftVersionRecord::decode(&mut Decoder::new(record.value.clone()), 0)?;
     Ok(value.kraft_version)
 }
 
-/// Reads the value of a KRaftVoters record.
+/// Decodes a `KRaftVoters` control record.
 pub fn voters_of(record: &ControlRecord) -> Result<VotersRecord, DecodeError> {
     VotersRecord::decode(&mut Decoder::new(record.value.clone()), 0)
 }
 
-/// Reads a file.
+/// Decodes and validates a snapshot file.
 pub fn read(bytes: &Bytes) -> Result<Snapshot, SnapshotReadError> {
     let mut snapshot = Snapshot::default();
     let (mut has_header, mut has_footer) = (false, false);

@@ -9,17 +9,17 @@ use keld_wire::metadata_records::{PartitionChangeRecord, PartitionRecord};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Whether a leader may have lost records to get there.
+/// Whether a partition's leader is recovering from an unclean election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaderRecoveryState {
-    /// 0: elected from those that had everything.
+    /// 0: the leader was elected cleanly or has finished recovery.
     Recovered,
-    /// 1: elected uncleanly.
+    /// 1: the leader was elected uncleanly and has not finished recovery.
     Recovering,
 }
 
 impl LeaderRecoveryState {
-    /// The number in records.
+    /// The value stored in records.
     pub const fn id(self) -> i8 {
         match self {
             Self::Recovered => 0,
@@ -27,39 +27,39 @@ impl LeaderRecoveryState {
         }
     }
 
-    /// The state of a number; whatever is not 1 counts as recovered.
+    /// Converts a stored value. Anything but 1 counts as recovered.
     pub const fn from_id(id: i8) -> Self {
         if id == 1 { Self::Recovering } else { Self::Recovered }
     }
 }
 
-/// What the controller knows of a partition.
+/// A partition's state in the cluster metadata.
 ///
-/// Invariants: `directories` is as long as `replicas`; ISR and ELR are disjoint parts of `replicas`;
-/// `leader` is in the ISR or [`BrokerId::NONE`].
+/// Invariants: `directories` is as long as `replicas`. The ISR and ELR are disjoint subsets of
+/// `replicas`. `leader` is in the ISR or is [`BrokerId::NONE`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionRegistration {
     /// Assigned replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// For each replica the directory it lies in.
+    /// The log directory of each replica.
     pub directories: Vec<DirectoryId>,
     /// In-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Replicas on their way out.
+    /// Replicas that a reassignment is removing.
     pub removing_replicas: Vec<BrokerId>,
-    /// Replicas on their way in.
+    /// Replicas that a reassignment is adding.
     pub adding_replicas: Vec<BrokerId>,
-    /// Replicas outside the ISR that still have all that is committed.
+    /// Eligible leader replicas: outside the ISR, but with all committed records.
     pub elr: Vec<BrokerId>,
-    /// Who led last when nobody can.
+    /// The last known leader, while the partition has no leader.
     pub last_known_elr: Vec<BrokerId>,
-    /// The leader.
+    /// The leader, or [`BrokerId::NONE`].
     pub leader: BrokerId,
-    /// How the leader came to be.
+    /// Whether the leader is recovering from an unclean election.
     pub leader_recovery_state: LeaderRecoveryState,
-    /// Counts leaders.
+    /// Incremented by every change that sets the leader.
     pub leader_epoch: LeaderEpoch,
-    /// Counts changes.
+    /// Incremented by every change of the partition.
     pub partition_epoch: PartitionEpoch,
 }
 
@@ -81,7 +81,8 @@ impl PartitionRegistration {
         }
     }
 
-    /// The partition after a change. Naming a leader, even the same, bumps the leader epoch.
+    /// Returns the partition with `record` applied. Setting the leader, even the same one, bumps
+    /// the leader epoch.
     pub fn changed(&self, record: &PartitionChangeRecord) -> Self {
         let ids = |new: &Option<Vec<i32>>, old: &Vec<BrokerId>| {
             new.as_deref().map_or_else(|| old.clone(), broker_ids)
@@ -114,7 +115,7 @@ impl PartitionRegistration {
         }
     }
 
-    /// The record that says all of this, in the form of `version`.
+    /// Converts the partition to a `PartitionRecord` for metadata `version`.
     pub fn to_record(
         &self,
         topic_id: TopicId,
@@ -147,7 +148,7 @@ impl PartitionRegistration {
         MetadataRecord::from(record).at(version.partition_version())
     }
 
-    /// The directory of a broker's replica.
+    /// The log directory of the replica on `broker`.
     pub fn directory(&self, broker: BrokerId) -> Option<DirectoryId> {
         let position = self.replicas.iter().position(|replica| *replica == broker)?;
         self.directories.get(position).copied()
@@ -169,7 +170,7 @@ fn plain_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 
-/// Partitions older than directories count as migrating.
+/// Replicas from before directory assignment was supported are marked `MIGRATING`.
 fn directories(ids: Option<&Vec<keld_types::Uuid>>, replicas: usize) -> Vec<DirectoryId> {
     match ids {
         Some(ids) if ids.len() == replicas => ids.iter().copied().map(DirectoryId::new).collect(),
@@ -177,19 +178,19 @@ fn directories(ids: Option<&Vec<keld_types::Uuid>>, replicas: usize) -> Vec<Dire
     }
 }
 
-/// A topic.
+/// A topic in the metadata image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicImage {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its id.
+    /// The topic ID.
     pub id: TopicId,
-    /// Its partitions.
+    /// The topic's partitions by index.
     pub partitions: Arc<BTreeMap<PartitionIndex, Arc<PartitionRegistration>>>,
 }
 
 impl TopicImage {
-    /// A partition.
+    /// Looks up a partition by index.
     pub fn partition(&self, index: PartitionIndex) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(&index)
     }

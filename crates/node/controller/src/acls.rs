@@ -14,7 +14,7 @@ use keld_wire::messages::{
 use keld_wire::metadata_records::RemoveAccessControlEntryRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Kafka's bound on the records of one request.
+/// Kafka's limit on the metadata records that one request may generate.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
 fn too_many() -> Decision {
@@ -23,7 +23,7 @@ fn too_many() -> Decision {
 }
 
 impl Controller {
-    /// Entries that are there already are taken without a record.
+    /// An ACL that already exists succeeds without a new record.
     pub(crate) fn create_acls(
         &self,
         image: &ClusterImage,

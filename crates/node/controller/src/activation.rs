@@ -1,4 +1,4 @@
-//! The first decision of a leader, and producer ids.
+//! Controller activation and producer ID allocation.
 
 use crate::api_error::ApiError;
 use crate::command::{BrokerRef, Decision, ProducerIdBlock, Reply};
@@ -13,10 +13,9 @@ use keld_wire::metadata_records::{
     ProducerIdsRecord,
 };
 
-/// Kafka's block of producer ids.
+/// Producer IDs per block, as in Kafka.
 const PRODUCER_ID_BLOCK: i32 = 1000;
 
-/// The name of the cluster-wide floor of in-sync replicas.
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 impl Controller {
@@ -57,9 +56,9 @@ impl Controller {
         Decision::new(records, Reply::Done)
     }
 
-    /// With ELR the floor of in-sync replicas must be one for the whole cluster.
+    /// Builds the record that sets a cluster-wide `min.insync.replicas`, which ELR requires.
     pub(crate) fn cluster_min_isr_record(&self) -> VersionedRecord {
-        let floor = self
+        let min_isr = self
             .layers
             .node_config()
             .map_or(1, |config| config.topic_defaults.min_insync_replicas)
@@ -68,7 +67,7 @@ impl Controller {
             resource_type: ConfigResourceType::Broker.id(),
             resource_name: Str::default(),
             name: Str::from(MIN_INSYNC_REPLICAS),
-            value: Some(Str::from(floor)),
+            value: Some(Str::from(min_isr)),
             ..ConfigRecord::default()
         };
         MetadataRecord::from(record).at(0)

@@ -1,10 +1,10 @@
-//! AlterPartition: a leader proposes an ISR.
+//! AlterPartition: a partition leader proposes a new ISR.
 
 use crate::api_error::ApiError;
 use crate::command::BrokerRef;
 use crate::controller::Controller;
-use crate::partition_change::{NO_LEADER_CHANGE, PartitionChange, Subject};
-use crate::partitions::{Rules, changed_partition, versioned};
+use crate::partition_change::{NO_LEADER_CHANGE, PartitionChange, PartitionContext};
+use crate::partitions::{RulesResolver, changed_partition, versioned};
 use keld_metadata::{
     ClusterImage, LeaderRecoveryState, PartitionRegistration, TopicImage, VersionedRecord,
 };
@@ -15,7 +15,7 @@ use keld_wire::messages::alter_partition_request::{BrokerState, PartitionData};
 use keld_wire::messages::alter_partition_response as answer;
 use keld_wire::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
-/// Since this version replicas come with the epochs the leader knows of them.
+/// First request version in which ISR members carry their broker epochs.
 const WITH_EPOCHS: i16 = 3;
 
 impl Controller {
@@ -30,7 +30,7 @@ impl Controller {
             epoch: BrokerEpoch::new(request.broker_epoch),
         };
         Self::registered(image, broker)?;
-        let mut rules = Rules::new(image, self.node_config(image)?);
+        let mut rules = RulesResolver::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         let mut response = AlterPartitionResponse::default();
         for given in &request.topics {
@@ -95,7 +95,7 @@ impl Proposal<'_> {
     fn decide(
         &self,
         image: &ClusterImage,
-        rules: &mut Rules<'_>,
+        rules: &mut RulesResolver<'_>,
         topic: &TopicImage,
         records: &mut Vec<VersionedRecord>,
     ) -> Result<PartitionRegistration, ErrorCode> {
@@ -103,7 +103,7 @@ impl Proposal<'_> {
         let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         self.check(image, partition)?;
         let rules = rules.of(topic, partition);
-        let subject = Subject { topic_id: topic.id, index, partition, rules };
+        let subject = PartitionContext { topic_id: topic.id, index, partition, rules };
         let change = PartitionChange {
             isr: self.isr.iter().map(|state| BrokerId::new(state.broker_id)).collect(),
             recovery_state: LeaderRecoveryState::from_id(self.proposal.leader_recovery_state),
@@ -116,14 +116,14 @@ impl Proposal<'_> {
         let leader = record.leader;
         records.push(versioned(image, record));
         if leader != NO_LEADER_CHANGE && leader != self.leader.get() {
-            // The change ended a reassignment that takes the leader away: written, and yet an
-            // error, which makes the old leader wait for the metadata.
+            // The change completed a reassignment that removes the leader. It is written, but the
+            // error makes the old leader wait for new metadata.
             return Err(ErrorCode::NEW_LEADER_ELECTED);
         }
         Ok(after)
     }
 
-    /// Kafka's checks in Kafka's order.
+    /// Validates the proposal with the same checks as Kafka, in the same order.
     fn check(
         &self,
         image: &ClusterImage,
@@ -132,7 +132,7 @@ impl Proposal<'_> {
         let leader_epoch = LeaderEpoch::new(self.proposal.leader_epoch);
         let partition_epoch = PartitionEpoch::new(self.proposal.partition_epoch);
         if leader_epoch > partition.leader_epoch || partition_epoch > partition.partition_epoch {
-            // The leader knows more than this node: another controller must be active.
+            // The leader has newer metadata, so another controller must be active.
             return Err(ErrorCode::NOT_CONTROLLER);
         }
         if leader_epoch < partition.leader_epoch {
@@ -171,8 +171,8 @@ impl Proposal<'_> {
     }
 }
 
-/// Whether a broker may be in an ISR: active, and in the epoch in which the leader heard of it. An
-/// older epoch means that it restarted since, and may have lost what it had (KIP-903).
+/// Whether a broker may be in an ISR: it is active and still has the epoch that the leader saw. A
+/// broker that has restarted since may have lost data (KIP-903).
 fn is_eligible(image: &ClusterImage, state: &BrokerState) -> bool {
     image.broker(BrokerId::new(state.broker_id)).is_some_and(|known| {
         known.is_active() && (state.broker_epoch == -1 || state.broker_epoch == known.epoch.get())

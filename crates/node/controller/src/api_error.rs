@@ -1,36 +1,36 @@
-//! An error code with what to say about it.
+//! A Kafka error code with an optional message.
 
 use keld_config::ConfigError;
 use keld_types::ErrorCode;
 use keld_wire::Str;
 
-/// Why something was refused, as an API answers it.
+/// A Kafka error code and message to return in a response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{code}{}", message.as_ref().map_or_else(String::new, |text| format!(": {text}")))]
 pub struct ApiError {
-    /// The code.
+    /// The Kafka error code.
     pub code: ErrorCode,
-    /// The message; `None` where Kafka sends none.
+    /// The error message, or `None` where Kafka sends none.
     pub message: Option<String>,
 }
 
 impl ApiError {
-    /// A code and a message.
+    /// Creates an error with a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: Some(message.into()) }
     }
 
-    /// A code alone.
+    /// Creates an error without a message.
     pub const fn bare(code: ErrorCode) -> Self {
         Self { code, message: None }
     }
 
-    /// The message as it stands in a response.
+    /// The message as a protocol string.
     pub fn wire_message(&self) -> Option<Str> {
         self.message.as_deref().map(Str::from)
     }
 
-    /// An invalid configuration.
+    /// Converts a configuration error.
     pub(crate) fn config(error: &ConfigError) -> Self {
         let code = match error {
             ConfigError::InvalidRequest(_) => ErrorCode::INVALID_REQUEST,
@@ -44,7 +44,7 @@ impl ApiError {
     }
 }
 
-/// Code and message of a result, for responses.
+/// Converts a result to the error code and message of a response.
 pub(crate) fn outcome(result: &Result<(), ApiError>) -> (ErrorCode, Option<Str>) {
     match result {
         Ok(()) => (ErrorCode::NONE, None),

@@ -1,4 +1,4 @@
-//! Brokers and controllers come, are heard of, and go.
+//! Registration and unregistration of brokers and controllers, fencing and controlled shutdown.
 
 use crate::api_error::ApiError;
 use crate::command::{BrokerRef, DecideContext};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 type Records<T> = Result<(Vec<VersionedRecord>, T), ApiError>;
 
 impl Controller {
-    /// The registration that a request speaks of.
+    /// Looks up a broker's registration and checks its epoch.
     pub(crate) fn registered(
         image: &ClusterImage,
         broker: BrokerRef,
@@ -122,9 +122,9 @@ impl Controller {
         Ok((records, epoch))
     }
 
-    /// Whether a process takes the place of one that cannot run any more: that one was not heard of
-    /// since its connection broke or this node became the active controller, and this one listens
-    /// where it listened.
+    /// Whether the registering process replaces one that must be dead. That holds if the old one
+    /// has sent no heartbeat since its connection broke or this controller became active, and the
+    /// new one has the same endpoints.
     fn is_successor(
         &self,
         before: &BrokerRegistration,
@@ -133,7 +133,7 @@ impl Controller {
         let broker = BrokerRef { id: before.id, epoch: before.epoch };
         let places = before.endpoints.iter().map(|at| (at.host.as_str(), at.port));
         let own = request.listeners.iter().map(|at| (&*at.host, at.port));
-        self.sessions.is_cut_off(broker) && places.eq(own)
+        self.sessions.is_disconnected(broker) && places.eq(own)
     }
 
     pub(crate) fn register_controller(
@@ -210,7 +210,7 @@ impl Controller {
         Ok((records, ()))
     }
 
-    /// The record by which a broker's directories take no new replicas; `None` when nothing changes.
+    /// The record that updates a broker's cordoned directories, or `None` if they are unchanged.
     pub(crate) fn cordoned_change(
         image: &ClusterImage,
         known: &BrokerRegistration,
@@ -230,7 +230,7 @@ impl Controller {
         Some(MetadataRecord::from(record).at(3))
     }
 
-    /// A broker becomes active; it leads what nobody leads and it can.
+    /// Adds the records that unfence a broker and elect leaders for offline partitions.
     pub(crate) fn add_unfencing(
         &self,
         image: &ClusterImage,
@@ -242,7 +242,7 @@ impl Controller {
         self.change_replicas(image, event, records, |partition| partition.leader == BrokerId::NONE)
     }
 
-    /// A broker leaves every ISR and is fenced.
+    /// Adds the records that remove a broker from every ISR and fence it.
     pub(crate) fn add_fencing(
         &self,
         image: &ClusterImage,
@@ -257,8 +257,8 @@ impl Controller {
         Ok(())
     }
 
-    /// A leader of one replica has nobody to recover from: what is left is all there is. Other
-    /// leaders say so themselves (AlterPartition).
+    /// Marks the single-replica partitions of `leader` as recovered, since there is no other
+    /// replica to recover from. Other leaders report recovery with AlterPartition.
     pub(crate) fn end_recovery(
         image: &ClusterImage,
         leader: BrokerId,

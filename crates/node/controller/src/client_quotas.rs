@@ -13,17 +13,17 @@ use keld_wire::metadata_records::{ClientQuotaRecord, client_quota_record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// The kinds of entities, as records have them.
-const KINDS: [&str; 3] = ["user", "client-id", IP];
+/// The valid quota entity types.
+const ENTITY_TYPES: [&str; 3] = ["user", "client-id", IP];
 const IP: &str = "ip";
-/// The quotas of users and clients, and whether a value may have a fraction.
-const OF_CLIENTS: [(&str, bool); 4] = [
+/// Quota keys for users and client IDs, and whether each may be fractional.
+const CLIENT_QUOTA_KEYS: [(&str, bool); 4] = [
     ("producer_byte_rate", false),
     ("consumer_byte_rate", false),
     ("request_percentage", true),
     ("controller_mutation_rate", true),
 ];
-const OF_ADDRESSES: [(&str, bool); 1] = [("connection_creation_rate", false)];
+const IP_QUOTA_KEYS: [(&str, bool); 1] = [("connection_creation_rate", false)];
 
 fn invalid(why: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::INVALID_REQUEST, why)
@@ -79,7 +79,7 @@ fn entity_of(entry: &alter_client_quotas_request::EntryData) -> Result<QuotaEnti
                 "Invalid client quota entity, duplicate entity entry {kind}"
             )));
         }
-        if !KINDS.contains(&kind) {
+        if !ENTITY_TYPES.contains(&kind) {
             return Err(invalid(format!("Unhandled client quota entity type: {kind}")));
         }
         if part.entity_name.as_deref() == Some("") {
@@ -109,7 +109,7 @@ fn alter(
     entry: &alter_client_quotas_request::EntryData,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
     let is_ip = entity.pairs().iter().any(|(kind, _)| kind == IP);
-    let allowed: &[(&str, bool)] = if is_ip { &OF_ADDRESSES } else { &OF_CLIENTS };
+    let allowed: &[(&str, bool)] = if is_ip { &IP_QUOTA_KEYS } else { &CLIENT_QUOTA_KEYS };
     let known = image.client_quotas.get(entity);
     let mut seen = BTreeSet::new();
     let mut records = Vec::new();
@@ -148,7 +148,7 @@ fn check(allowed: &[(&str, bool)], key: &str, value: f64) -> Result<(), ApiError
     let Some((_, has_fraction)) = allowed.iter().find(|(known, _)| *known == key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
-    // What is no number is not above 0 either.
+    // This also rejects NaN.
     if !matches!(value.partial_cmp(&0.0), Some(std::cmp::Ordering::Greater)) {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }

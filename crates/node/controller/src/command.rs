@@ -1,4 +1,4 @@
-//! What the controller can be asked, and what it answers.
+//! Controller commands and their replies.
 
 use crate::api_error::ApiError;
 use bytes::Bytes;
@@ -11,45 +11,46 @@ use keld_wire::metadata_records::{DelegationTokenRecord, RegisterControllerRecor
 use std::fmt;
 use std::time::Duration;
 
-/// A broker in one of its registrations.
+/// A broker ID with the epoch of one of its registrations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BrokerRef {
-    /// Its node id.
+    /// The broker's node ID.
     pub id: BrokerId,
-    /// Its registration.
+    /// The broker epoch.
     pub epoch: BrokerEpoch,
 }
 
-/// A change of delegation tokens. A period or lifetime that is not above 0 is the configured one.
+/// A delegation token operation. A non-positive lifetime or renewal period selects the configured
+/// default.
 #[derive(Clone, PartialEq, Eq)]
 pub enum TokenCommand {
     /// CreateDelegationToken.
     Create {
-        /// Whom it stands for.
+        /// The principal that the token authenticates as.
         owner: Principal,
-        /// Who asked for it.
+        /// The principal that requested the token.
         requester: Principal,
-        /// Who may renew and end it beside its owner.
+        /// Principals other than the owner that may renew or expire the token.
         renewers: Vec<Principal>,
-        /// How long it can be renewed.
+        /// The token's maximum lifetime, including renewals.
         lifetime_ms: i64,
     },
     /// RenewDelegationToken.
     Renew {
-        /// The token's secret.
+        /// The token's HMAC.
         secret: Bytes,
-        /// Who asks.
+        /// The principal that sent the request.
         requester: Principal,
-        /// From now on.
+        /// Time from now until the token expires.
         period_ms: i64,
     },
     /// ExpireDelegationToken.
     Expire {
-        /// The token's secret.
+        /// The token's HMAC.
         secret: Bytes,
-        /// Who asks.
+        /// The principal that sent the request.
         requester: Principal,
-        /// From now on; below 0 it is gone at once.
+        /// Time from now until the token expires. A negative value removes it immediately.
         period_ms: i64,
     },
 }
@@ -64,12 +65,12 @@ impl fmt::Debug for TokenCommand {
     }
 }
 
-/// A delegation token with its secret.
+/// A delegation token with its HMAC.
 #[derive(Clone, PartialEq)]
 pub struct Token {
-    /// As the metadata has it.
+    /// The token's metadata record.
     pub record: DelegationTokenRecord,
-    /// What programs prove to have.
+    /// The token's HMAC, which clients authenticate with.
     pub secret: Bytes,
 }
 
@@ -79,20 +80,20 @@ impl fmt::Debug for Token {
     }
 }
 
-/// A change that is asked for.
+/// An operation for the controller to perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Command {
-    /// First of all in a new epoch: the bootstrap records of an empty log, or the end of a
-    /// transaction that the last leader left open.
+    /// The first command of a new epoch. Aborts a metadata transaction that the previous leader
+    /// left open, and bootstraps an empty log.
     Activate {
-        /// What a new cluster begins with.
+        /// The initial records of a new cluster.
         bootstrap: Vec<VersionedRecord>,
-        /// Whether the log ends within a metadata transaction.
+        /// Whether the log ends inside a metadata transaction.
         in_transaction: bool,
     },
     /// CreateTopics.
     CreateTopics(wire::CreateTopicsRequest),
-    /// DeleteTopics, with its version.
+    /// DeleteTopics, with the request version.
     DeleteTopics(wire::DeleteTopicsRequest, i16),
     /// CreatePartitions.
     CreatePartitions(wire::CreatePartitionsRequest),
@@ -108,9 +109,9 @@ pub enum Command {
     AlterClientQuotas(wire::AlterClientQuotasRequest),
     /// AlterUserScramCredentials.
     AlterUserScramCredentials(wire::AlterUserScramCredentialsRequest),
-    /// CreateDelegationToken and its like.
+    /// Creates, renews or expires a delegation token.
     ChangeToken(TokenCommand),
-    /// UpdateFeatures, with its version.
+    /// UpdateFeatures, with the request version.
     UpdateFeatures(wire::UpdateFeaturesRequest, i16),
     /// UnregisterBroker.
     UnregisterBroker(BrokerId),
@@ -118,16 +119,17 @@ pub enum Command {
     RegisterBroker(wire::BrokerRegistrationRequest),
     /// UnregisterController.
     UnregisterController(BrokerId),
-    /// A controller that starts.
+    /// Registers a controller when it starts.
     RegisterController(RegisterControllerRecord),
     /// BrokerHeartbeat.
     Heartbeat(wire::BrokerHeartbeatRequest),
-    /// The connection a broker was heard by broke, or it has not been heard of by this controller:
-    /// it may be looked for.
+    /// A broker's heartbeat connection broke, or this controller has had no heartbeat from it yet.
+    /// The node may now probe the broker's listener.
     BrokerDisconnected(BrokerRef),
-    /// A broker that was looked for is no more: unless it was heard of meanwhile, its session ends.
+    /// A probe found the broker's process dead. Its session expires unless a heartbeat arrived
+    /// meanwhile.
     BrokerGone(BrokerRef),
-    /// AlterPartition, with its version.
+    /// AlterPartition, with the request version.
     AlterPartition(wire::AlterPartitionRequest, i16),
     /// ElectLeaders.
     ElectLeaders(wire::ElectLeadersRequest),
@@ -135,93 +137,93 @@ pub enum Command {
     AlterPartitionReassignments(wire::AlterPartitionReassignmentsRequest),
     /// ListPartitionReassignments.
     ListPartitionReassignments(wire::ListPartitionReassignmentsRequest),
-    /// The time has come for what is done by itself; the answer says when the next is.
+    /// Runs periodic work that is due. The reply gives the time until the next tick.
     Tick,
-    /// A registered broker is ready; with the directories it cordons, once it knows them.
+    /// Unfences a registered broker and sets its cordoned directories, if known.
     UnfenceBroker(BrokerRef, Option<Vec<DirectoryId>>),
-    /// A broker is not heard of any more.
+    /// Fences a broker.
     FenceBroker(BrokerRef),
-    /// A broker is about to stop.
+    /// Starts a broker's controlled shutdown.
     BeginControlledShutdown(BrokerRef),
-    /// Directories of a broker that failed.
+    /// Marks log directories of a broker as offline.
     OfflineDirectories(BrokerRef, Vec<DirectoryId>),
     /// AssignReplicasToDirs.
     AssignReplicasToDirs(wire::AssignReplicasToDirsRequest),
-    /// A thousand producer ids for a broker.
+    /// Allocates a block of 1,000 producer IDs to a broker.
     AllocateProducerIds(BrokerRef),
-    /// A record that says nothing.
+    /// Appends a `NoOpRecord`.
     NoOp,
 }
 
-/// Ids to hand out: `first..first + count`.
+/// An allocated block of producer IDs: `first..first + count`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerIdBlock {
-    /// The first.
+    /// The first producer ID of the block.
     pub first: ProducerId,
-    /// How many.
+    /// The number of IDs in the block.
     pub count: i32,
 }
 
-/// The answer to a command, true once the records are committed.
+/// The result of a command. Valid only once the command's records are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
-    /// Done, nothing to say.
+    /// The command succeeded and has no result.
     Done,
-    /// Refused as a whole.
+    /// The whole command failed.
     Refused(ApiError),
-    /// To CreateTopics.
+    /// The CreateTopics response.
     CreateTopics(wire::CreateTopicsResponse),
-    /// To DeleteTopics.
+    /// The DeleteTopics response.
     DeleteTopics(wire::DeleteTopicsResponse),
-    /// To CreatePartitions.
+    /// The CreatePartitions response.
     CreatePartitions(wire::CreatePartitionsResponse),
-    /// To AlterConfigs.
+    /// The AlterConfigs response.
     AlterConfigs(wire::AlterConfigsResponse),
-    /// To IncrementalAlterConfigs.
+    /// The IncrementalAlterConfigs response.
     IncrementalAlterConfigs(wire::IncrementalAlterConfigsResponse),
-    /// To CreateAcls.
+    /// The CreateAcls response.
     CreateAcls(wire::CreateAclsResponse),
-    /// To DeleteAcls.
+    /// The DeleteAcls response.
     DeleteAcls(wire::DeleteAclsResponse),
-    /// To AlterClientQuotas.
+    /// The AlterClientQuotas response.
     AlterClientQuotas(wire::AlterClientQuotasResponse),
-    /// To AlterUserScramCredentials.
+    /// The AlterUserScramCredentials response.
     AlterUserScramCredentials(wire::AlterUserScramCredentialsResponse),
-    /// To ChangeToken: the token as it is now.
+    /// The delegation token after a `ChangeToken` command.
     Token(Result<Box<Token>, ErrorCode>),
-    /// To UpdateFeatures.
+    /// The UpdateFeatures response.
     UpdateFeatures(wire::UpdateFeaturesResponse),
-    /// To RegisterBroker.
+    /// The broker epoch assigned by `RegisterBroker`.
     Registered(BrokerEpoch),
-    /// To Tick: how long the next may wait.
+    /// The time until the next `Tick` is due.
     Ticked(Duration),
-    /// To Heartbeat.
+    /// The BrokerHeartbeat response.
     Heartbeat(wire::BrokerHeartbeatResponse),
-    /// To AlterPartition.
+    /// The AlterPartition response.
     AlterPartition(wire::AlterPartitionResponse),
-    /// To ElectLeaders.
+    /// The ElectLeaders response.
     ElectLeaders(wire::ElectLeadersResponse),
-    /// To AlterPartitionReassignments.
+    /// The AlterPartitionReassignments response.
     AlterPartitionReassignments(wire::AlterPartitionReassignmentsResponse),
-    /// To ListPartitionReassignments.
+    /// The ListPartitionReassignments response.
     ListPartitionReassignments(wire::ListPartitionReassignmentsResponse),
-    /// To AssignReplicasToDirs.
+    /// The AssignReplicasToDirs response.
     AssignReplicasToDirs(wire::AssignReplicasToDirsResponse),
-    /// To AllocateProducerIds.
+    /// The block allocated by `AllocateProducerIds`.
     ProducerIds(ProducerIdBlock),
 }
 
-/// What a decision needs from outside.
+/// The log position, clocks and randomness that the controller needs to run a command.
 pub struct DecideContext<'a> {
-    /// Where the decision's first record will stand in the log.
+    /// The log offset that the command's first record will get.
     pub next_offset: Offset,
-    /// `kraft.version` as the log's control records say.
+    /// `kraft.version` according to the log's control records.
     pub kraft_version: i16,
-    /// A clock that never goes back, since any moment.
+    /// The current monotonic time, with an arbitrary origin.
     pub now: Duration,
-    /// The time of day, in milliseconds since 1970.
+    /// The current wall-clock time in Unix milliseconds.
     pub wall_ms: i64,
-    /// Draws a new id.
+    /// Generates a random UUID.
     pub uuids: &'a mut dyn FnMut() -> Uuid,
 }
 
@@ -235,16 +237,16 @@ impl fmt::Debug for DecideContext<'_> {
     }
 }
 
-/// Records to append as one batch, and the reply to release once they are committed. Without
-/// records the reply is true once everything decided before is committed.
+/// The records to append as one batch, and the reply to send once they are committed. Without
+/// records, the reply waits until all earlier decisions are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Decision {
-    /// The records, in order.
+    /// The records to append, in order.
     pub records: Vec<VersionedRecord>,
-    /// The reply.
+    /// The reply to the command.
     pub reply: Reply,
-    /// The version of the quorum's own records to go over to, with the voters in the log: control
-    /// records, which the quorum writes before these.
+    /// The `kraft.version` to upgrade to, if any. The quorum writes it and the voters as control
+    /// records before `records`.
     pub kraft_version: Option<i16>,
 }
 

@@ -21,10 +21,10 @@ use keld_wire::messages::{
 use keld_wire::metadata_records::{ClearElrRecord, ConfigRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Kafka's bound on a value.
+/// Kafka's limit on the length of a config value.
 const VALUE_LENGTH_MAX: usize = 32_767;
 
-/// What is to happen to one option.
+/// An IncrementalAlterConfigs operation on one config.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ConfigOperation {
     Set(String),
@@ -140,13 +140,13 @@ impl Controller {
         Decision::new(records, Reply::AlterConfigs(response))
     }
 
-    /// Whether a node's options can be spoken of here: its own, as in Kafka's broker, and those of
-    /// every node that can have forwarded the request.
+    /// Whether this node accepts config changes for node `id`: its own ID, as in Kafka's broker, or
+    /// any registered node, which may have forwarded the request.
     fn is_known_node(&self, image: &ClusterImage, id: BrokerId) -> bool {
         id == self.node_id || image.brokers.contains_key(&id) || image.controllers.contains_key(&id)
     }
 
-    /// A resource whose configs live in the metadata.
+    /// Validates a resource whose configs are stored in the metadata.
     fn checked_resource(
         &self,
         image: &ClusterImage,
@@ -179,7 +179,8 @@ impl Controller {
         }
     }
 
-    /// Levels of Kafka's loggers: a node has none of them, so none exists.
+    /// Validates a `BROKER_LOGGER` change. Keld has none of Kafka's loggers, so every logger is
+    /// unknown.
     fn check_loggers(
         &self,
         image: &ClusterImage,
@@ -257,7 +258,7 @@ impl Controller {
             .map_err(|error| invalid_request(error.to_string()))
     }
 
-    /// The records of a change of some options.
+    /// Validates incremental `operations` and returns their config records.
     pub(crate) fn config_changes(
         &self,
         image: &ClusterImage,
@@ -271,7 +272,7 @@ impl Controller {
             check_list(resource, name, operation)?;
             let before = existing.get(name);
             let after = applied(resource, name, operation, before);
-            // Unchanged broker options are written again: they make brokers load files anew.
+            // Rewrite unchanged broker configs too, which makes brokers reload files.
             if before != after.as_ref() || resource.resource_type == ConfigResourceType::Broker {
                 changes.push((name.clone(), after));
             }
@@ -280,7 +281,7 @@ impl Controller {
         Ok(changes.into_iter().map(|(name, value)| record(resource, &name, value)).collect())
     }
 
-    /// The records that make `new` all that is set.
+    /// Returns the records that replace all of the resource's configs with `new`.
     fn replaced_configs(
         &self,
         image: &ClusterImage,
@@ -478,7 +479,7 @@ fn check_list(
     Err(invalid_config(format!("Can't {verb} to key {name} because its type is not LIST.")))
 }
 
-/// The value after the operation; `None` is not set.
+/// The config's value after `operation`, or `None` if it is unset.
 fn applied(
     resource: &ConfigResource,
     name: &str,
@@ -554,7 +555,7 @@ fn record(resource: &ConfigResource, name: &str, value: Option<String>) -> Versi
     MetadataRecord::from(record).at(0)
 }
 
-/// A changed floor of in-sync replicas voids what was eligible under the old one.
+/// Builds a `ClearElrRecord` for each change of `min.insync.replicas`, which invalidates the ELR.
 pub(crate) fn clear_elr_records(
     image: &ClusterImage,
     records: &[VersionedRecord],

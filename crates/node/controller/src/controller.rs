@@ -1,8 +1,8 @@
-//! The controller of a node: its options, and what it knows beside the image.
+//! The controller's configuration and in-memory state.
 
 use crate::api_error::ApiError;
-use crate::periodic::Periodic;
-use crate::sessions::Sessions;
+use crate::periodic::PeriodicTasks;
+use crate::sessions::BrokerSessions;
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_types::{BrokerId, ClusterId, ErrorCode, TopicName};
@@ -10,47 +10,54 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Kafka's session, for a controller whose options are not valid.
+/// Kafka's default broker session timeout, used if the node's configuration is invalid.
 const SESSION_MS_DEFAULT: i32 = 9000;
 
-/// The controller of one node: what it is configured with, and when it heard of each broker. The
-/// cluster's state is the image.
+/// A node's KRaft controller. Holds its configuration and the broker sessions. The cluster state is
+/// in the image.
 #[derive(Clone, Debug)]
 pub struct Controller {
     pub(crate) cluster_id: ClusterId,
     pub(crate) node_id: BrokerId,
     pub(crate) layers: BrokerLayers,
-    /// The options of `layers`, typed; `None` where they are not valid.
+    /// The parsed form of `layers`, or `None` if it is invalid.
     own_config: Option<Arc<NodeConfig>>,
-    /// When brokers were heard of.
-    pub(crate) sessions: Sessions,
-    /// What is done from time to time.
-    pub(crate) periodic: Periodic,
+    /// Broker heartbeat sessions.
+    pub(crate) sessions: BrokerSessions,
+    /// The schedule of periodic tasks.
+    pub(crate) periodic: PeriodicTasks,
 }
 
 impl Controller {
-    /// A controller with the node's static options.
+    /// Creates a controller with the node's static configuration.
     pub fn new(cluster_id: ClusterId, node_id: BrokerId, layers: BrokerLayers) -> Self {
         let own_config = layers.node_config().ok().map(Arc::new);
         let session_ms = own_config
             .as_ref()
             .map_or(SESSION_MS_DEFAULT, |config| config.replication.broker_session_timeout_ms);
         let session = Duration::from_millis(u64::try_from(session_ms).unwrap_or(0));
-        let periodic = Periodic::new(own_config.as_deref());
-        Self { cluster_id, node_id, layers, own_config, sessions: Sessions::new(session), periodic }
+        let periodic = PeriodicTasks::new(own_config.as_deref());
+        Self {
+            cluster_id,
+            node_id,
+            layers,
+            own_config,
+            sessions: BrokerSessions::new(session),
+            periodic,
+        }
     }
 
-    /// How long [`Command::Tick`](crate::Command::Tick) may wait; nothing once it is due.
+    /// Time until [`Command::Tick`](crate::Command::Tick) is due, or zero if it is due now.
     pub fn due_in(&self, now: Duration) -> Duration {
         self.sessions.due_in(now).min(self.periodic.due_in(now))
     }
 
-    /// The node's static options.
+    /// The node's static configuration.
     pub(crate) fn own_config(&self) -> Option<&NodeConfig> {
         self.own_config.as_deref()
     }
 
-    /// The static options under the image's dynamic ones.
+    /// The static configuration overlaid with the image's dynamic broker configs.
     pub(crate) fn layers_of(&self, image: &ClusterImage) -> Cow<'_, BrokerLayers> {
         let default = image.config(&ConfigResource::broker_default());
         let own = image.config(&ConfigResource::broker(self.node_id));
@@ -63,7 +70,7 @@ impl Controller {
         Cow::Owned(self.layers.with_dynamic(&options(default), &options(own)))
     }
 
-    /// The node's typed options, the dynamic ones of the image included.
+    /// The node's parsed configuration, including the image's dynamic configs.
     pub(crate) fn node_config(&self, image: &ClusterImage) -> Result<Arc<NodeConfig>, ApiError> {
         let layers = match (self.layers_of(image), &self.own_config) {
             (Cow::Borrowed(_), Some(own)) => return Ok(Arc::clone(own)),
@@ -76,7 +83,7 @@ impl Controller {
             .map_err(|error| ApiError::new(ErrorCode::UNKNOWN_SERVER_ERROR, error.to_string()))
     }
 
-    /// A topic's overrides.
+    /// A topic's config overrides.
     pub(crate) fn topic_overrides(image: &ClusterImage, topic: &TopicName) -> ConfigMap {
         let resource = ConfigResource::topic(topic.as_str());
         image.config(&resource).map(|known| (**known).clone()).unwrap_or_default()

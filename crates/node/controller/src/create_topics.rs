@@ -21,15 +21,15 @@ use keld_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use keld_wire::metadata_records::TopicRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Kafka's bound on the partitions of one request.
+/// Kafka's limit on the partitions that one request may create.
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
 
-/// The name nobody may create.
+/// The reserved name of the metadata topic.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 struct NewTopic {
     records: Vec<VersionedRecord>,
-    /// Without its options.
+    /// The response entry, without its configs.
     result: CreatableTopicResult,
     configs: ConfigMap,
 }
@@ -66,7 +66,7 @@ impl Controller {
             .map(|name| (normalize(name.as_str()), name))
             .collect();
         let layers = self.layers_of(image);
-        // What most topics have: no options of their own.
+        // Most topics have no overrides, so describe the defaults only once.
         let mut defaults = None;
         let mut describe = |configs: &ConfigMap| {
             if configs.is_empty() {
@@ -161,7 +161,7 @@ impl Controller {
     }
 }
 
-/// The options of a new topic, as the answer has them.
+/// The configs of a new topic, as listed in the response.
 fn described_configs(
     layers: &BrokerLayers,
     node: &NodeConfig,
@@ -337,7 +337,7 @@ fn manual_assignments(
     Ok(by_index.into_values().collect())
 }
 
-/// A partition at its birth.
+/// The initial state of a new partition.
 pub(crate) fn new_partition(
     assignment: &Assignment,
     isr: &[BrokerId],

@@ -1,4 +1,4 @@
-//! The one entry point: a command on an image.
+//! The controller's entry point, which dispatches commands.
 
 use crate::command::{Command, DecideContext, Decision, Reply};
 use crate::controller::Controller;
@@ -7,7 +7,8 @@ use keld_metadata::{ClusterImage, MetadataRecord};
 use keld_wire::metadata_records::NoOpRecord;
 
 impl Controller {
-    /// Decides a command. The image is the one after all earlier decisions, committed or not.
+    /// Runs a command and returns its records and reply. `image` must include all earlier
+    /// decisions, committed or not.
     pub fn decide(
         &mut self,
         image: &ClusterImage,

@@ -1,5 +1,5 @@
-//! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken, and the end of tokens whose time
-//! is over. Whether somebody may ask is decided before.
+//! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken and removal of expired
+//! tokens. The caller has already authorized the request.
 
 use crate::command::{DecideContext, Decision, Reply, Token, TokenCommand};
 use crate::controller::Controller;
@@ -9,14 +9,14 @@ use keld_security::delegation::TokenKey;
 use keld_types::{ErrorCode, Principal};
 use keld_wire::metadata_records::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 
-/// Tokens that one round ends.
-const ENDED_MAX: usize = 1000;
+/// Maximum expired tokens removed per tick.
+const EXPIRED_PER_TICK_MAX: usize = 1000;
 
-/// A token's record after a change, or why there is none.
+/// The updated token record, or an error code.
 type Changed = Result<DelegationTokenRecord, ErrorCode>;
 
 impl Controller {
-    /// Makes, renews or ends a token.
+    /// Creates, renews or expires a delegation token.
     pub(crate) fn change_token(
         &self,
         image: &ClusterImage,
@@ -48,16 +48,16 @@ impl Controller {
                     1.. => period_ms.min(config.renewal_ms),
                     _unset => config.renewal_ms,
                 };
-                let record = prolonged(image, &key, &secret, &requester, period_ms, context)?;
+                let record = with_new_expiry(image, &key, &secret, &requester, period_ms, context)?;
                 Ok((kept(&record), Token::of(&record, &key)))
             }
             TokenCommand::Expire { secret, requester, period_ms } => {
                 let mut record =
-                    prolonged(image, &key, &secret, &requester, period_ms.max(0), context)?;
+                    with_new_expiry(image, &key, &secret, &requester, period_ms.max(0), context)?;
                 if period_ms >= 0 {
                     return Ok((kept(&record), Token::of(&record, &key)));
                 }
-                // Kafka answers with what it was asked.
+                // Kafka echoes the requested period.
                 record.expiration_timestamp = period_ms;
                 Ok((removed(&record), Token::of(&record, &key)))
             }
@@ -78,26 +78,26 @@ impl Controller {
         Ok((TokenKey::new(secret.reveal()), config))
     }
 
-    /// Ends the tokens whose time is over; whether there are more.
-    pub(crate) fn end_tokens(
+    /// Returns the records that remove expired tokens, and whether more may remain.
+    pub(crate) fn remove_expired_tokens(
         &self,
         image: &ClusterImage,
         wall_ms: i64,
     ) -> (Vec<VersionedRecord>, bool) {
-        let is_over = |token: &&DelegationTokenRecord| has_ended(token, wall_ms);
+        let is_over = |token: &&DelegationTokenRecord| is_expired(token, wall_ms);
         let over = image.delegation_tokens.values().filter(is_over);
-        let records: Vec<_> = over.take(ENDED_MAX).map(removed).collect();
-        let has_more = records.len() == ENDED_MAX;
+        let records: Vec<_> = over.take(EXPIRED_PER_TICK_MAX).map(removed).collect();
+        let has_more = records.len() == EXPIRED_PER_TICK_MAX;
         (records, has_more)
     }
 }
 
-fn has_ended(token: &DelegationTokenRecord, wall_ms: i64) -> bool {
+fn is_expired(token: &DelegationTokenRecord, wall_ms: i64) -> bool {
     token.max_timestamp.min(token.expiration_timestamp) < wall_ms
 }
 
-/// The token with this secret, with another end.
-fn prolonged(
+/// Finds the token with HMAC `secret`, checks the requester, and returns it with a new expiry.
+fn with_new_expiry(
     image: &ClusterImage,
     key: &TokenKey,
     secret: &[u8],
@@ -108,7 +108,7 @@ fn prolonged(
     let mut tokens = image.delegation_tokens.values();
     let token = tokens.find(|token| key.is_secret_of(secret, &token.token_id));
     let token = token.ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?;
-    if has_ended(token, context.wall_ms) {
+    if is_expired(token, context.wall_ms) {
         return Err(ErrorCode::DELEGATION_TOKEN_EXPIRED);
     }
     let requester = requester.to_string();

@@ -1,10 +1,10 @@
-//! Directories of brokers: which fail, and which replicas lie in which.
+//! Log directory failures and AssignReplicasToDirs.
 
 use crate::api_error::ApiError;
 use crate::command::BrokerRef;
 use crate::controller::Controller;
-use crate::partition_change::{Election, PartitionChange, Subject};
-use crate::partitions::{BrokerEvent, Rules, has_online_directory, versioned};
+use crate::partition_change::{Election, PartitionChange, PartitionContext};
+use crate::partitions::{BrokerEvent, RulesResolver, has_online_directory, versioned};
 use crate::placement::{default_directory, is_active};
 use keld_metadata::{ClusterImage, MetadataRecord, VersionedRecord};
 use keld_types::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, PartitionIndex, TopicId};
@@ -59,7 +59,7 @@ impl Controller {
             epoch: BrokerEpoch::new(request.broker_epoch),
         };
         Self::registered(image, broker)?;
-        let mut rules = Rules::new(image, self.node_config(image)?);
+        let mut rules = RulesResolver::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         let mut response = AssignReplicasToDirsResponse::default();
         for directory in &request.directories {
@@ -102,7 +102,7 @@ impl Controller {
 
     fn assign_replica(
         image: &ClusterImage,
-        rules: &mut Rules<'_>,
+        rules: &mut RulesResolver<'_>,
         broker: BrokerId,
         (topic_id, index): (TopicId, keld_types::PartitionIndex),
         target: DirectoryId,
@@ -113,16 +113,16 @@ impl Controller {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let rules = rules.of(topic, partition);
-        // It was in a directory that is lost: what lies in the other one is a copy of unknown age, or
-        // empty. Beside another leader that does no harm, once it is eligible for nothing; without
-        // one it counts only if the broker is still eligible, which it is after a clean stop.
+        // If the replica's old directory is lost, the new one is empty or holds a copy of unknown
+        // age. With another leader that is harmless once the replica is made ineligible. Without
+        // one, accept it only if the broker is still eligible, as after a clean shutdown.
         let is_lost = !has_online_directory(image, broker, partition.directory(broker));
         let others_lead = ![BrokerId::NONE, broker].contains(&partition.leader);
         let is_eligible = partition.isr.contains(&broker) || partition.elr.contains(&broker);
         if is_lost && !others_lead && !is_eligible {
             return Err(ErrorCode::LOG_DIR_NOT_FOUND);
         }
-        // A replica that moves to a directory that failed leaves the ISR.
+        // A replica that moves to an offline directory leaves the ISR.
         let is_online = has_online_directory(image, broker, Some(target));
         let directory_of = |id: BrokerId| {
             if id == broker { Some(target) } else { partition.directory(id) }
@@ -130,7 +130,7 @@ impl Controller {
         let is_acceptable = |id: BrokerId| {
             is_active(image, id) && has_online_directory(image, id, directory_of(id))
         };
-        let subject = Subject { topic_id, index, partition, rules };
+        let subject = PartitionContext { topic_id, index, partition, rules };
         let election = if is_online { Election::Online } else { rules.election() };
         let change = PartitionChange {
             isr: partition.isr.iter().copied().filter(|id| is_online || *id != broker).collect(),

@@ -1,9 +1,11 @@
-//! ElectLeaders, and the elections that the controller makes from time to time.
+//! ElectLeaders and the controller's periodic leader elections.
 
 use crate::api_error::ApiError;
 use crate::controller::Controller;
-use crate::partition_change::{Election, PartitionChange, Subject};
-use crate::partitions::{Found, Missing, Rules, changed_partition, find_partition, versioned};
+use crate::partition_change::{Election, PartitionChange, PartitionContext};
+use crate::partitions::{
+    MissingPart, PartitionRef, RulesResolver, changed_partition, find_partition, versioned,
+};
 use crate::placement::{default_directory, is_active};
 use keld_metadata::{ClusterImage, PartitionRegistration, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode};
@@ -12,15 +14,15 @@ use keld_wire::messages::elect_leaders_response::{PartitionResult, ReplicaElecti
 use keld_wire::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use keld_wire::metadata_records::PartitionChangeRecord;
 
-/// Kafka's bound on the records of one request.
+/// Kafka's limit on the metadata records that one request may generate.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
-/// Kafka's bound on the elections of one round.
+/// Kafka's limit on the periodic elections per tick.
 pub(crate) const ELECTIONS_PER_ROUND_MAX: usize = 1000;
 
-/// What a client can ask for.
+/// The election type of an ElectLeaders request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Asked {
+enum ElectionType {
     Preferred,
     Unclean,
 }
@@ -32,14 +34,14 @@ impl Controller {
         request: &ElectLeadersRequest,
     ) -> Result<(Vec<VersionedRecord>, ElectLeadersResponse), ApiError> {
         let asked = match request.election_type {
-            0 => Asked::Preferred,
-            1 => Asked::Unclean,
+            0 => ElectionType::Preferred,
+            1 => ElectionType::Unclean,
             other => {
                 let why = format!("Unknown election type {other}");
                 return Err(ApiError::new(ErrorCode::INVALID_REQUEST, why));
             }
         };
-        let mut rules = Rules::new(image, self.node_config(image)?);
+        let mut rules = RulesResolver::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         let mut response = ElectLeadersResponse::default();
         match &request.topic_partitions {
@@ -49,7 +51,7 @@ impl Controller {
                     for (index, partition) in topic.partitions.iter() {
                         let subject = (&**topic, *index, &**partition);
                         let result = elect(image, &mut rules, subject, asked, &mut records);
-                        // Who asks for everything is not told of what needs nothing.
+                        // A request for all partitions omits those that need no election.
                         if !is_not_needed(&result) {
                             results.push(outcome_of(index.get(), result));
                         }
@@ -85,8 +87,8 @@ impl Controller {
         Ok((records, response))
     }
 
-    /// Gives leadership back to preferred replicas that can have it, up to a bound; whether it was
-    /// reached.
+    /// Moves leadership back to preferred replicas where possible. Also returns whether the
+    /// per-tick limit was reached.
     pub(crate) fn balance_leaders(
         &self,
         image: &ClusterImage,
@@ -94,8 +96,8 @@ impl Controller {
         self.elect_where(image, Election::Preferred, |partition, _| !has_preferred(partition))
     }
 
-    /// Elects uncleanly where topics allow it and nobody leads, up to a bound; whether it was
-    /// reached.
+    /// Runs unclean elections for offline partitions whose topics allow it. Also returns whether
+    /// the per-tick limit was reached.
     pub(crate) fn elect_uncleanly(
         &self,
         image: &ClusterImage,
@@ -111,7 +113,7 @@ impl Controller {
         election: Election,
         concerns: impl Fn(&PartitionRegistration, bool) -> bool,
     ) -> Result<(Vec<VersionedRecord>, bool), ApiError> {
-        let mut rules = Rules::new(image, self.node_config(image)?);
+        let mut rules = RulesResolver::new(image, self.node_config(image)?);
         let mut records = Vec::new();
         for topic in image.topics.values() {
             if !topic.partitions.values().any(|partition| concerns(partition, true)) {
@@ -122,7 +124,8 @@ impl Controller {
                 if !concerns(partition, rules.unclean_election) {
                     continue;
                 }
-                let subject = Subject { topic_id: topic.id, index: *index, partition, rules };
+                let subject =
+                    PartitionContext { topic_id: topic.id, index: *index, partition, rules };
                 let change = PartitionChange::new(subject, election);
                 records.extend(
                     changed_partition(image, partition, change)
@@ -137,11 +140,15 @@ impl Controller {
     }
 }
 
-fn find<'a>(image: &'a ClusterImage, topic: &str, index: i32) -> Result<Found<'a>, ApiError> {
+fn find<'a>(
+    image: &'a ClusterImage,
+    topic: &str,
+    index: i32,
+) -> Result<PartitionRef<'a>, ApiError> {
     find_partition(image, topic, index).map_err(|missing| {
         let why = match missing {
-            Missing::Topic => format!("No such topic as {topic}"),
-            Missing::Partition => format!("No such partition as {topic}-{index}"),
+            MissingPart::Topic => format!("No such topic as {topic}"),
+            MissingPart::Partition => format!("No such partition as {topic}-{index}"),
         };
         ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, why)
     })
@@ -153,18 +160,18 @@ fn has_preferred(partition: &PartitionRegistration) -> bool {
 
 fn elect(
     image: &ClusterImage,
-    rules: &mut Rules<'_>,
-    (topic, index, partition): Found<'_>,
-    asked: Asked,
+    rules: &mut RulesResolver<'_>,
+    (topic, index, partition): PartitionRef<'_>,
+    asked: ElectionType,
     records: &mut Vec<VersionedRecord>,
 ) -> Result<(), ApiError> {
     let (is_needed, election, unavailable) = match asked {
-        Asked::Preferred => (
+        ElectionType::Preferred => (
             !has_preferred(partition),
             Election::Preferred,
             ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
         ),
-        Asked::Unclean => (
+        ElectionType::Unclean => (
             partition.leader == BrokerId::NONE,
             Election::Unclean,
             ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,
@@ -177,16 +184,19 @@ fn elect(
         ));
     }
     let rules = rules.of(topic, partition);
-    let subject = Subject { topic_id: topic.id, index, partition, rules };
+    let subject = PartitionContext { topic_id: topic.id, index, partition, rules };
     let change = PartitionChange::new(subject, election);
-    let record = changed_partition(image, partition, change)
-        .or_else(|| (asked == Asked::Unclean).then(|| begin_anew(image, subject)).flatten());
+    let record = changed_partition(image, partition, change).or_else(|| {
+        (asked == ElectionType::Unclean)
+            .then(|| elect_with_lost_directory(image, subject))
+            .flatten()
+    });
     let Some(record) = record else {
         return Err(match asked {
-            Asked::Preferred => {
+            ElectionType::Preferred => {
                 ApiError::new(unavailable, "The preferred leader was not available.")
             }
-            Asked::Unclean => {
+            ElectionType::Unclean => {
                 ApiError::new(unavailable, "Eligible topic partition leaders are not available.")
             }
         });
@@ -195,9 +205,12 @@ fn elect(
     Ok(())
 }
 
-/// The record by which a replica leads whose directory is lost: it begins anew in another, with what
-/// it finds there, or empty. Only who asks for it gets that, never an election by itself.
-fn begin_anew(image: &ClusterImage, subject: Subject<'_>) -> Option<PartitionChangeRecord> {
+/// Elects a replica whose log directory is lost. It starts over in another directory, with whatever
+/// is there or empty. Only an explicit unclean election does this.
+fn elect_with_lost_directory(
+    image: &ClusterImage,
+    subject: PartitionContext<'_>,
+) -> Option<PartitionChangeRecord> {
     let mut replicas = subject.partition.replicas.iter().copied();
     let chosen = replicas.find(|id| is_active(image, *id))?;
     let change = PartitionChange {
@@ -206,7 +219,7 @@ fn begin_anew(image: &ClusterImage, subject: Subject<'_>) -> Option<PartitionCha
     };
     let mut record = change.build(&|id| id == chosen, &|id| default_directory(image, id))?;
     if subject.partition.replicas.len() == 1 {
-        // It has nobody to recover from.
+        // There is no other replica to recover from.
         record.leader_recovery_state = PartitionChangeRecord::default().leader_recovery_state;
     }
     Some(record)

@@ -1,4 +1,4 @@
-//! Finalizing features.
+//! UpdateFeatures: finalizes feature levels.
 
 use crate::activation::MIN_INSYNC_REPLICAS;
 use crate::api_error::ApiError;
@@ -15,7 +15,7 @@ use keld_wire::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use keld_wire::metadata_records::{ConfigRecord, FeatureLevelRecord, NoOpRecord};
 use std::collections::BTreeMap;
 
-/// Every feature this release supports with its levels, `metadata.version` first.
+/// Every feature that this release supports with its level range, `metadata.version` first.
 pub fn supported_features() -> impl Iterator<Item = (&'static str, VersionRange)> {
     let names = Feature::production().iter().map(|feature| feature.name);
     std::iter::once(MetadataVersion::FEATURE_NAME).chain(names).filter_map(|name| {
@@ -175,7 +175,7 @@ impl Controller {
             Feature::KRAFT_VERSION if update.level < current => {
                 Err(invalid("Can't downgrade the version of this feature."))
             }
-            // The quorum's control records say it; this is an offset to wait for.
+            // The level goes into control records. The no-op gives the reply an offset to wait for.
             Feature::KRAFT_VERSION => {
                 let is_upgrade = update.upgrade_type == UpgradeType::Upgrade;
                 Ok(is_upgrade.then(|| MetadataRecord::from(NoOpRecord::default()).at(0)))
@@ -213,7 +213,7 @@ impl Controller {
         })
     }
 
-    /// With ELR on, `min.insync.replicas` is one for the whole cluster.
+    /// The records that make `min.insync.replicas` cluster-wide, as ELR requires.
     fn elr_safety_records(&self, image: &ClusterImage) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         let default = image.config(&ConfigResource::broker_default());

@@ -1,4 +1,4 @@
-//! BrokerHeartbeat: what a broker wants, and what it is to do.
+//! BrokerHeartbeat and the broker state transitions that it drives.
 //!
 //! ```text
 //! fenced               want-shut-down          -> shut down now
@@ -80,7 +80,7 @@ impl Controller {
             records.extend(Self::cordoned_change(image, known, &cordoned));
         }
         if next == State::ControlledShutdown {
-            // Without a record there is nothing that the other brokers must hear of first.
+            // Without new records, the other brokers have nothing to catch up to.
             let moved_at = i64::try_from(records.len()).ok().filter(|count| *count > 0);
             let moved_at = moved_at.map(|count| context.next_offset + (count - 1));
             self.sessions.begin_shutdown(broker, moved_at.unwrap_or(Offset::NONE));

@@ -1,12 +1,11 @@
-//! Decides changes of the cluster's metadata: a state and a command in, records and a reply out.
+//! The KRaft controller's logic, without I/O: turns a command and the current metadata into records
+//! and a reply.
 //!
 //! [`Controller::decide`] reads a [`ClusterImage`](keld_metadata::ClusterImage) and never changes
-//! it. The driver appends the decision's records to the metadata log as one batch, waits until they
-//! are committed and applied, and then releases the reply. Validations and messages are those of
-//! Apache Kafka 4.4.0.
+//! it. The quorum driver appends the records to the metadata log as one batch, and sends the reply
+//! once they are committed and applied. Validation and error messages match Apache Kafka 4.4.0.
 //!
-//! Beside the image it knows when each broker was last heard of: soft state, begun anew by
-//! [`Command::Activate`].
+//! Broker heartbeat sessions are kept in memory only and reset by [`Command::Activate`].
 
 mod acls;
 mod activation;

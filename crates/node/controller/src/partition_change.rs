@@ -1,71 +1,72 @@
-//! A change of a partition's ISR, ELR, replicas and leader.
+//! Builds the record that changes a partition's ISR, ELR, replicas and leader.
 
 use keld_metadata::{LeaderRecoveryState, MetadataVersion, PartitionRegistration};
 use keld_types::{BrokerId, DirectoryId, Mistake, PartitionIndex, TopicId};
 use keld_wire::metadata_records::PartitionChangeRecord;
 
-/// Rules of the cluster and the topic that a change obeys.
+/// The cluster and topic settings that govern a partition change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ChangeRules {
     pub(crate) version: MetadataVersion,
-    /// KIP-966 is on.
+    /// Whether eligible leader replicas (KIP-966) are enabled.
     pub(crate) elr_enabled: bool,
-    /// `min.insync.replicas`, at most the number of replicas.
+    /// `min.insync.replicas`, capped at the number of replicas.
     pub(crate) min_isr: usize,
     /// `unclean.leader.election.enable`.
     pub(crate) unclean_election: bool,
 }
 
 impl ChangeRules {
-    /// How a change elects that nobody asked an election for.
+    /// The election type for changes that do not request one explicitly.
     pub(crate) const fn election(self) -> Election {
         if self.unclean_election { Election::Unclean } else { Election::Online }
     }
 }
 
-/// Whom an election may choose.
+/// The policy for choosing a partition's leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Election {
-    /// The first replica if it can; else whoever leads, else another.
+    /// The preferred replica if eligible, otherwise as `Online`.
     Preferred,
-    /// Whoever leads if it can; else another of the ISR or, without one, of the ELR.
+    /// The current leader if eligible, otherwise another ISR member, or an ELR member if the ISR is
+    /// empty.
     Online,
-    /// As `Online`, and at last any replica that is alive.
+    /// As `Online`, falling back to any live replica.
     Unclean,
 }
 
-/// A partition that changes, with what the change may look at.
+/// The partition to change, with the settings that apply to it.
 #[derive(Clone, Copy)]
-pub(crate) struct Subject<'a> {
+pub(crate) struct PartitionContext<'a> {
     pub(crate) topic_id: TopicId,
     pub(crate) index: PartitionIndex,
     pub(crate) partition: &'a PartitionRegistration,
     pub(crate) rules: ChangeRules,
 }
 
-/// What is to change. The leader is elected anew when the current one cannot stay; a reassignment
-/// ends when the new ISR has what it needs.
+/// The target state of a partition. A new leader is elected if the current one is no longer
+/// eligible, and a reassignment completes once the target ISR allows it.
 pub(crate) struct PartitionChange<'a> {
-    pub(crate) subject: Subject<'a>,
+    pub(crate) subject: PartitionContext<'a>,
     pub(crate) election: Election,
-    /// The ISR to have.
+    /// The target ISR.
     pub(crate) isr: Vec<BrokerId>,
-    /// The assigned replicas to have, those that come and go included.
+    /// The target replicas, including those being added and removed.
     pub(crate) replicas: Vec<BrokerId>,
-    /// Replicas on their way out.
+    /// Replicas that a reassignment is removing.
     pub(crate) removing: Vec<BrokerId>,
-    /// Replicas on their way in.
+    /// Replicas that a reassignment is adding.
     pub(crate) adding: Vec<BrokerId>,
-    /// A replica that may have lost what it acknowledged.
+    /// A replica that may have lost acknowledged records.
     pub(crate) unclean_replica: Option<BrokerId>,
-    /// A replica that lies in another directory now.
+    /// A replica and its new log directory.
     pub(crate) directory: Option<(BrokerId, DirectoryId)>,
     pub(crate) recovery_state: LeaderRecoveryState,
 }
 
 impl<'a> PartitionChange<'a> {
-    /// Changes nothing but a leader that cannot stay.
-    pub(crate) fn new(subject: Subject<'a>, election: Election) -> Self {
+    /// Creates a change that keeps the current state, apart from replacing an ineligible leader.
+    pub(crate) fn new(subject: PartitionContext<'a>, election: Election) -> Self {
         let partition = subject.partition;
         Self {
             subject,
@@ -80,14 +81,15 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// The record, or `None` when nothing changes. A broker is acceptable that is alive and whose
-    /// replica's directory is online; `default_directory` is where a new replica goes.
+    /// Builds the record, or returns `None` if nothing changes. `is_acceptable` tells whether a
+    /// broker is live with its replica's directory online. `default_directory` gives the directory
+    /// of a new replica.
     pub(crate) fn build(
         mut self,
         is_acceptable: &dyn Fn(BrokerId) -> bool,
         default_directory: &dyn Fn(BrokerId) -> DirectoryId,
     ) -> Option<PartitionChangeRecord> {
-        let Subject { topic_id, index, partition, rules } = self.subject;
+        let PartitionContext { topic_id, index, partition, rules } = self.subject;
         let unchanged = PartitionChangeRecord {
             partition_id: index.get(),
             topic_id: topic_id.uuid(),
@@ -99,7 +101,7 @@ impl<'a> PartitionChange<'a> {
         let (leader, unclean) = self.elect(&elr, is_acceptable);
         if leader != partition.leader {
             if elr.contains(&leader) {
-                // Only reachable with an empty ISR: the winner is all there is.
+                // Only reachable with an empty ISR, so the new leader becomes its only member.
                 self.isr = vec![leader];
                 elr.retain(|replica| *replica != leader);
             }
@@ -113,7 +115,7 @@ impl<'a> PartitionChange<'a> {
         }
         let loses_replica = partition.replicas.iter().any(|id| !self.replicas.contains(id));
         if record.leader == NO_LEADER_CHANGE && loses_replica {
-            // A replica that is gone must not be taken for one that still follows.
+            // Bump the leader epoch, so that a removed replica is not mistaken for a follower.
             record.leader = partition.leader.get();
         }
         if unclean || !rules.elr_enabled {
@@ -146,8 +148,9 @@ impl<'a> PartitionChange<'a> {
         (record != unchanged).then_some(record)
     }
 
-    /// KIP-455: once what is added is in sync, what is removed goes. A reassignment to fewer
-    /// replicas waits for all of them, so that it never shrinks the ISR further than it must.
+    /// Completes a reassignment (KIP-455) once the added replicas are in sync. One that lowers the
+    /// replication factor waits for all remaining replicas, to avoid shrinking the ISR more than
+    /// needed.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -170,10 +173,10 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// KIP-966: below the floor, replicas that leave the ISR stay eligible, unless they may have
-    /// lost something.
+    /// Computes the ELR (KIP-966). Below `min.insync.replicas`, replicas that leave the ISR stay
+    /// eligible unless they may have lost data.
     fn target_elr(&self) -> Vec<BrokerId> {
-        let Subject { partition, rules, .. } = self.subject;
+        let PartitionContext { partition, rules, .. } = self.subject;
         if !rules.elr_enabled {
             return partition.elr.clone();
         }
@@ -183,7 +186,7 @@ impl<'a> PartitionChange<'a> {
         let mut elr: Vec<BrokerId> = partition.elr.iter().chain(&partition.isr).copied().collect();
         elr.sort_unstable();
         elr.dedup();
-        // Replicas that a reassignment takes away are no replicas any more (Kafka keeps them here).
+        // Drop replicas that a reassignment has removed. Kafka keeps them in the ELR.
         elr.retain(|id| {
             self.replicas.contains(id)
                 && !self.isr.contains(id)
@@ -192,8 +195,7 @@ impl<'a> PartitionChange<'a> {
         elr
     }
 
-    /// The leader to have, [`BrokerId::NONE`] when there can be none, and whether it may lack
-    /// records.
+    /// Returns the new leader, or [`BrokerId::NONE`], and whether the election is unclean.
     fn elect(
         &self,
         elr: &[BrokerId],
@@ -225,7 +227,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn note_last_leader(&self, record: &mut PartitionChangeRecord) {
-        let Subject { partition, rules, .. } = self.subject;
+        let PartitionContext { partition, rules, .. } = self.subject;
         if !rules.elr_enabled {
             return;
         }
@@ -267,7 +269,7 @@ impl<'a> PartitionChange<'a> {
     }
 }
 
-/// What a record says that leaves leader and leader epoch.
+/// The `leader` value of a change record that keeps the leader and leader epoch.
 pub(crate) const NO_LEADER_CHANGE: i32 = -2;
 
 pub(crate) fn plain(ids: &[BrokerId]) -> Vec<i32> {

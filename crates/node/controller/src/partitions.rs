@@ -1,9 +1,9 @@
-//! Changing partitions: looking one up, the rules that hold for it, who can lead it, and what becomes
-//! of all of them when a broker comes or goes.
+//! Helpers for partition changes: lookup, per-topic settings, leader eligibility, and bulk updates
+//! when a broker's state changes.
 
 use crate::api_error::ApiError;
 use crate::controller::Controller;
-use crate::partition_change::{ChangeRules, PartitionChange, Subject};
+use crate::partition_change::{ChangeRules, PartitionChange, PartitionContext};
 use crate::placement::{default_directory, is_active};
 use keld_config::{NodeConfig, TopicConfig};
 use keld_metadata::{
@@ -13,41 +13,41 @@ use keld_types::{BrokerId, DirectoryId, PartitionIndex, TopicId};
 use keld_wire::metadata_records::PartitionChangeRecord;
 use std::sync::Arc;
 
-/// A partition that a request names, and its topic.
-pub(crate) type Found<'a> = (&'a TopicImage, PartitionIndex, &'a PartitionRegistration);
+/// A partition that was looked up by name, with its topic and index.
+pub(crate) type PartitionRef<'a> = (&'a TopicImage, PartitionIndex, &'a PartitionRegistration);
 
-/// What of the name of a partition is not there.
-pub(crate) enum Missing {
+/// Whether a failed partition lookup lacked the topic or the partition.
+pub(crate) enum MissingPart {
     Topic,
     Partition,
 }
 
-/// Looks a partition up by its topic's name.
+/// Looks up a partition by topic name and index.
 pub(crate) fn find_partition<'a>(
     image: &'a ClusterImage,
     topic: &str,
     index: i32,
-) -> Result<Found<'a>, Missing> {
+) -> Result<PartitionRef<'a>, MissingPart> {
     let index = PartitionIndex::new(index);
-    let id = image.topic_ids.get(topic).ok_or(Missing::Topic)?;
-    let topic = image.topic_by_id(*id).ok_or(Missing::Topic)?;
-    let partition = topic.partition(index).ok_or(Missing::Partition)?;
+    let id = image.topic_ids.get(topic).ok_or(MissingPart::Topic)?;
+    let topic = image.topic_by_id(*id).ok_or(MissingPart::Topic)?;
+    let partition = topic.partition(index).ok_or(MissingPart::Partition)?;
     Ok((topic, index, partition))
 }
 
-/// What happens to a broker's replicas.
+/// A change in a broker's state that affects its replicas.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct BrokerEvent {
-    /// Leaves every ISR.
+    /// A broker to remove from every ISR.
     pub(crate) removed: Option<BrokerId>,
-    /// Can lead, though the image still has it fenced.
+    /// A broker that may lead although the image still shows it fenced.
     pub(crate) added: Option<BrokerId>,
-    /// Stopped without a proof that it lost nothing.
+    /// A broker that shut down uncleanly and may have lost data.
     pub(crate) unclean: Option<BrokerId>,
 }
 
 impl Controller {
-    /// Changes ISR and leader of every partition that `concerns` picks, as the event says.
+    /// Applies `event` to the ISR and leader of every partition that `concerns` selects.
     pub(crate) fn change_replicas(
         &self,
         image: &ClusterImage,
@@ -64,11 +64,12 @@ impl Controller {
             }
             let rules = match &mut rules {
                 Some(rules) => rules,
-                None => rules.insert(Rules::new(image, self.node_config(image)?)),
+                None => rules.insert(RulesResolver::new(image, self.node_config(image)?)),
             };
             for (index, partition) in picked {
                 let rules = rules.of(topic, partition);
-                let subject = Subject { topic_id: topic.id, index: *index, partition, rules };
+                let subject =
+                    PartitionContext { topic_id: topic.id, index: *index, partition, rules };
                 records.extend(change(image, event, subject));
             }
         }
@@ -76,15 +77,15 @@ impl Controller {
     }
 }
 
-/// The rules for changes of partitions. A topic's configuration is read once for all of its partitions that
-/// follow each other: reading it takes longer than deciding a change.
-pub(crate) struct Rules<'a> {
+/// Resolves the `ChangeRules` of partitions. Caches the last topic's configuration, which costs
+/// more to resolve than a change costs to compute.
+pub(crate) struct RulesResolver<'a> {
     image: &'a ClusterImage,
     node: Arc<NodeConfig>,
     last: Option<(TopicId, TopicConfig)>,
 }
 
-impl<'a> Rules<'a> {
+impl<'a> RulesResolver<'a> {
     pub(crate) fn new(image: &'a ClusterImage, node: Arc<NodeConfig>) -> Self {
         Self { image, node, last: None }
     }
@@ -99,17 +100,17 @@ impl<'a> Rules<'a> {
             let overrides = Controller::topic_overrides(self.image, &topic.name);
             (topic.id, TopicConfig::resolve(&self.node, &overrides))
         });
-        let floor = usize::try_from(config.min_insync_replicas).unwrap_or(1);
+        let min_isr = usize::try_from(config.min_insync_replicas).unwrap_or(1);
         ChangeRules {
             version: self.image.features.metadata_version(),
             elr_enabled: self.image.features.is_elr_enabled(),
-            min_isr: floor.min(partition.replicas.len()),
+            min_isr: min_isr.min(partition.replicas.len()),
             unclean_election: config.unclean_leader_election_enable,
         }
     }
 }
 
-/// Whether a broker's replica lies in a directory that works.
+/// Whether a replica's log directory is online on `broker`.
 pub(crate) fn has_online_directory(
     image: &ClusterImage,
     broker: BrokerId,
@@ -118,7 +119,7 @@ pub(crate) fn has_online_directory(
     image.broker(broker).is_some_and(|known| known.has_online(directory))
 }
 
-/// Whether a broker can lead a partition: it is alive, and its replica's directory online.
+/// Whether `broker` is active and its replica's log directory is online.
 pub(crate) fn can_lead(
     image: &ClusterImage,
     partition: &PartitionRegistration,
@@ -127,7 +128,7 @@ pub(crate) fn can_lead(
     is_active(image, broker) && has_online_directory(image, broker, partition.directory(broker))
 }
 
-/// The record of a change in which the image alone says who can lead.
+/// Builds a change record, taking leader eligibility from the image alone.
 pub(crate) fn changed_partition(
     image: &ClusterImage,
     partition: &PartitionRegistration,
@@ -137,7 +138,7 @@ pub(crate) fn changed_partition(
     change.build(&can_lead, &|broker| default_directory(image, broker))
 }
 
-/// A change's record in the form of the cluster's version.
+/// Pairs a change record with the schema version for the cluster's `metadata.version`.
 pub(crate) fn versioned(image: &ClusterImage, record: PartitionChangeRecord) -> VersionedRecord {
     let version = image.features.metadata_version();
     MetadataRecord::from(record).at(version.partition_version())
@@ -146,7 +147,7 @@ pub(crate) fn versioned(image: &ClusterImage, record: PartitionChangeRecord) -> 
 fn change(
     image: &ClusterImage,
     event: BrokerEvent,
-    subject: Subject<'_>,
+    subject: PartitionContext<'_>,
 ) -> Option<VersionedRecord> {
     let partition = subject.partition;
     let is_acceptable = |broker: BrokerId| {

@@ -1,4 +1,4 @@
-//! Which brokers get a new partition's replicas.
+//! Rack-aware replica placement for new partitions.
 
 use crate::api_error::ApiError;
 use keld_metadata::{BrokerRegistration, ClusterImage};
@@ -19,13 +19,13 @@ impl Assignment {
         Self { replicas, directories }
     }
 
-    /// Those that can be in the ISR now.
+    /// The replicas on active brokers, which form the initial ISR.
     pub(crate) fn active(&self, image: &ClusterImage) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|id| is_active(image, *id)).collect()
     }
 }
 
-/// A start for [`place`] that differs between topics and between their sizes.
+/// A seed for [`place`] that varies with the topic ID and the partition count.
 pub(crate) fn seed(topic: TopicId, partitions: usize) -> u64 {
     let id = topic.uuid();
     let mixed = id.most_significant() ^ id.least_significant().rotate_left(32);
@@ -37,7 +37,8 @@ pub(crate) fn is_active(image: &ClusterImage, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| broker.is_active())
 }
 
-/// The directory of a new replica: the broker's only one, or whichever it chooses.
+/// The log directory of a new replica: the broker's only one, or unassigned for the broker to
+/// choose.
 pub(crate) fn default_directory(image: &ClusterImage, id: BrokerId) -> DirectoryId {
     match image.broker(id).map(|broker| broker.directories.as_slice()) {
         Some([]) => DirectoryId::MIGRATING,
@@ -51,10 +52,9 @@ fn is_usable(broker: &BrokerRegistration) -> bool {
     broker.directories.is_empty() || broker.directories.iter().any(|id| !cordoned.contains(id))
 }
 
-/// Stripes partitions over racks and their brokers as Kafka's `StripedReplicaPlacer` does: each
-/// partition begins one rack and one broker further, from a start that `seed` chooses; the replicas
-/// of a partition lie in as many racks as there are; the first is on an unfenced broker, and fenced
-/// brokers come last.
+/// Stripes partitions over racks and brokers like Kafka's `StripedReplicaPlacer`. Each partition
+/// starts one rack and one broker further, from a start chosen by `seed`. Its replicas span as many
+/// racks as possible. The first replica is on an unfenced broker, and fenced brokers come last.
 pub(crate) fn place(
     image: &ClusterImage,
     partitions: usize,
@@ -84,12 +84,12 @@ pub(crate) fn place(
     Ok((0..partitions).map(|_| Assignment::new(image, racks.place(factor))).collect())
 }
 
-/// SplitMix64: placement needs to be spread, not secret.
+/// SplitMix64. Placement needs an even spread, not cryptographic randomness.
 #[derive(Clone, Copy, Debug)]
 struct Random(u64);
 
 impl Random {
-    /// Below `bound`; 0 for 0.
+    /// A number below `bound`, or 0 if `bound` is 0.
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -107,16 +107,16 @@ impl Random {
     }
 }
 
-/// Brokers that take turns. Within an epoch each is given once.
+/// A round-robin list of brokers. Each is returned at most once per epoch.
 #[derive(Clone, Debug, Default)]
-struct Turns {
+struct RoundRobin {
     brokers: Vec<BrokerId>,
     given: usize,
     offset: usize,
     epoch: usize,
 }
 
-impl Turns {
+impl RoundRobin {
     fn next(&mut self, epoch: usize) -> Option<BrokerId> {
         let count = self.brokers.len();
         if count == 0 {
@@ -138,19 +138,19 @@ impl Turns {
 
 #[derive(Clone, Debug, Default)]
 struct Rack {
-    unfenced: Turns,
-    fenced: Turns,
+    unfenced: RoundRobin,
+    fenced: RoundRobin,
 }
 
 #[derive(Clone, Debug)]
 struct Racks {
-    /// In the order of their names at first, then shuffled.
+    /// Initially sorted by rack name, later shuffled.
     racks: Vec<Rack>,
     total: usize,
     unfenced: usize,
-    /// Counts partitions.
+    /// Incremented for each placed partition.
     epoch: usize,
-    /// The rack that the next partition begins with.
+    /// Index of the rack that the next partition starts with.
     offset: usize,
     random: Random,
 }
@@ -159,7 +159,7 @@ impl Racks {
     fn new(image: &ClusterImage, mut random: Random) -> Self {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         let (mut total, mut unfenced) = (0, 0);
-        // One that has stopped counts as fenced; one that is about to stop does not count.
+        // A stopped broker counts as fenced. One still in controlled shutdown is skipped.
         let usable = |broker: &&Arc<BrokerRegistration>| {
             is_usable(broker) && (broker.fenced || !broker.in_controlled_shutdown)
         };
@@ -180,9 +180,9 @@ impl Racks {
         Self { racks, total, unfenced, epoch: 0, offset, random }
     }
 
-    /// The brokers of the next partition: `factor` of them, at most as many as there are.
+    /// Picks up to `factor` brokers for the next partition.
     fn place(&mut self, factor: usize) -> Vec<BrokerId> {
-        // Every start was used once: mix, so that the same sets do not come again.
+        // Every starting point has been used. Shuffle to avoid repeating the same replica sets.
         if self.epoch == self.unfenced && self.unfenced > 1 {
             self.shuffle();
             self.epoch = 0;
@@ -203,7 +203,7 @@ impl Racks {
         let mut index = self.offset;
         let mut empty = 0;
         while replicas.len() < factor && empty < count {
-            // The rack of the leader is left out once.
+            // Skip the leader's rack once.
             let is_leading = leading == Some(index);
             if is_leading {
                 leading = None;
@@ -237,7 +237,7 @@ impl Racks {
     }
 }
 
-/// Checks an assignment that a client chose.
+/// Validates a manual replica assignment.
 pub(crate) fn validate_manual(
     image: &ClusterImage,
     replicas: &[BrokerId],

@@ -1,10 +1,12 @@
-//! Reassignment (KIP-455): begin, cancel, list. It ends in
-//! [`PartitionChange`](crate::partition_change::PartitionChange), by whatever changes the ISR.
+//! Starts, cancels and lists partition reassignments (KIP-455). They complete in
+//! [`PartitionChange`](crate::partition_change::PartitionChange) when the ISR changes.
 
 use crate::api_error::{ApiError, outcome};
 use crate::controller::Controller;
-use crate::partition_change::{Election, PartitionChange, Subject, plain};
-use crate::partitions::{Found, Missing, Rules, changed_partition, find_partition, versioned};
+use crate::partition_change::{Election, PartitionChange, PartitionContext, plain};
+use crate::partitions::{
+    MissingPart, PartitionRef, RulesResolver, changed_partition, find_partition, versioned,
+};
 use crate::placement::validate_manual;
 use keld_metadata::{ClusterImage, PartitionRegistration, TopicImage, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex};
@@ -19,7 +21,7 @@ use keld_wire::messages::{
 use keld_wire::metadata_records::PartitionChangeRecord;
 use std::collections::BTreeSet;
 
-/// Kafka's bound on the records of one request.
+/// Kafka's limit on the metadata records that one request may generate.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
 impl Controller {
@@ -28,7 +30,7 @@ impl Controller {
         image: &ClusterImage,
         request: &AlterPartitionReassignmentsRequest,
     ) -> Result<(Vec<VersionedRecord>, AlterPartitionReassignmentsResponse), ApiError> {
-        let mut rules = Rules::new(image, self.node_config(image)?);
+        let mut rules = RulesResolver::new(image, self.node_config(image)?);
         let may_change_factor = request.allow_replication_factor_change;
         let mut records = Vec::new();
         let mut response = AlterPartitionReassignmentsResponse {
@@ -64,7 +66,7 @@ impl Controller {
     }
 }
 
-/// The reassignments under way, of the topics asked for or of all.
+/// Lists the ongoing reassignments of the requested topics, or of all topics.
 pub(crate) fn list_reassignments(
     image: &ClusterImage,
     request: &ListPartitionReassignmentsRequest,
@@ -115,11 +117,15 @@ fn is_ongoing(partition: &PartitionRegistration) -> bool {
     !partition.removing_replicas.is_empty() || !partition.adding_replicas.is_empty()
 }
 
-fn find<'a>(image: &'a ClusterImage, topic: &str, index: i32) -> Result<Found<'a>, ApiError> {
+fn find<'a>(
+    image: &'a ClusterImage,
+    topic: &str,
+    index: i32,
+) -> Result<PartitionRef<'a>, ApiError> {
     find_partition(image, topic, index).map_err(|missing| {
         let why = match missing {
-            Missing::Topic => format!("Unable to find a topic named {topic}."),
-            Missing::Partition => format!("Unable to find partition {topic}:{index}."),
+            MissingPart::Topic => format!("Unable to find a topic named {topic}."),
+            MissingPart::Partition => format!("Unable to find partition {topic}:{index}."),
         };
         ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, why)
     })
@@ -127,13 +133,13 @@ fn find<'a>(image: &'a ClusterImage, topic: &str, index: i32) -> Result<Found<'a
 
 fn alter(
     image: &ClusterImage,
-    rules: &mut Rules<'_>,
-    (topic, index, partition): Found<'_>,
+    rules: &mut RulesResolver<'_>,
+    (topic, index, partition): PartitionRef<'_>,
     target: &ReassignablePartition,
     may_change_factor: bool,
 ) -> Result<Option<PartitionChangeRecord>, ApiError> {
     let rules = rules.of(topic, partition);
-    let subject = Subject { topic_id: topic.id, index, partition, rules };
+    let subject = PartitionContext { topic_id: topic.id, index, partition, rules };
     let change = match &target.replicas {
         Some(replicas) => {
             let replicas: Vec<BrokerId> = replicas.iter().copied().map(BrokerId::new).collect();
@@ -146,7 +152,7 @@ fn alter(
 
 fn begin<'a>(
     image: &ClusterImage,
-    subject: Subject<'a>,
+    subject: PartitionContext<'a>,
     target: Vec<BrokerId>,
     may_change_factor: bool,
 ) -> Result<PartitionChange<'a>, ApiError> {
@@ -166,7 +172,7 @@ fn begin<'a>(
     let mut change = PartitionChange::new(subject, Election::Online);
     change.replicas = target;
     change.replicas.extend(&removing);
-    // What an earlier reassignment adds or removes stays so, until it is done.
+    // Keep an earlier reassignment's adding and removing replicas unless this one has its own.
     if !removing.is_empty() {
         change.removing = removing;
     }
@@ -176,8 +182,11 @@ fn begin<'a>(
     Ok(change)
 }
 
-/// Takes back what was added; what was to be removed stays.
-fn cancel<'a>(topic: &TopicImage, subject: Subject<'a>) -> Result<PartitionChange<'a>, ApiError> {
+/// Cancels a reassignment: drops the adding replicas and keeps the removing ones.
+fn cancel<'a>(
+    topic: &TopicImage,
+    subject: PartitionContext<'a>,
+) -> Result<PartitionChange<'a>, ApiError> {
     let partition = subject.partition;
     if !is_ongoing(partition) {
         return Err(ApiError::new(
@@ -210,7 +219,7 @@ fn cancel<'a>(topic: &TopicImage, subject: Subject<'a>) -> Result<PartitionChang
     Ok(change)
 }
 
-/// What is in `a` and not in `b`, in order of the ids.
+/// The brokers in `a` but not in `b`, sorted by ID.
 fn difference(a: &[BrokerId], b: &[BrokerId]) -> Vec<BrokerId> {
     a.iter().filter(|id| !b.contains(id)).copied().collect::<BTreeSet<_>>().into_iter().collect()
 }

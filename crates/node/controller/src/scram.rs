@@ -19,7 +19,7 @@ use std::num::NonZeroU32;
 type Altered = Result<MetadataRecord, ApiError>;
 
 impl Controller {
-    /// One change a user; the password itself never comes here.
+    /// Allows one change per user. Requests carry salted passwords, never cleartext.
     pub(crate) fn alter_scram_credentials(
         &self,
         image: &ClusterImage,

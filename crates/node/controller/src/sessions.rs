@@ -1,10 +1,9 @@
-//! When each broker was last heard of.
+//! Broker heartbeat sessions.
 //!
-//! Soft state of the active controller: not in the log, begun anew by whoever becomes active. A
-//! broker's session belongs to one epoch and ends when nothing was heard of it for
-//! `broker.session.timeout.ms`, or when the process is known to be gone: its connection broke and
-//! nobody listens where it was reached. Time in which the controller itself did not run does not count: it
-//! could not have heard anybody.
+//! Sessions are in-memory state of the active controller and restart on failover. A session belongs
+//! to one broker epoch. It expires after `broker.session.timeout.ms` without a heartbeat, or when
+//! the process is known to be dead: its connection broke and its listener refuses connections. Time
+//! in which the controller itself was paused does not count, since it could not receive heartbeats.
 
 use crate::command::BrokerRef;
 use keld_metadata::ClusterImage;
@@ -12,41 +11,40 @@ use keld_types::{BrokerEpoch, BrokerId, Offset};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Sessions are looked at this many times in the time one lasts.
+/// Number of expiry checks per session timeout.
 const CHECKS_PER_SESSION: u32 = 4;
 
 #[derive(Clone, Debug)]
 struct Session {
     epoch: BrokerEpoch,
-    /// When it ends; `None` before the first heartbeat and once it ended.
+    /// The expiry time. `None` before the first heartbeat and after the session ends.
     ends_at: Option<Duration>,
-    /// What of the metadata the broker has; −1 before it said so.
+    /// The metadata offset that the broker last reported, or -1.
     metadata_offset: Offset,
-    /// Where its registration stands in the log.
+    /// The log offset of the broker's registration record.
     registered_at: Offset,
-    /// Where the records stand by which its leaderships moved.
+    /// The offset of the records that moved the broker's leaderships in a controlled shutdown.
     shutdown_offset: Option<Offset>,
-    /// The connection it was heard by broke, or another controller heard it, and it was not heard of
-    /// since.
-    is_cut_off: bool,
+    /// No heartbeat has arrived since the broker's connection broke or this controller became
+    /// active.
+    is_disconnected: bool,
 }
 
-/// The sessions of all brokers.
+/// The heartbeat sessions of all brokers.
 #[derive(Clone, Debug)]
-pub(crate) struct Sessions {
+pub(crate) struct BrokerSessions {
     timeout: Duration,
     brokers: BTreeMap<BrokerId, Session>,
     observed_at: Option<Duration>,
 }
 
-impl Sessions {
+impl BrokerSessions {
     pub(crate) const fn new(timeout: Duration) -> Self {
         Self { timeout, brokers: BTreeMap::new(), observed_at: None }
     }
 
-    /// This node became the active controller: every unfenced broker gets a whole session. Not the
-    /// node itself: an incarnation of its broker before this process is surely gone, and need not
-    /// be waited for.
+    /// Gives every unfenced broker a full session when this controller becomes active. This node's
+    /// own broker gets none, because its previous incarnation is certainly dead.
     pub(crate) fn activate(&mut self, image: &ClusterImage, node: BrokerId, now: Duration) {
         self.observed_at = Some(now);
         self.brokers = image
@@ -56,7 +54,7 @@ impl Sessions {
                 let session = Session {
                     ends_at: (!broker.fenced && broker.id != node)
                         .then(|| now.saturating_add(self.timeout)),
-                    is_cut_off: true,
+                    is_disconnected: true,
                     ..Session::new(broker.epoch, Offset::new(broker.epoch.get()))
                 };
                 (broker.id, session)
@@ -68,8 +66,8 @@ impl Sessions {
         self.timeout / CHECKS_PER_SESSION
     }
 
-    /// How long until sessions are to be looked at: when the first ends, and often enough to tell a
-    /// controller that did not run from one that heard nothing.
+    /// Time until the next check: the first expiry, or sooner, so that a paused controller can be
+    /// told apart from silent brokers.
     pub(crate) fn due_in(&self, now: Duration) -> Duration {
         let check = self.observed_at.map(|at| at.saturating_add(self.check_interval()));
         let first_end = self.brokers.values().filter_map(|session| session.ends_at).min();
@@ -77,7 +75,8 @@ impl Sessions {
         next.map_or(Duration::MAX, |at| at.saturating_sub(now))
     }
 
-    /// The time now. When the controller did not run for long, what it slept is given to everybody.
+    /// Records the current time. If the controller was paused, extends all sessions by the lost
+    /// time.
     pub(crate) fn observe(&mut self, now: Duration) {
         let before = self.observed_at.replace(now).unwrap_or(now);
         let expected = self.check_interval();
@@ -90,7 +89,7 @@ impl Sessions {
         }
     }
 
-    /// A broker registered, in an epoch of its own or again in the same.
+    /// Records a registration, with a new broker epoch or a repeated one.
     pub(crate) fn registered(&mut self, broker: BrokerRef, registered_at: Offset) {
         match self.brokers.get_mut(&broker.id).filter(|known| known.epoch == broker.epoch) {
             Some(known) => known.registered_at = registered_at,
@@ -100,13 +99,13 @@ impl Sessions {
         }
     }
 
-    /// Whether a broker in this epoch was heard of lately.
+    /// Whether the broker has an unexpired session in this epoch.
     pub(crate) fn is_valid(&self, broker: BrokerRef, now: Duration) -> bool {
         let session = self.brokers.get(&broker.id).filter(|known| known.epoch == broker.epoch);
         session.and_then(|known| known.ends_at).is_some_and(|at| now < at)
     }
 
-    /// Where a broker's registration stands in the log.
+    /// The log offset of the broker's registration record.
     pub(crate) fn registered_at(&self, broker: BrokerRef) -> Offset {
         self.brokers
             .get(&broker.id)
@@ -114,7 +113,7 @@ impl Sessions {
             .map_or(Offset::new(broker.epoch.get()), |known| known.registered_at)
     }
 
-    /// A heartbeat came.
+    /// Renews the broker's session on a heartbeat.
     pub(crate) fn touch(
         &mut self,
         broker: BrokerRef,
@@ -125,53 +124,55 @@ impl Sessions {
         let ends_at = now.saturating_add(self.timeout);
         let session = self.session(broker);
         session.ends_at = Some(ends_at);
-        session.is_cut_off = false;
+        session.is_disconnected = false;
         session.metadata_offset = metadata_offset;
         if fenced {
             session.shutdown_offset = None;
         }
     }
 
-    /// A broker was let go: it may come back as another process at once.
+    /// Ends the session after a controlled shutdown, so that a new process can register
+    /// immediately.
     pub(crate) fn end(&mut self, broker: BrokerRef) {
         self.session(broker).ends_at = None;
     }
 
-    /// The connection a broker was heard by broke: that alone ends no session.
+    /// Records that the broker's heartbeat connection broke. This alone does not end the session.
     pub(crate) fn disconnected(&mut self, broker: BrokerRef) {
         if let Some(session) = self.known(broker) {
-            session.is_cut_off = true;
+            session.is_disconnected = true;
         }
     }
 
-    /// Whether a broker was not heard of since its connection broke, or since this node became the
-    /// active controller.
-    pub(crate) fn is_cut_off(&self, broker: BrokerRef) -> bool {
+    /// Whether the broker has sent no heartbeat since its connection broke or this controller
+    /// became active.
+    pub(crate) fn is_disconnected(&self, broker: BrokerRef) -> bool {
         let session = self.brokers.get(&broker.id).filter(|known| known.epoch == broker.epoch);
-        session.is_some_and(|known| known.is_cut_off)
+        session.is_some_and(|known| known.is_disconnected)
     }
 
-    /// Nobody listens where a broker was reached: unless it was heard of since its connection broke,
-    /// its session is over.
+    /// Expires the session of a broker whose listener refuses connections, unless it has sent a
+    /// heartbeat since the disconnect.
     pub(crate) fn gone(&mut self, broker: BrokerRef, now: Duration) {
-        if let Some(session) = self.known(broker).filter(|known| known.is_cut_off) {
+        if let Some(session) = self.known(broker).filter(|known| known.is_disconnected) {
             session.ends_at = session.ends_at.map(|at| at.min(now));
         }
     }
 
-    /// The records by which a broker's leaderships moved end at an offset; the first time counts.
+    /// Records the last offset of the records that moved the broker's leaderships. Only the first
+    /// call counts.
     pub(crate) fn begin_shutdown(&mut self, broker: BrokerRef, offset: Offset) {
         let session = self.session(broker);
         session.shutdown_offset.get_or_insert(offset);
     }
 
-    /// Since where a broker is shutting down, if it is.
+    /// The offset recorded by `begin_shutdown`, if the broker is in controlled shutdown.
     pub(crate) fn shutdown_offset(&self, broker: BrokerRef) -> Option<Offset> {
         let session = self.brokers.get(&broker.id).filter(|known| known.epoch == broker.epoch)?;
         session.shutdown_offset
     }
 
-    /// What of the metadata every active broker has; `None` without any active broker.
+    /// The lowest metadata offset among active brokers, or `None` if there are none.
     pub(crate) fn lowest_active_offset(&self, image: &ClusterImage) -> Option<Offset> {
         let active = self.brokers.iter().filter(|(id, session)| {
             session.shutdown_offset.is_none()
@@ -180,7 +181,7 @@ impl Sessions {
         active.map(|(_, session)| session.metadata_offset).min()
     }
 
-    /// Ends one session that is over, if there is one.
+    /// Ends one expired session, if any, and returns its broker.
     pub(crate) fn take_expired(&mut self, now: Duration) -> Option<BrokerRef> {
         let is_over = |session: &Session| session.ends_at.is_some_and(|at| at <= now);
         let (id, session) = self.brokers.iter_mut().find(|(_, session)| is_over(session))?;
@@ -210,7 +211,7 @@ impl Session {
             metadata_offset: Offset::NONE,
             registered_at,
             shutdown_offset: None,
-            is_cut_off: false,
+            is_disconnected: false,
         }
     }
 }

@@ -1,15 +1,15 @@
-//! What the active controller does from time to time: fence brokers that are not heard of, move
-//! leadership back to preferred replicas, elect uncleanly where that is allowed, end delegation tokens.
+//! The active controller's periodic work: fencing brokers with expired sessions, preferred and
+//! unclean leader elections, and removing expired delegation tokens.
 
 use crate::api_error::ApiError;
 use crate::command::DecideContext;
 use crate::controller::Controller;
-use crate::periodic::Periodic;
+use crate::periodic::PeriodicTasks;
 use keld_metadata::{ClusterImage, VersionedRecord};
 
 impl Controller {
-    /// Does one thing that is due. One broker at a time is fenced, so that what the fencing of one
-    /// changes is there when the next is decided.
+    /// Runs one due task. Brokers are fenced one per tick, so that each fencing sees the effects of
+    /// the previous one.
     pub(crate) fn tick(
         &mut self,
         image: &ClusterImage,
@@ -21,19 +21,19 @@ impl Controller {
                 return self.fence_broker(image, broker);
             }
         }
-        if Periodic::begin(&mut self.periodic.balance, now) {
+        if PeriodicTasks::begin(&mut self.periodic.balance, now) {
             let (records, has_more) = self.balance_leaders(image)?;
-            Periodic::end(&mut self.periodic.balance, now, has_more);
+            PeriodicTasks::end(&mut self.periodic.balance, now, has_more);
             return Ok((records, ()));
         }
-        if Periodic::begin(&mut self.periodic.unclean, now) {
+        if PeriodicTasks::begin(&mut self.periodic.unclean, now) {
             let (records, has_more) = self.elect_uncleanly(image)?;
-            Periodic::end(&mut self.periodic.unclean, now, has_more);
+            PeriodicTasks::end(&mut self.periodic.unclean, now, has_more);
             return Ok((records, ()));
         }
-        if Periodic::begin(&mut self.periodic.tokens, now) {
-            let (records, has_more) = self.end_tokens(image, context.wall_ms);
-            Periodic::end(&mut self.periodic.tokens, now, has_more);
+        if PeriodicTasks::begin(&mut self.periodic.tokens, now) {
+            let (records, has_more) = self.remove_expired_tokens(image, context.wall_ms);
+            PeriodicTasks::end(&mut self.periodic.tokens, now, has_more);
             return Ok((records, ()));
         }
         Ok((Vec::new(), ()))

@@ -18,8 +18,7 @@ use keld_wire::messages::{
 use keld_wire::metadata_records::RemoveTopicRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// As [`PARTITIONS_PER_REQUEST_MAX`](crate::create_topics) for topics that grow: Kafka bounds the
-/// records of one request.
+/// Kafka's limit on the metadata records that one CreatePartitions request may generate.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
 impl Controller {
@@ -145,7 +144,8 @@ impl Results {
     }
 }
 
-/// The names and ids that were given once; the rest is answered already.
+/// Returns the names and IDs that appear once. Invalid and duplicate entries get an error in
+/// `results`.
 fn distinct(request: &DeleteTopicsRequest, results: &mut Results) -> (Vec<Str>, Vec<Uuid>) {
     let mut names: BTreeMap<Str, u32> = BTreeMap::new();
     let mut ids: BTreeMap<Uuid, u32> = BTreeMap::new();

@@ -1,22 +1,23 @@
-//! One connection: read, handle, answer in order, on one task at a time.
+//! A client connection: reads requests, dispatches them and sends the responses in order, on one
+//! task at a time.
 //!
 //! ```text
-//! socket -> Receive -> handler -> in flight (in order) -> Output -> socket
+//! socket -> Receive -> handler -> in flight (in order) -> SendQueue -> socket
 //! ```
 //!
-//! The next request is taken only when nothing is in flight, or when it and everything in flight
-//! are Produce requests (as Kafka's channels are muted while a request is unanswered, but without
-//! the round trip for producers that pipeline).
+//! The next request is dispatched only when nothing is in flight, or when it and all in-flight
+//! requests are Produce requests. This gives the ordering of Kafka's channel muting without costing
+//! pipelining producers a round trip.
 
 use crate::handler::{Answer, LATE, Outcome, RequestHandler};
+use crate::idle_connections::{IdleConnections, IdleEntry};
 use crate::limits::Limits;
-use crate::memory::{Account, FREE_BYTES, GRACE};
-use crate::output::Output;
-use crate::phase::{Phase, Phases};
-use crate::quiet::{Quiet, QuietConnections};
+use crate::memory_pool::{Account, EVICTION_GRACE, FREE_BYTES};
+use crate::send_queue::SendQueue;
 use crate::session::Session;
+use crate::shutdown::{Phase, ShutdownState};
 use crate::stats::ServerStats;
-use crate::visit::Visit;
+use crate::worker_affinity::WorkerAffinity;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use keld_env::{BoxFuture, Clock, ColdReads, Monotonic, Stream};
@@ -29,22 +30,22 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// The API key of Produce, the one request that may follow unanswered ones of its kind.
+/// API key of Produce, the only request type that is pipelined.
 const PRODUCE: i16 = 0;
-/// That of Fetch, the one request for which a connection moves to another worker.
+/// API key of Fetch, the only request type that can migrate a connection to another worker.
 const FETCH: i16 = 1;
-/// Requests handled before other connections of the worker get their turn.
+/// Maximum requests handled before yielding to the worker's other connections.
 const TURN_REQUESTS: usize = 64;
-/// Produce requests handed on together are at most about this long; they lie in the read buffer.
+/// Approximate size limit of Produce requests dispatched as one group. They pin the read buffer.
 const GROUP_BYTES: usize = 1024 * 1024;
-/// After so long without a byte in either direction a connection gives its read buffer back.
-const QUIET: Duration = Duration::from_secs(5);
-/// Answers are sent when nothing more can be handled at once, or when this much waits.
+/// A connection releases its read buffer after this long without traffic in either direction.
+const BUFFER_RELEASE_DELAY: Duration = Duration::from_secs(5);
+/// Responses are flushed once this many bytes are queued, or when no more requests are ready.
 const SEND_BYTES: usize = 64 * 1024;
-/// A request may take longer than [`Limits::receive`] when so much of it comes in that time.
+/// Each time this many bytes of a request arrive, its deadline extends by [`Limits::receive`].
 const RECEIVE_BYTES_MIN: usize = 64 * 1024;
-/// Whoever sends or takes fewer bytes a second gives way where memory is short.
-const SLOW_BYTES: usize = 64 * 1024;
+/// Bytes per second below which a client is disconnected when request memory is short.
+const SLOW_BYTES_PER_SECOND: usize = 64 * 1024;
 
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
@@ -53,72 +54,73 @@ pub(crate) struct Connection {
     limits: Arc<Limits>,
     clock: Arc<dyn Clock>,
     stats: Arc<ServerStats>,
-    phases: Arc<Phases>,
-    /// The waker `phases` has of this connection.
+    phases: Arc<ShutdownState>,
+    /// The waker registered for this connection in `phases`.
     registered: Option<Waker>,
     receive: Receive,
     account: Account,
-    /// Answers in memory that the peer does not take, as they are in the account.
-    owed_bytes: usize,
+    /// Bytes of unsent in-memory responses that are charged to `account`.
+    charged_output_bytes: usize,
     in_flight: VecDeque<InFlight>,
-    /// Requests in flight that are no Produce requests.
+    /// Number of in-flight requests other than Produce.
     others_in_flight: usize,
-    output: Output,
-    /// Since when the peer has not taken all that is there for it.
+    output: SendQueue,
+    /// When the socket's send buffer filled up, if it is still full.
     blocked_since: Option<Monotonic>,
     idle_timer: BoxFuture<()>,
     last_activity: Monotonic,
-    pace: Pace,
-    /// It was quiet for a while: what it holds to read into was given back.
-    is_lean: bool,
-    /// Its place among the quiet ones, where nothing is in flight either.
-    quiet: Option<Quiet>,
-    all_quiet: Arc<QuietConnections>,
+    progress: TransferProgress,
+    /// The read buffer was released because the connection went idle.
+    is_buffer_released: bool,
+    /// Entry in the list of idle connections. Set while idle with no request in flight.
+    quiet: Option<IdleEntry>,
+    idle_connections: Arc<IdleConnections>,
     state: State,
-    counts: Counts,
-    /// Produce requests taken together, and their answers; empty between turns.
+    counts: TurnCounters,
+    /// Scratch buffers for a group of Produce requests and their responses. Empty between turns.
     group: Vec<Bytes>,
     answers: Vec<Answer>,
-    visit: Visit,
+    affinity: WorkerAffinity,
 }
 
-/// How the peer gets on with what it sends or takes.
+/// Tracks the client's transfer rate, to detect slow clients.
 #[derive(Debug)]
-struct Pace {
-    /// When a request was last whole, an answer made, or nothing half done.
+struct TransferProgress {
+    /// When a request last completed, a response was queued, or a new transfer began.
     since: Monotonic,
-    /// Bytes sent and taken since then.
+    /// Bytes received and sent since `since`.
     bytes: usize,
-    /// Something is half done.
+    /// A request is partly received or a response is partly sent.
     is_busy: bool,
 }
 
-/// What is counted of one turn, before all connections' counters are touched once.
+/// Counters for one turn, added to the shared [`ServerStats`] once at its end.
 #[derive(Default)]
-struct Counts {
+struct TurnCounters {
     received_bytes: u64,
     sent_bytes: u64,
     requests: u64,
 }
 
-/// What a connection is made of.
-pub(crate) struct Parts {
+/// Arguments of [`Connection::new`].
+pub(crate) struct ConnectionParts {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) session: Session,
     pub(crate) handler: Arc<dyn RequestHandler>,
     pub(crate) limits: Arc<Limits>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) stats: Arc<ServerStats>,
-    pub(crate) phases: Arc<Phases>,
-    pub(crate) quiet: Arc<QuietConnections>,
+    pub(crate) phases: Arc<ShutdownState>,
+    pub(crate) quiet: Arc<IdleConnections>,
     pub(crate) cold: Arc<ColdReads>,
-    /// What was read before it is served.
+    /// Read buffer. May hold bytes that were read during the handshake.
     pub(crate) receive: Receive,
     pub(crate) account: Account,
-    pub(crate) visit: Visit,
+    pub(crate) affinity: WorkerAffinity,
 }
 
-/// `Open -> Draining -> (gone)`: while draining nothing more is read, what is in flight is answered.
+/// `Open -> Draining -> (closed)`. A draining connection stops reading and finishes its in-flight
+/// requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Open,
@@ -126,45 +128,45 @@ enum State {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+enum RequestKind {
     Produce,
     Fetch,
     Other,
 }
 
 struct InFlight {
-    kind: Kind,
-    /// Of the requests taken together, with the last of them.
+    kind: RequestKind,
+    /// Total size of a group of Produce requests, recorded on the last request of the group.
     bytes: usize,
-    outcome: Waiting,
+    outcome: ResponseState,
 }
 
-enum Waiting {
+enum ResponseState {
     Done(Outcome),
     Pending(BoxFuture<Outcome>),
 }
 
-/// Why a connection's task ended.
+/// The reason a connection's task ended.
 #[derive(Debug)]
-pub(crate) enum Ended {
-    /// It goes on at another worker.
-    Moves,
-    /// The server gave up waiting for it.
+pub(crate) enum EndReason {
+    /// The connection migrates to another worker.
+    Migrate,
+    /// The server's shutdown grace period expired.
     Aborted,
-    /// The peer closed, a limit was reached, or the server stops.
+    /// The client closed the connection, a limit was reached, or the server is stopping.
     Closed(&'static str),
-    /// The peer sent something that is no frame.
+    /// The client sent an invalid frame.
     Invalid(String),
     /// Reading or writing failed.
     Failed(io::Error),
 }
 
 impl Connection {
-    pub(crate) fn new(parts: Parts) -> Self {
-        let Parts { stream, session, handler, limits, clock, stats, phases, .. } = parts;
-        let Parts { quiet, cold, receive, account, visit, .. } = parts;
+    pub(crate) fn new(parts: ConnectionParts) -> Self {
+        let ConnectionParts { stream, session, handler, limits, clock, stats, phases, .. } = parts;
+        let ConnectionParts { quiet, cold, receive, account, affinity, .. } = parts;
         let now = clock.monotonic();
-        let idle_timer = clock.sleep_until(now + limits.idle.min(QUIET));
+        let idle_timer = clock.sleep_until(now + limits.idle.min(BUFFER_RELEASE_DELAY));
         Self {
             stream,
             session,
@@ -176,37 +178,39 @@ impl Connection {
             registered: None,
             receive,
             account,
-            owed_bytes: 0,
+            charged_output_bytes: 0,
             in_flight: VecDeque::new(),
             others_in_flight: 0,
-            output: Output::new(cold),
+            output: SendQueue::new(cold),
             blocked_since: None,
             idle_timer,
             last_activity: now,
-            pace: Pace { since: now, bytes: 0, is_busy: false },
-            is_lean: false,
+            progress: TransferProgress { since: now, bytes: 0, is_busy: false },
+            is_buffer_released: false,
             quiet: None,
-            all_quiet: quiet,
+            idle_connections: quiet,
             state: State::Open,
-            counts: Counts::default(),
+            counts: TurnCounters::default(),
             group: Vec::new(),
             answers: Vec::new(),
-            visit,
+            affinity,
         }
     }
 
-    /// Serves until the connection ends, or is to go on at the worker that is returned.
+    /// Serves requests until the connection closes (`None`) or must migrate to the returned worker.
     pub(crate) async fn run(&mut self) -> Option<usize> {
         let ended = std::future::poll_fn(|context| self.poll(context)).await;
         let (peer, listener) = (self.session.peer, &self.session.listener);
         match ended {
-            Ended::Moves => return Some(self.visit.worker()),
-            Ended::Aborted => return None,
-            Ended::Closed(why) => tracing::debug!(%peer, %listener, why, "connection closed"),
-            Ended::Invalid(error) => {
+            EndReason::Migrate => return Some(self.affinity.worker()),
+            EndReason::Aborted => return None,
+            EndReason::Closed(why) => tracing::debug!(%peer, %listener, why, "connection closed"),
+            EndReason::Invalid(error) => {
                 tracing::warn!(%peer, %listener, error, "unexpected bytes; closing connection");
             }
-            Ended::Failed(error) => tracing::debug!(%peer, %listener, %error, "connection failed"),
+            EndReason::Failed(error) => {
+                tracing::debug!(%peer, %listener, %error, "connection failed")
+            }
         }
         let shutdown = |context: &mut Context<'_>| match self.is_aborted(context) {
             true => Poll::Ready(Ok(())),
@@ -216,7 +220,8 @@ impl Connection {
         None
     }
 
-    /// Looks whether the server aborts; from now on a change wakes this task.
+    /// Returns whether the server is aborting, and registers this task to be woken on a phase
+    /// change.
     fn is_aborted(&mut self, context: &Context<'_>) -> bool {
         if !self.registered.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             let waker = context.waker().clone();
@@ -233,60 +238,61 @@ impl Connection {
         }
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Ended> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<EndReason> {
         if self.is_aborted(context) {
-            return Poll::Ready(Ended::Aborted);
+            return Poll::Ready(EndReason::Aborted);
         }
-        if self.account.is_asked() && self.gives_way() {
-            return Poll::Ready(Ended::Closed("too slow, and its memory is needed"));
+        if self.account.should_release() && self.must_close_for_memory() {
+            return Poll::Ready(EndReason::Closed("too slow, and its memory is needed"));
         }
         let polled = self.turn(context);
         let counts = std::mem::take(&mut self.counts);
-        // What a slow peer takes of an answer is activity as well.
+        // A slow client that reads part of a response also counts as active.
         let taken_bytes = self.output.take_sent();
         if counts.received_bytes > 0 || counts.sent_bytes > 0 || taken_bytes > 0 {
             self.stats.received_bytes.fetch_add(counts.received_bytes, Ordering::Relaxed);
             self.stats.sent_bytes.fetch_add(counts.sent_bytes, Ordering::Relaxed);
             self.stats.requests.fetch_add(counts.requests, Ordering::Relaxed);
             self.last_activity = self.clock.monotonic();
-            if counts.requests > 0 || counts.sent_bytes > 0 || !self.pace.is_busy {
-                self.pace.since = self.last_activity;
-                self.pace.bytes = 0;
+            if counts.requests > 0 || counts.sent_bytes > 0 || !self.progress.is_busy {
+                self.progress.since = self.last_activity;
+                self.progress.bytes = 0;
             }
-            self.pace.bytes += counts.received_bytes as usize + taken_bytes;
-            self.pace.is_busy = self.receive.filled() + self.output.bytes() > 0;
-            if std::mem::take(&mut self.is_lean) {
-                self.idle_timer = self.clock.sleep_until(self.last_activity + QUIET);
-                self.leave_quiet();
+            self.progress.bytes += counts.received_bytes as usize + taken_bytes;
+            self.progress.is_busy = self.receive.filled() + self.output.bytes() > 0;
+            if std::mem::take(&mut self.is_buffer_released) {
+                self.idle_timer = self.clock.sleep_until(self.last_activity + BUFFER_RELEASE_DELAY);
+                self.unlist_idle();
             }
         }
-        // After the activity was noted.
+        // Must run after `last_activity` is updated.
         if polled.is_pending() { self.poll_idle(context) } else { polled }
     }
 
-    /// Reads, handles and writes until there is nothing to do or others have waited long enough.
-    fn turn(&mut self, context: &mut Context<'_>) -> Poll<Ended> {
+    /// Reads, dispatches and writes until blocked, or until it is time to yield to other
+    /// connections.
+    fn turn(&mut self, context: &mut Context<'_>) -> Poll<EndReason> {
         let (mut handled, mut is_blocked) = (0, false);
         loop {
-            if let Err(error) = self.settle(context) {
-                return Poll::Ready(Ended::Failed(error));
+            if let Err(error) = self.collect_responses(context) {
+                return Poll::Ready(EndReason::Failed(error));
             }
             let has_turn = handled < TURN_REQUESTS && self.state == State::Open;
             let waiting_max =
                 if is_blocked { self.limits.output_bytes_max } else { SEND_BYTES - 1 };
             let taken = if has_turn && self.output.bytes() <= waiting_max {
                 match self.take_requests(TURN_REQUESTS - handled) {
-                    Ok(Taken::Handled(count)) => {
+                    Ok(Dispatch::Handled(count)) => {
                         handled += count;
                         continue;
                     }
                     Ok(taken) => taken,
-                    Err(ended) => return self.last_words(context, ended),
+                    Err(ended) => return self.flush_and_end(context, ended),
                 }
             } else {
-                Taken::Nothing
+                Dispatch::Nothing
             };
-            // Everything that is answered goes out together.
+            // Flush all completed responses together.
             match self.output.poll_send(&mut *self.stream, context) {
                 Poll::Ready(Ok(())) => {
                     is_blocked = false;
@@ -294,7 +300,7 @@ impl Connection {
                         self.note_sent(since);
                     }
                 }
-                Poll::Ready(Err(error)) => return Poll::Ready(Ended::Failed(error)),
+                Poll::Ready(Err(error)) => return Poll::Ready(EndReason::Failed(error)),
                 Poll::Pending => {
                     is_blocked = true;
                     if self.blocked_since.is_none() && !self.output.is_reading() {
@@ -302,30 +308,30 @@ impl Connection {
                     }
                 }
             }
-            if self.owed_bytes > 0 || (is_blocked && self.output.bytes() > FREE_BYTES) {
+            if self.charged_output_bytes > 0 || (is_blocked && self.output.bytes() > FREE_BYTES) {
                 self.count_output();
             }
             if self.state == State::Draining {
                 if self.in_flight.is_empty() && self.output.bytes() == 0 {
-                    return Poll::Ready(Ended::Closed("drained"));
+                    return Poll::Ready(EndReason::Closed("drained"));
                 }
                 return Poll::Pending;
             }
             if self.output.bytes() > self.limits.output_bytes_max {
-                // Backpressure: the peer must take answers before it may ask on.
+                // Backpressure: the client must read responses before more requests are accepted.
                 return Poll::Pending;
             }
             match taken {
-                Taken::Nothing if has_turn => continue,
-                Taken::Nothing => {
+                Dispatch::Nothing if has_turn => continue,
+                Dispatch::Nothing => {
                     context.waker().wake_by_ref();
                     return Poll::Pending;
                 }
-                // Nothing is read meanwhile: the bytes wait in the socket, bounded by TCP.
-                Taken::MustWait => return Poll::Pending,
-                Taken::NeedsBytes | Taken::Handled(_) => {}
+                // Stop reading. The bytes wait in the socket, bounded by TCP flow control.
+                Dispatch::MustWait => return Poll::Pending,
+                Dispatch::NeedsBytes | Dispatch::Handled(_) => {}
             }
-            if self.in_flight.is_empty() && !is_blocked && self.visit.moves() {
+            if self.in_flight.is_empty() && !is_blocked && self.affinity.should_migrate() {
                 return Poll::Ready(self.leave_worker());
             }
             let (buffer, limit) = match self.account.poll_room(&mut self.receive, context) {
@@ -340,60 +346,61 @@ impl Connection {
                 }
                 Poll::Ready(Ok(0)) => {
                     if self.in_flight.is_empty() && self.output.bytes() == 0 {
-                        return Poll::Ready(Ended::Closed("peer closed"));
+                        return Poll::Ready(EndReason::Closed("peer closed"));
                     }
-                    // A client that half-closes still gets its answers.
+                    // A client that half-closes still gets its responses.
                     self.state = State::Draining;
                 }
                 Poll::Ready(Ok(read)) => {
                     self.receive.received(read);
                     self.counts.received_bytes += read as u64;
                 }
-                Poll::Ready(Err(error)) => return Poll::Ready(Ended::Failed(error)),
+                Poll::Ready(Err(error)) => return Poll::Ready(EndReason::Failed(error)),
             }
         }
     }
 
-    /// Gives up all that belongs to this worker.
+    /// Detaches the socket and the timer from this worker before a migration.
     #[cold]
-    fn leave_worker(&mut self) -> Ended {
-        self.idle_timer = self.clock.sleep_until(self.last_activity + self.limits.idle.min(QUIET));
-        self.stream.leave_worker().map_or_else(Ended::Failed, |()| Ended::Moves)
+    fn leave_worker(&mut self) -> EndReason {
+        self.idle_timer =
+            self.clock.sleep_until(self.last_activity + self.limits.idle.min(BUFFER_RELEASE_DELAY));
+        self.stream.leave_worker().map_or_else(EndReason::Failed, |()| EndReason::Migrate)
     }
 
-    /// Sends what is answered already, as far as it goes at once, before the end.
-    fn last_words(&mut self, context: &mut Context<'_>, ended: Ended) -> Poll<Ended> {
+    /// Sends as much of the completed responses as fits without blocking, then ends the connection.
+    fn flush_and_end(&mut self, context: &mut Context<'_>, ended: EndReason) -> Poll<EndReason> {
         match self.output.poll_send(&mut *self.stream, context) {
-            Poll::Ready(Err(error)) => Poll::Ready(Ended::Failed(error)),
+            Poll::Ready(Err(error)) => Poll::Ready(EndReason::Failed(error)),
             Poll::Ready(Ok(())) | Poll::Pending => Poll::Ready(ended),
         }
     }
 
-    /// Moves finished answers, in order, to the output.
-    fn settle(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+    /// Moves completed responses to the output queue, in request order.
+    fn collect_responses(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         while let Some(front) = self.in_flight.front_mut() {
-            if let Waiting::Pending(future) = &mut front.outcome {
+            if let ResponseState::Pending(future) = &mut front.outcome {
                 let waker = match front.kind {
-                    Kind::Fetch => self.visit.waker(context.waker()),
-                    Kind::Produce | Kind::Other => context.waker(),
+                    RequestKind::Fetch => self.affinity.waker(context.waker()),
+                    RequestKind::Produce | RequestKind::Other => context.waker(),
                 };
                 match Pin::new(future).poll(&mut Context::from_waker(waker)) {
-                    Poll::Ready(outcome) => front.outcome = Waiting::Done(outcome),
+                    Poll::Ready(outcome) => front.outcome = ResponseState::Done(outcome),
                     Poll::Pending => return Ok(()),
                 }
             }
-            let Some(InFlight { kind, bytes, outcome: Waiting::Done(outcome) }) =
+            let Some(InFlight { kind, bytes, outcome: ResponseState::Done(outcome) }) =
                 self.in_flight.pop_front()
             else {
                 return Ok(());
             };
-            self.others_in_flight -= usize::from(kind != Kind::Produce);
+            self.others_in_flight -= usize::from(kind != RequestKind::Produce);
             self.account.free(bytes);
             match outcome {
                 Outcome::Reply(frame) => {
-                    if kind == Kind::Fetch {
+                    if kind == RequestKind::Fetch {
                         let waited = self.clock.monotonic().saturating_sub(self.last_activity);
-                        self.visit.answered(frame.length(), waited);
+                        self.affinity.answered(frame.length(), waited);
                     }
                     self.counts.sent_bytes += frame.length() as u64 + 4;
                     self.output.push(frame)?;
@@ -410,8 +417,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Has an answer go out, and then nothing for a while. The pause stands among what is in flight,
-    /// as a request that no other may follow.
+    /// Sends `outcome`, then mutes the connection for `pause`. The pause is queued as an in-flight
+    /// non-Produce request, which blocks further requests.
     #[cold]
     fn pause(&mut self, outcome: Outcome, pause: Duration) {
         let over = self.clock.sleep_until(self.clock.monotonic() + pause);
@@ -420,43 +427,44 @@ impl Connection {
             Outcome::Nothing
         });
         self.others_in_flight += 1;
-        for (kind, outcome) in
-            [(Kind::Other, Waiting::Pending(pause)), (Kind::Produce, Waiting::Done(outcome))]
-        {
+        for (kind, outcome) in [
+            (RequestKind::Other, ResponseState::Pending(pause)),
+            (RequestKind::Produce, ResponseState::Done(outcome)),
+        ] {
             self.in_flight.push_front(InFlight { kind, bytes: 0, outcome });
         }
     }
 
-    /// Takes the next request, or all Produce requests that are here, at most `count`.
-    fn take_requests(&mut self, count: usize) -> Result<Taken, Ended> {
+    /// Dispatches the next request, or up to `count` consecutive buffered Produce requests.
+    fn take_requests(&mut self, count: usize) -> Result<Dispatch, EndReason> {
         let key = self.receive.next_api_key();
         if !self.in_flight.is_empty() {
             if self.others_in_flight > 0
                 || self.in_flight.len() >= self.limits.in_flight_max
                 || self.account.is_full()
             {
-                return Ok(Taken::MustWait);
+                return Ok(Dispatch::MustWait);
             }
             match key {
                 Some(PRODUCE) => {}
-                Some(_) => return Ok(Taken::MustWait),
-                None => return Ok(Taken::NeedsBytes),
+                Some(_) => return Ok(Dispatch::MustWait),
+                None => return Ok(Dispatch::NeedsBytes),
             }
         }
-        let Some(frame) = self.next_frame()? else { return Ok(Taken::NeedsBytes) };
+        let Some(frame) = self.next_frame()? else { return Ok(Dispatch::NeedsBytes) };
         if key == Some(PRODUCE) {
             return self.take_produce(frame, count);
         }
         self.counts.requests += 1;
         let answer = self.handler.handle(&mut self.session, frame);
         self.others_in_flight += 1;
-        let outcome = Waiting::of(answer);
-        let kind = if key == Some(FETCH) { Kind::Fetch } else { Kind::Other };
+        let outcome = ResponseState::of(answer);
+        let kind = if key == Some(FETCH) { RequestKind::Fetch } else { RequestKind::Other };
         self.in_flight.push_back(InFlight { kind, bytes: 0, outcome });
-        Ok(Taken::Handled(1))
+        Ok(Dispatch::Handled(1))
     }
 
-    fn take_produce(&mut self, first: Bytes, count: usize) -> Result<Taken, Ended> {
+    fn take_produce(&mut self, first: Bytes, count: usize) -> Result<Dispatch, EndReason> {
         let free = self.limits.in_flight_max - self.in_flight.len();
         let mut bytes = first.len();
         self.group.push(first);
@@ -464,7 +472,7 @@ impl Connection {
             && bytes < GROUP_BYTES
             && self.receive.next_api_key() == Some(PRODUCE)
         {
-            // What is no frame is told when it is looked at the next time.
+            // An invalid frame is reported by the next call.
             let Ok(Some(frame)) = self.next_frame() else { break };
             bytes += frame.len();
             self.group.push(frame);
@@ -472,57 +480,59 @@ impl Connection {
         let taken = self.group.len();
         self.handler.handle_produce(&mut self.session, &mut self.group, &mut self.answers);
         self.counts.requests += self.answers.len() as u64;
-        // A handler that ended early leaves some.
+        // The handler leaves frames behind if it stops early.
         self.group.clear();
         self.in_flight.extend(self.answers.drain(..).map(|answer| InFlight {
-            kind: Kind::Produce,
+            kind: RequestKind::Produce,
             bytes: 0,
-            outcome: Waiting::of(answer),
+            outcome: ResponseState::of(answer),
         }));
         if let Some(last) = self.in_flight.back_mut() {
             last.bytes += bytes;
             self.account.occupy(bytes);
         }
-        Ok(Taken::Handled(taken))
+        Ok(Dispatch::Handled(taken))
     }
 
-    fn next_frame(&mut self) -> Result<Option<Bytes>, Ended> {
+    fn next_frame(&mut self) -> Result<Option<Bytes>, EndReason> {
         let frame = self.receive.next_frame(self.limits.request_bytes_max);
-        frame.map_err(|error| Ended::Invalid(in_kafkas_words(error)))
+        frame.map_err(|error| EndReason::Invalid(frame_error_message(error)))
     }
 
-    /// Waits, at most as long as the peer may be silent.
-    fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<Ended> {
-        if self.quiet.as_ref().is_some_and(Quiet::must_end) {
-            return Poll::Ready(Ended::Closed("quiet, and its descriptor is needed"));
+    /// Polls the idle timer and enforces the idle and receive timeouts.
+    fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<EndReason> {
+        if self.quiet.as_ref().is_some_and(IdleEntry::must_end) {
+            return Poll::Ready(EndReason::Closed("quiet, and its descriptor is needed"));
         }
         while self.idle_timer.poll_unpin(context).is_ready() {
             let now = self.clock.monotonic();
             let deadline = self.last_activity + self.limits.idle;
             if now >= deadline && self.in_flight.is_empty() {
-                return Poll::Ready(Ended::Closed("idle"));
+                return Poll::Ready(EndReason::Closed("idle"));
             }
-            let whole_by = self.whole_by(now);
-            if now >= whole_by {
+            let receive_deadline = self.receive_deadline(now);
+            if now >= receive_deadline {
                 self.stats.late_requests.fetch_add(1, Ordering::Relaxed);
-                return Poll::Ready(Ended::Closed("its request takes too long to arrive"));
+                return Poll::Ready(EndReason::Closed("its request takes too long to arrive"));
             }
-            let quiet = self.last_activity + QUIET;
-            if now >= quiet && !self.is_lean {
-                if self.owed_bytes > 0 && self.account.is_overdrawn() {
+            let quiet = self.last_activity + BUFFER_RELEASE_DELAY;
+            if now >= quiet && !self.is_buffer_released {
+                if self.charged_output_bytes > 0 && self.account.is_overdrawn() {
                     self.stats.gave_way.fetch_add(1, Ordering::Relaxed);
-                    return Poll::Ready(Ended::Closed("it takes no answers, and memory is short"));
+                    return Poll::Ready(EndReason::Closed(
+                        "it takes no answers, and memory is short",
+                    ));
                 }
                 self.receive.release();
-                self.account.rest(self.receive.held());
-                self.is_lean = true;
+                self.account.shrink_to_usage(self.receive.held());
+                self.is_buffer_released = true;
                 if self.in_flight.is_empty() {
                     let id = self.session.connection_id;
-                    self.quiet = Some(self.all_quiet.enter(self.last_activity, id));
+                    self.quiet = Some(self.idle_connections.enter(self.last_activity, id));
                 }
             }
             let next = if now < deadline { deadline } else { now + self.limits.idle };
-            let next = next.min(whole_by);
+            let next = next.min(receive_deadline);
             self.idle_timer =
                 self.clock.sleep_until(if now < quiet { quiet.min(next) } else { next });
         }
@@ -531,37 +541,43 @@ impl Connection {
 }
 
 impl Connection {
-    /// By when the request must be whole that has begun to arrive; far off where it is not the peer
-    /// that is waited for.
-    fn whole_by(&self, now: Monotonic) -> Monotonic {
+    /// Deadline for the partly received request. Far in the future if the server is not waiting on
+    /// the client.
+    fn receive_deadline(&self, now: Monotonic) -> Monotonic {
         let is_ours = !self.in_flight.is_empty() || self.account.is_waiting();
         let is_due = self.receive.filled() > 0 && self.output.bytes() == 0 && !is_ours;
         if !is_due || self.state != State::Open {
             return now + self.limits.idle;
         }
-        let parts = u32::try_from(self.pace.bytes / RECEIVE_BYTES_MIN).unwrap_or(u32::MAX - 1);
-        self.pace.since.saturating_add(self.limits.receive.saturating_mul(parts + 1))
+        let parts = u32::try_from(self.progress.bytes / RECEIVE_BYTES_MIN).unwrap_or(u32::MAX - 1);
+        self.progress.since.saturating_add(self.limits.receive.saturating_mul(parts + 1))
     }
 
-    /// Others need memory that this one holds: whether it ends for it. One that gets on keeps what it
-    /// needs now, and stands behind the others.
+    /// Handles a request to release memory. Returns `true` if the client is too slow and must be
+    /// disconnected. Otherwise the connection keeps only what it uses now and becomes the last
+    /// eviction candidate.
     #[cold]
-    fn gives_way(&mut self) -> bool {
-        let elapsed = self.clock.monotonic().saturating_sub(self.pace.since);
-        let is_slow = self.pace.bytes as u128 * 1000 < SLOW_BYTES as u128 * elapsed.as_millis();
-        if self.pace.is_busy && self.in_flight.is_empty() && elapsed >= GRACE && is_slow {
+    fn must_close_for_memory(&mut self) -> bool {
+        let elapsed = self.clock.monotonic().saturating_sub(self.progress.since);
+        let is_slow = self.progress.bytes as u128 * 1000
+            < SLOW_BYTES_PER_SECOND as u128 * elapsed.as_millis();
+        if self.progress.is_busy
+            && self.in_flight.is_empty()
+            && elapsed >= EVICTION_GRACE
+            && is_slow
+        {
             self.stats.gave_way.fetch_add(1, Ordering::Relaxed);
             return true;
         }
         if self.receive.filled() == 0 {
-            // With a small buffer again.
+            // Start over with a small buffer.
             self.receive = Receive::default();
         }
-        self.account.rest(self.receive.held());
+        self.account.shrink_to_usage(self.receive.held());
         false
     }
 
-    /// The peer has taken all; says so if that was late.
+    /// Called when a blocked send completes. Notifies the handler if it took at least [`LATE`].
     #[cold]
     fn note_sent(&self, since: Monotonic) {
         let took = self.clock.monotonic().saturating_sub(since);
@@ -570,32 +586,32 @@ impl Connection {
         }
     }
 
-    /// Counts the answers in memory that the peer does not take.
+    /// Charges unsent in-memory responses to the memory account.
     #[cold]
     fn count_output(&mut self) {
-        self.account.free(self.owed_bytes);
-        self.owed_bytes = self.output.bytes_in_memory();
-        self.account.occupy(self.owed_bytes);
-        self.account.owe();
+        self.account.free(self.charged_output_bytes);
+        self.charged_output_bytes = self.output.bytes_in_memory();
+        self.account.occupy(self.charged_output_bytes);
+        self.account.force_reserve();
     }
 
-    fn leave_quiet(&mut self) {
+    fn unlist_idle(&mut self) {
         if let Some(quiet) = self.quiet.take() {
-            self.all_quiet.leave(&quiet);
+            self.idle_connections.leave(&quiet);
         }
     }
 }
 
-enum Taken {
-    /// So many requests.
+enum Dispatch {
+    /// This many requests were dispatched.
     Handled(usize),
     MustWait,
     NeedsBytes,
-    /// It is time to send first.
+    /// Queued responses must be flushed first.
     Nothing,
 }
 
-impl Waiting {
+impl ResponseState {
     fn of(answer: Answer) -> Self {
         match answer {
             Answer::Now(outcome) => Self::Done(outcome),
@@ -607,13 +623,13 @@ impl Waiting {
 impl Drop for Connection {
     fn drop(&mut self) {
         self.phases.forget(self.session.connection_id);
-        self.leave_quiet();
+        self.unlist_idle();
         self.handler.closed(&self.session);
     }
 }
 
-/// What the log says of a frame that is refused.
-fn in_kafkas_words(error: FrameError) -> String {
+/// Formats a frame error like Kafka's log message.
+fn frame_error_message(error: FrameError) -> String {
     match error {
         FrameError::Negative { length } => format!("Invalid receive (size = {length})"),
         FrameError::TooLong { length, limit } => {
@@ -629,8 +645,8 @@ mod tests {
     #[test]
     fn lengths_are_refused_in_kafkas_words() {
         let negative = FrameError::Negative { length: -1 };
-        assert_eq!(in_kafkas_words(negative), "Invalid receive (size = -1)");
+        assert_eq!(frame_error_message(negative), "Invalid receive (size = -1)");
         let too_long = FrameError::TooLong { length: 101, limit: 100 };
-        assert_eq!(in_kafkas_words(too_long), "Invalid receive (size = 101 larger than 100)");
+        assert_eq!(frame_error_message(too_long), "Invalid receive (size = 101 larger than 100)");
     }
 }

@@ -1,27 +1,27 @@
-//! What is sent: bytes in memory and ranges of files, one after the other.
+//! Response frames, built from in-memory bytes and file ranges.
 
 use bytes::Bytes;
 use keld_env::File;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// A piece of an answer.
+/// A contiguous part of a response.
 #[derive(Clone, Debug)]
 pub enum Part {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A range of a file, sent without being copied through the process where that pays.
+    /// A file range. Large ranges are sent with zero-copy I/O.
     File {
-        /// The file; held open for as long as the answer waits.
+        /// The file, kept open until the response is sent.
         file: Arc<dyn File>,
-        /// Where the range starts.
+        /// Byte offset of the range in the file.
         position: u64,
-        /// How long it is.
+        /// Length of the range in bytes.
         length: usize,
     },
 }
 
-/// One answer without its length prefix: response header and body.
+/// A response header and body, without the length prefix.
 #[derive(Clone, Debug, Default)]
 pub struct Frame {
     parts: SmallVec<[Part; 1]>,
@@ -29,7 +29,7 @@ pub struct Frame {
 }
 
 impl Part {
-    /// How many bytes it stands for.
+    /// Length of the part in bytes.
     pub fn length(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
@@ -39,12 +39,12 @@ impl Part {
 }
 
 impl Frame {
-    /// An answer without a byte.
+    /// Creates an empty frame.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a piece at the end; an empty one is left out.
+    /// Appends a part. Empty parts are skipped.
     pub fn push(&mut self, part: Part) {
         let length = part.length();
         if length > 0 {
@@ -53,7 +53,7 @@ impl Frame {
         }
     }
 
-    /// The answer in one piece; `None` when a part of it is in a file.
+    /// Returns the frame as contiguous bytes, or `None` if it contains a file range.
     pub fn into_bytes(self) -> Option<Bytes> {
         let mut parts = Vec::with_capacity(self.parts.len());
         for part in self.parts {
@@ -65,7 +65,7 @@ impl Frame {
         Some(if parts.len() == 1 { parts.pop().unwrap_or_default() } else { parts.concat().into() })
     }
 
-    /// Bytes in all, without the length prefix.
+    /// Total length in bytes, without the length prefix.
     pub fn length(&self) -> usize {
         self.length
     }

@@ -1,4 +1,4 @@
-//! The seam to whoever answers requests.
+//! The interface between the network layer and the request handler.
 
 use crate::frame::Frame;
 use crate::session::Session;
@@ -7,28 +7,28 @@ use keld_env::BoxFuture;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Whoever takes his answers sooner is not slow.
+/// A blocked send that takes at least this long is reported to [`RequestHandler::sent`].
 pub const LATE: Duration = Duration::from_millis(100);
 
-/// What became of a request.
+/// The result of handling a request.
 #[derive(Debug)]
 pub enum Outcome {
-    /// Send this.
+    /// Send this response.
     Reply(Frame),
-    /// Nothing is sent (Produce with acks 0).
+    /// Send no response (Produce with `acks=0`).
     Nothing,
-    /// Nothing can be sent: the connection ends, after the answers before this one.
+    /// Close the connection after sending the earlier responses.
     Close,
-    /// This, and then nothing is taken of the connection for so long.
+    /// Apply the outcome, then mute the connection for the duration (throttling).
     Paused(Box<Outcome>, Duration),
 }
 
-/// What a handler says at once.
+/// A handler's result, either immediate or deferred.
 pub enum Answer {
-    /// The request is done.
+    /// The request is complete.
     Now(Outcome),
-    /// The request waits for something; the connection polls this on its own worker. Dropped when
-    /// the peer goes away.
+    /// The request is delayed. The connection polls the future on its own worker, and drops it if
+    /// the client disconnects.
     Later(BoxFuture<Outcome>),
 }
 
@@ -41,29 +41,30 @@ impl std::fmt::Debug for Answer {
     }
 }
 
-/// Answers the requests of all connections.
+/// Handles the requests of all connections.
 ///
-/// `handle` runs on the worker that read the request and must not block. Requests of a connection
-/// come in their order; while one is unanswered only Produce requests follow it, and only behind
-/// other Produce requests.
+/// `handle` runs on the worker that read the request and must not block. A connection's requests
+/// arrive in order. Only Produce requests are pipelined, and only behind other Produce requests.
 pub trait RequestHandler: Send + Sync + 'static {
-    /// Handles one frame (without its length prefix). The bytes are a slice of the connection's
-    /// buffer: copy what is kept for long.
+    /// Handles one request frame, without its length prefix. `frame` is a slice of the connection's
+    /// read buffer, so copy any data that is kept for long.
     fn handle(&self, session: &mut Session, frame: Bytes) -> Answer;
 
-    /// How long a new connection waits before it is closed unserved; none if it is served.
+    /// How long to hold a new connection from this address before closing it unserved. Zero accepts
+    /// the connection.
     fn pause_of(&self, _peer: IpAddr) -> Duration {
         Duration::ZERO
     }
 
-    /// A client has taken its answers only after so long, [`LATE`] at least.
+    /// Called when a slow client took `_took`, at least [`LATE`], to read its responses.
     fn sent(&self, _session: &Session, _took: Duration) {}
 
-    /// A connection ended, for whatever reason. Runs where the connection did, and must not block.
+    /// Called when a connection closes for any reason. Runs on the connection's worker and must not
+    /// block.
     fn closed(&self, _session: &Session) {}
 
-    /// Handles Produce requests that came in together, in their order, and gives as many answers in
-    /// the same order; an [`Outcome::Close`] ends them early.
+    /// Handles Produce requests that were read together and pushes one result per request, in
+    /// order. An [`Outcome::Close`] stops the group early.
     fn handle_produce(
         &self,
         session: &mut Session,

@@ -1,31 +1,31 @@
-//! Listeners, connections, frames, ordered answers and limits.
+//! The broker's network layer: listeners, connections, framing, response ordering and limits.
 //!
-//! A [`Server`] reads frames, hands each to a [`RequestHandler`] on the thread that read it, and
-//! writes the answers in the order of the requests. It knows nothing of what is in a frame but the
-//! API key, which decides what may be in flight together, and who may move to another worker.
+//! A [`Server`] reads request frames, passes each to a [`RequestHandler`] on the thread that read
+//! it, and writes the responses in request order. It inspects only the API key, which determines
+//! whether requests can be pipelined and whether the connection can migrate to another worker.
 
 mod connection;
-mod counts;
-mod descriptors;
+mod connection_counts;
+mod connection_rate;
+mod file_descriptors;
 mod frame;
-mod gate;
 mod handler;
+mod handshake;
+mod idle_connections;
 mod limits;
-mod memory;
-mod output;
-mod pace;
-mod phase;
-mod quiet;
+mod memory_pool;
+mod send_queue;
 mod server;
 mod session;
+mod shutdown;
 mod stats;
-mod visit;
+mod worker_affinity;
 
 pub use frame::{Frame, Part};
-pub use gate::{Arrival, Gate};
 pub use handler::{Answer, LATE, Outcome, RequestHandler};
+pub use handshake::{Arrival, Gate};
 pub use limits::{Limits, ListenerLimits};
-pub use memory::Account;
+pub use memory_pool::Account;
 pub use server::{Bound, ListenerSpec, Server};
 pub use session::{ClientSoftware, Session};
 pub use stats::ServerStats;

@@ -1,4 +1,4 @@
-//! The bounds of connections, by Kafka's names.
+//! Connection limits and the options that set them.
 
 use keld_env::Tuning;
 use std::borrow::Cow;
@@ -6,32 +6,32 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// What one server allows.
+/// Connection limits of a server.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// `socket.request.max.bytes`: the longest frame.
+    /// `socket.request.max.bytes`: maximum request size.
     pub request_bytes_max: usize,
-    /// `connections.max.idle.ms`: silence after which a connection is closed.
+    /// `connections.max.idle.ms`: idle time after which a connection is closed.
     pub idle: Duration,
-    /// `keld.handshake.timeout.ms`: how long TLS and a login may take together.
+    /// `keld.handshake.timeout.ms`: timeout for the TLS and SASL handshakes together.
     pub handshake: Duration,
-    /// `keld.receive.timeout.ms`: how long a request may take to arrive that has begun to, unless it
-    /// brings 64 KiB in that time.
+    /// `keld.receive.timeout.ms`: timeout for a partly received request, extended by the same
+    /// amount for every 64 KiB received.
     pub receive: Duration,
-    /// `keld.max.handshakes`: connections at once that are in their TLS handshake or login.
+    /// `keld.max.handshakes`: maximum concurrent TLS or SASL handshakes.
     pub handshakes_max: usize,
-    /// `queued.max.request.bytes`: memory that requests of all connections may hold together. What a
-    /// server begins with stays.
+    /// `queued.max.request.bytes`: request memory shared by all connections. Fixed at startup.
     pub memory_bytes_max: usize,
-    /// `max.connections`: connections at once; accepting waits at the limit.
+    /// `max.connections`: maximum open connections. Accepting pauses at the limit.
     pub connections_max: usize,
-    /// `max.connection.creation.rate`: new connections a second; the rest wait.
+    /// `max.connection.creation.rate`: new connections per second. Excess connections wait.
     pub creation_rate: u32,
-    /// The same of single listeners, by name.
+    /// Per-listener limits, by listener name.
     pub listeners: BTreeMap<String, ListenerLimits>,
-    /// `max.connections.per.ip`: connections at once from one address; more are closed at once.
+    /// `max.connections.per.ip`: maximum open connections per address. Excess ones are closed
+    /// immediately.
     pub connections_per_ip_max: usize,
-    /// `keld.max.connections.per.principal`: connections at once of one user who has proven who he is.
+    /// `keld.max.connections.per.principal`: maximum open connections per authenticated user.
     pub connections_per_principal_max: usize,
     /// `max.connections.per.ip.overrides`.
     pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
@@ -39,26 +39,26 @@ pub struct Limits {
     pub tuning: Tuning,
     /// `socket.listen.backlog.size`.
     pub backlog: u32,
-    /// Requests of one connection unanswered at once. Beyond it, its bytes stay in the socket.
+    /// Maximum in-flight requests per connection. Further requests stay in the socket.
     pub in_flight_max: usize,
-    /// Answer bytes of one connection waiting to be sent, beyond which nothing more is read.
+    /// Unsent response bytes per connection above which the server stops reading requests.
     pub output_bytes_max: usize,
 }
 
-/// What one listener allows besides: `listener.name.<name>.<option>`.
+/// Additional limits of one listener, set with `listener.name.<name>.<option>`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListenerLimits {
-    /// `max.connections`, where it is set.
+    /// The listener's `max.connections`, if set.
     pub connections_max: Option<usize>,
-    /// `max.connection.creation.rate`, where it is set.
+    /// The listener's `max.connection.creation.rate`, if set.
     pub creation_rate: Option<u32>,
-    /// `keld.tcp.congestion.control`, where it is set.
+    /// The listener's `keld.tcp.congestion.control`, if set.
     pub congestion_control: Option<String>,
 }
 
 impl Default for Limits {
-    /// Kafka's defaults, and those of Keld's own options; 64 requests in flight and 128 KiB of waiting
-    /// answers.
+    /// The defaults of the options, with 64 in-flight requests and 128 KiB of unsent responses per
+    /// connection.
     fn default() -> Self {
         Self {
             request_bytes_max: 100 * 1024 * 1024,
@@ -86,7 +86,7 @@ impl Limits {
         self.listeners.get(name)
     }
 
-    /// How the connections of a listener are tuned.
+    /// Socket options for the connections of `listener`.
     pub(crate) fn tuning_of(&self, listener: &str) -> Cow<'_, Tuning> {
         match self.of_listener(listener).and_then(|own| own.congestion_control.clone()) {
             None => Cow::Borrowed(&self.tuning),

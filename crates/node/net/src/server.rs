@@ -1,18 +1,18 @@
-//! Listeners, and what all connections share: limits, counts, the end.
+//! The server: listeners, accept loops, connection limits and shutdown.
 
-use crate::connection::{Connection, Parts};
-use crate::counts::Counts;
-use crate::descriptors::{Descriptors, Room};
-use crate::gate::{Arrival, Gate};
+use crate::connection::{Connection, ConnectionParts};
+use crate::connection_counts::ConnectionCounts;
+use crate::connection_rate::ConnectionRateLimiter;
+use crate::file_descriptors::{Availability, DescriptorReserve};
 use crate::handler::RequestHandler;
+use crate::handshake::{Arrival, Gate};
+use crate::idle_connections::{IdleConnections, IdleEntry};
 use crate::limits::Limits;
-use crate::memory::{Account, GRACE, Memory};
-use crate::pace::Pace;
-use crate::phase::{Phase, Phases};
-use crate::quiet::{Quiet, QuietConnections};
+use crate::memory_pool::{Account, EVICTION_GRACE, MemoryPool};
 use crate::session::Session;
+use crate::shutdown::{Phase, ShutdownState};
 use crate::stats::ServerStats;
-use crate::visit::Hosts;
+use crate::worker_affinity::GuestCounts;
 use keld_env::{Address, BoxFuture, ColdReads, Env, Listener, Stream, is_out_of_descriptors};
 use keld_transport::Receive;
 use keld_types::{Principal, Proof};
@@ -27,36 +27,35 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// How long accepting pauses after an error (no more descriptors, mostly).
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Backoff after a failed `accept`, usually from running out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// One entry of `listeners`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListenerSpec {
-    /// Its name, as in `listener.security.protocol.map`.
+    /// The listener name, as in `listener.security.protocol.map`.
     pub name: Arc<str>,
-    /// Where it listens.
+    /// The address to bind.
     pub address: Address,
 }
 
-/// A listener that listens.
+/// A listener that has been bound to a port.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bound {
-    /// Its name.
+    /// The listener name.
     pub name: Arc<str>,
-    /// The address with the port the system chose.
+    /// The bound address, including the port the OS assigned.
     pub address: SocketAddr,
 }
 
-/// A listener with its name.
-type Named = (Arc<str>, Box<dyn Listener>);
+type NamedListener = (Arc<str>, Box<dyn Listener>);
 
 /// The listeners of a node and their connections.
 #[derive(Debug)]
 pub struct Server {
     bound: Vec<Bound>,
-    /// Bound, not yet accepting.
-    idle: Mutex<Vec<Named>>,
+    /// Listeners that are bound but not yet accepting.
+    idle: Mutex<Vec<NamedListener>>,
     shared: Arc<Shared>,
 }
 
@@ -65,29 +64,27 @@ struct Shared {
     handler: Arc<dyn RequestHandler>,
     limits: RwLock<Arc<Limits>>,
     stats: Arc<ServerStats>,
-    by_ip: Counts<IpAddr>,
-    /// Connections of those who have proven who they are.
-    by_principal: Counts<Principal>,
-    by_listener: BTreeMap<Arc<str>, OfListener>,
-    pace: Pace,
+    by_ip: ConnectionCounts<IpAddr>,
+    /// Open connections per authenticated principal.
+    by_principal: ConnectionCounts<Principal>,
+    by_listener: BTreeMap<Arc<str>, ListenerState>,
+    rate_limiter: ConnectionRateLimiter,
     next_connection: AtomicU64,
-    /// Nothing more is accepted.
+    /// Cancelled at shutdown to stop the accept loops.
     stopping: CancellationToken,
-    /// What the connections see of the end.
-    phases: Arc<Phases>,
-    /// What connections leave to others.
-    descriptors: Descriptors,
-    /// Those that give way first.
-    quiet: Arc<QuietConnections>,
-    /// Those in their handshake.
-    entering: QuietConnections,
-    /// What requests may hold.
-    memory: Arc<Memory>,
-    /// What answers must wait for the disk for.
+    /// The shutdown phase, as connections observe it.
+    phases: Arc<ShutdownState>,
+    descriptors: DescriptorReserve,
+    /// Idle connections, closed first when file descriptors run short.
+    quiet: Arc<IdleConnections>,
+    /// Connections in their TLS or SASL handshake.
+    handshakes: IdleConnections,
+    memory: Arc<MemoryPool>,
+    /// Reads response data that is not in the page cache.
     cold: Arc<ColdReads>,
-    /// Where readers are that have left their own worker.
-    hosts: Arc<Hosts>,
-    /// A connection ended.
+    /// Number of migrated connections on each worker.
+    guest_counts: Arc<GuestCounts>,
+    /// Notified when a connection closes or the limits change.
     closed: Notify,
 }
 
@@ -97,26 +94,26 @@ impl std::fmt::Debug for Shared {
     }
 }
 
-/// What is counted of one listener.
+/// Per-listener connection count, rate limiter and handshake hook.
 #[derive(Debug, Default)]
-struct OfListener {
+struct ListenerState {
     open_connections: AtomicUsize,
-    pace: Pace,
-    /// What its connections go through first, if anything.
+    rate_limiter: ConnectionRateLimiter,
+    /// The handshake that new connections must pass, if any.
     gate: RwLock<Option<Arc<dyn Gate>>>,
 }
 
-/// Counts a connection for as long as it lives.
-struct Place {
+/// Counts a connection against the connection limits until dropped.
+struct ConnectionPermit {
     shared: Arc<Shared>,
     ip: IpAddr,
     listener: Arc<str>,
-    /// Who has it, once he has proven it.
+    /// The connection's principal, once authenticated.
     principal: Option<Principal>,
 }
 
 impl Server {
-    /// Binds all listeners, or none: an error names the address that could not be bound. Nothing is
+    /// Binds all listeners or none. An error names the address that failed. No connection is
     /// accepted before [`start`](Self::start).
     pub async fn bind(
         env: &Env,
@@ -129,29 +126,30 @@ impl Server {
             let listener = env.network.listen(spec.address.clone(), limits.backlog).await?;
             listeners.push((Arc::clone(&spec.name), listener));
         }
-        let (stats, phases) = (Arc::new(ServerStats::default()), Arc::new(Phases::default()));
+        let (stats, phases) =
+            (Arc::new(ServerStats::default()), Arc::new(ShutdownState::default()));
         let memory_max = limits.memory_bytes_max;
         stats.request_memory_max_bytes.store(memory_max, Ordering::Relaxed);
         let clock = Arc::clone(&env.clock);
-        let memory = Memory::new(memory_max, clock, Arc::clone(&phases), Arc::clone(&stats));
+        let memory = MemoryPool::new(memory_max, clock, Arc::clone(&phases), Arc::clone(&stats));
         let shared = Arc::new(Shared {
             memory: Arc::new(memory),
-            entering: QuietConnections::default(),
+            handshakes: IdleConnections::default(),
             cold: ColdReads::new(Arc::clone(&env.spawn)),
-            hosts: Hosts::new(Arc::clone(&env.spawn)),
-            descriptors: Descriptors::new(env.disk.open_files_max()),
+            guest_counts: GuestCounts::new(Arc::clone(&env.spawn)),
+            descriptors: DescriptorReserve::new(env.disk.open_files_max()),
             quiet: Arc::default(),
             env: env.clone(),
             handler,
             limits: RwLock::new(Arc::new(limits)),
             stats,
-            by_ip: Counts::default(),
-            by_principal: Counts::default(),
+            by_ip: ConnectionCounts::default(),
+            by_principal: ConnectionCounts::default(),
             by_listener: specs
                 .iter()
-                .map(|spec| (Arc::clone(&spec.name), OfListener::default()))
+                .map(|spec| (Arc::clone(&spec.name), ListenerState::default()))
                 .collect(),
-            pace: Pace::default(),
+            rate_limiter: ConnectionRateLimiter::default(),
             next_connection: AtomicU64::new(0),
             stopping: CancellationToken::new(),
             phases,
@@ -167,13 +165,13 @@ impl Server {
         Ok(Self { bound, idle: Mutex::new(listeners), shared })
     }
 
-    /// Begins to accept on the listeners whose name `is_wanted`, where that is not done yet.
-    /// Connections that came before wait in the system's backlog.
+    /// Starts accepting on the listeners that `is_wanted` selects by name, unless already started.
+    /// Earlier connections wait in the listen backlog.
     pub fn start(&self, is_wanted: impl Fn(&str) -> bool) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let (wanted, left) = std::mem::take(&mut *idle)
             .into_iter()
-            .partition::<Vec<Named>, _>(|(name, _)| is_wanted(name));
+            .partition::<Vec<NamedListener>, _>(|(name, _)| is_wanted(name));
         *idle = left;
         drop(idle);
         for (name, listener) in wanted {
@@ -182,34 +180,35 @@ impl Server {
         }
     }
 
-    /// The listeners with the ports the system chose.
+    /// The bound listeners, with the ports the OS assigned.
     pub fn bound(&self) -> &[Bound] {
         &self.bound
     }
 
-    /// Changes the limits: those of counts at once, those of a connection for new ones.
+    /// Replaces the limits. Connection counts apply immediately, per-connection limits only to new
+    /// connections.
     pub fn set_limits(&self, limits: Limits) {
         let mut held = self.shared.limits.write().unwrap_or_else(PoisonError::into_inner);
         *held = Arc::new(limits);
         drop(held);
-        // Whoever waits for room looks again.
+        // Wake accept loops that are waiting at a connection limit.
         self.shared.closed.notify_waiters();
     }
 
-    /// Has new connections of a listener go through a gate before they are served.
+    /// Sets the handshake that new connections of `listener` must pass before they are served.
     pub fn set_gate(&self, listener: &str, gate: Arc<dyn Gate>) {
         if let Some(own) = self.shared.by_listener.get(listener) {
             *own.gate.write().unwrap_or_else(PoisonError::into_inner) = Some(gate);
         }
     }
 
-    /// The counters.
+    /// The server's connection and traffic metrics.
     pub fn stats(&self) -> Arc<ServerStats> {
         Arc::clone(&self.shared.stats)
     }
 
-    /// Stops accepting and reading, lets answers in flight go out for at most `grace`, then closes
-    /// what is left.
+    /// Stops accepting and reading, waits up to `grace` for in-flight responses, then closes the
+    /// remaining connections.
     pub async fn stop(&self, grace: Duration) {
         self.shared.stopping.cancel();
         self.shared.phases.enter(Phase::Stopping);
@@ -263,18 +262,18 @@ async fn accept(shared: Arc<Shared>, name: Arc<str>, mut listener: Box<dyn Liste
                     shared.serve(&name, worker, stream, peer);
                     worker = worker.wrapping_add(1);
                 } else {
-                    shared.keep_out(stream, pause);
+                    shared.reject_after(stream, pause);
                 }
             }
             Err(error) => {
                 if is_out_of_descriptors(&error) {
                     shared.descriptors.note_short();
-                    shared.end_quiet();
+                    shared.evict_idle();
                 } else {
                     tracing::error!(listener = %name, %error, "cannot accept connections");
                 }
                 let clock = &shared.env.clock;
-                clock.sleep_until(clock.monotonic() + ACCEPT_RETRY).await;
+                clock.sleep_until(clock.monotonic() + ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -285,7 +284,7 @@ impl Shared {
         Arc::clone(&self.limits.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Waits until the listener may have another connection.
+    /// Waits until both the server and `listener` are below `max.connections`.
     async fn room(&self, listener: &str) {
         loop {
             let closed = self.closed.notified();
@@ -302,7 +301,7 @@ impl Shared {
         }
     }
 
-    /// Waits until a connection that came may be served: they come no faster than the limits say.
+    /// Delays an accepted connection to enforce the listener's and the server's creation rate.
     async fn pause(&self, listener: &str) {
         let clock = &self.env.clock;
         loop {
@@ -311,7 +310,7 @@ impl Shared {
                 limits.of_listener(listener).and_then(|own| own.creation_rate),
                 self.by_listener.get(listener),
             ) {
-                (Some(rate), Some(own)) => own.pace.take(rate, clock.monotonic()),
+                (Some(rate), Some(own)) => own.rate_limiter.take(rate, clock.monotonic()),
                 _ => Ok(()),
             };
             match taken {
@@ -321,7 +320,7 @@ impl Shared {
         }
         loop {
             let rate = self.limits().creation_rate;
-            match self.pace.take(rate, clock.monotonic()) {
+            match self.rate_limiter.take(rate, clock.monotonic()) {
                 Ok(()) => return,
                 Err(wait) => clock.sleep_until(clock.monotonic() + wait).await,
             }
@@ -339,10 +338,10 @@ impl Shared {
             self.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        let Some(mut place) = self.place(name, peer.ip()) else { return };
+        let Some(mut permit) = self.acquire_permit(name, peer.ip()) else { return };
         let limits = self.limits();
         if let Err(error) = stream.tune(&limits.tuning_of(name)) {
-            // It serves as the system has it.
+            // Serve the connection with the OS defaults.
             tracing::warn!(listener = %name, %peer, %error, "connection is not tuned");
         }
         let connection_id = self.next_connection.fetch_add(1, Ordering::Relaxed);
@@ -363,8 +362,8 @@ impl Shared {
             Some(None) => return,
             begun => begun.flatten(),
         };
-        let is_asked = handshake.as_ref().map(Quiet::signal).unwrap_or_default();
-        let parts = Parts {
+        let should_release = handshake.as_ref().map(IdleEntry::signal).unwrap_or_default();
+        let parts = ConnectionParts {
             stream,
             session,
             handler: Arc::clone(&self.handler),
@@ -375,16 +374,16 @@ impl Shared {
             quiet: Arc::clone(&self.quiet),
             cold: Arc::clone(&self.cold),
             receive: Receive::default(),
-            account: Account::new(&self.memory, connection_id, is_asked),
-            visit: self.hosts.at_home(worker),
+            account: Account::new(&self.memory, connection_id, should_release),
+            affinity: self.guest_counts.at_home(worker),
         };
         if let (Some(gate), Some(handshake)) = (gate, handshake) {
             let task = async move {
-                let passed = place.shared.pass(gate, parts, &handshake).await;
-                place.shared.end_handshake(&handshake);
+                let passed = permit.shared.run_handshake(gate, parts, &handshake).await;
+                permit.shared.end_handshake(&handshake);
                 let Some(parts) = passed else { return };
-                if place.belongs_to(&parts.session.principal) {
-                    place.serve(Box::new(Connection::new(parts))).await;
+                if permit.register_principal(&parts.session.principal) {
+                    permit.serve(Box::new(Connection::new(parts))).await;
                 } else {
                     parts.phases.forget(connection_id);
                 }
@@ -393,14 +392,15 @@ impl Shared {
             return;
         }
         let task = async move {
-            // Made here, on its worker, so that its timer is that worker's.
-            place.serve(Box::new(Connection::new(parts))).await;
+            // Construct the connection on its worker, so that its timer belongs to that worker.
+            permit.serve(Box::new(Connection::new(parts))).await;
         };
         self.env.spawn.spawn_on(worker, "connection", Box::pin(task));
     }
 
-    /// Closes a connection later: whoever comes too often would come again at once.
-    fn keep_out(&self, stream: Box<dyn Stream>, pause: Duration) {
+    /// Closes a throttled connection after `pause`. Closed at once, the client would reconnect at
+    /// once.
+    fn reject_after(&self, stream: Box<dyn Stream>, pause: Duration) {
         self.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
         let clock = &self.env.clock;
         let over = clock.sleep_until(clock.monotonic() + pause);
@@ -411,28 +411,33 @@ impl Shared {
         self.env.spawn.spawn("kept out", Box::pin(waiting));
     }
 
-    /// Gives a connection a place among those in their handshake: in that of the one that is longest at
-    /// it, if there are as many as may be. `None` where those are all new.
-    fn begin_handshake(&self, connection: u64) -> Option<Quiet> {
+    /// Takes a handshake slot, evicting the oldest handshake if all are taken. Returns `None` if
+    /// even the oldest is within its grace period.
+    fn begin_handshake(&self, connection: u64) -> Option<IdleEntry> {
         let now = self.env.clock.monotonic();
-        let until = now.saturating_sub(GRACE);
-        let Ok(ended) = self.entering.make_room(self.limits().handshakes_max, until) else {
+        let until = now.saturating_sub(EVICTION_GRACE);
+        let Ok(ended) = self.handshakes.make_room(self.limits().handshakes_max, until) else {
             self.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
             return None;
         };
         ended.into_iter().for_each(|connection| self.phases.wake(connection));
         self.stats.handshakes.fetch_add(1, Ordering::Relaxed);
-        Some(self.entering.enter(now, connection))
+        Some(self.handshakes.enter(now, connection))
     }
 
-    fn end_handshake(&self, handshake: &Quiet) {
-        self.entering.leave(handshake);
+    fn end_handshake(&self, handshake: &IdleEntry) {
+        self.handshakes.leave(handshake);
         self.stats.handshakes.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Takes a connection through a gate, as long as it may take and the server goes on.
-    async fn pass(&self, gate: Arc<dyn Gate>, parts: Parts, handshake: &Quiet) -> Option<Parts> {
-        let Parts { stream, session, handler, receive, account, .. } = parts;
+    /// Runs a connection's handshake. Gives up on timeout, eviction or shutdown.
+    async fn run_handshake(
+        &self,
+        gate: Arc<dyn Gate>,
+        parts: ConnectionParts,
+        handshake: &IdleEntry,
+    ) -> Option<ConnectionParts> {
+        let ConnectionParts { stream, session, handler, receive, account, .. } = parts;
         let (peer, listener) = (session.peer, Arc::clone(&session.listener));
         let connection = session.connection_id;
         let deadline = parts.clock.sleep_until(parts.clock.monotonic() + parts.limits.handshake);
@@ -461,34 +466,38 @@ impl Shared {
             self.stats.refused_handshakes.fetch_add(1, Ordering::Relaxed);
             return None;
         };
-        Some(Parts { stream, session, handler, receive, account, ..parts })
+        Some(ConnectionParts { stream, session, handler, receive, account, ..parts })
     }
 
-    /// Whether a connection can be served without taking what others need. Where descriptors are short
-    /// it takes the place of the one that was quiet for the longest time; two of those end, as the low
-    /// number that becomes free lets the next one in without a question.
+    /// Whether a connection can be served without exhausting the descriptor reserve. During a
+    /// shortage it replaces the longest idle connection. Two are closed, because the freed low
+    /// descriptor number lets the next connection pass this check.
     fn has_descriptor_for(&self, stream: &dyn Stream) -> bool {
         match self.descriptors.room(stream.descriptor_number()) {
-            Room::Enough => true,
-            Room::ForAnother => {
-                let has_ended = self.end_quiet();
-                self.end_quiet();
+            Availability::Enough => true,
+            Availability::AfterEviction => {
+                let has_ended = self.evict_idle();
+                self.evict_idle();
                 has_ended
             }
-            Room::Gone => {
-                self.end_quiet();
+            Availability::Exhausted => {
+                self.evict_idle();
                 false
             }
         }
     }
 
-    /// Has the connection end that was quiet for the longest time. Returns whether there was one.
-    fn end_quiet(&self) -> bool {
-        let ended = self.quiet.end_longest();
+    /// Evicts the longest idle connection. Returns whether there was one.
+    fn evict_idle(&self) -> bool {
+        let ended = self.quiet.evict_oldest();
         ended.inspect(|connection| self.phases.wake(*connection)).is_some()
     }
 
-    fn place(self: &Arc<Self>, listener: &Arc<str>, ip: IpAddr) -> Option<Place> {
+    fn acquire_permit(
+        self: &Arc<Self>,
+        listener: &Arc<str>,
+        ip: IpAddr,
+    ) -> Option<ConnectionPermit> {
         let limit = self.limits().connections_max_of(ip);
         if !self.by_ip.add(&ip, limit) {
             self.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
@@ -501,16 +510,16 @@ impl Shared {
             own.open_connections.fetch_add(1, Ordering::SeqCst);
         }
         let (shared, listener) = (Arc::clone(self), Arc::clone(listener));
-        Some(Place { shared, ip, listener, principal: None })
+        Some(ConnectionPermit { shared, ip, listener, principal: None })
     }
 }
 
-impl Place {
-    /// Serves a connection here, and has it go on wherever it moves to.
+impl ConnectionPermit {
+    /// Serves the connection, respawning the task on another worker when it migrates.
     fn serve(self, mut connection: Box<Connection>) -> BoxFuture<()> {
         Box::pin(async move {
             let Some(worker) = connection.run().await else {
-                // It is closed before it no longer counts.
+                // Close the socket before releasing the permit.
                 drop(connection);
                 return;
             };
@@ -519,8 +528,9 @@ impl Place {
         })
     }
 
-    /// Counts the connection for who it is; whether he may have another.
-    fn belongs_to(&mut self, principal: &Principal) -> bool {
+    /// Counts the connection against the per-principal limit. Returns `false` if the limit is
+    /// reached.
+    fn register_principal(&mut self, principal: &Principal) -> bool {
         if *principal == Principal::anonymous() {
             return true;
         }
@@ -535,7 +545,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         if let Some(principal) = self.principal.take() {
             self.shared.by_principal.remove(&principal);

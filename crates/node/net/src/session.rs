@@ -1,34 +1,34 @@
-//! Who is at the other end of a connection.
+//! Per-connection client identity.
 
 use keld_types::{Principal, Proof};
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What a client said of itself in ApiVersions (KIP-511).
+/// The client software name and version from an ApiVersions request (KIP-511).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientSoftware {
-    /// The library's name.
+    /// The client library's name.
     pub name: Arc<str>,
-    /// Its version.
+    /// The client library's version.
     pub version: Arc<str>,
 }
 
-/// One connection, as handlers see it.
+/// Per-connection state that is passed to request handlers.
 #[derive(Clone, Debug)]
 pub struct Session {
-    /// Unique in this process.
+    /// Connection ID, unique within the server.
     pub connection_id: u64,
-    /// The name of the listener it came in by.
+    /// Name of the listener that accepted the connection.
     pub listener: Arc<str>,
     /// The client's address.
     pub peer: SocketAddr,
-    /// Who it is.
+    /// The client's principal.
     pub principal: Principal,
-    /// How it has shown that.
+    /// How the client authenticated.
     pub proof: Proof,
-    /// The library, once it said so.
+    /// The client library, once reported in ApiVersions.
     pub software: Option<ClientSoftware>,
-    /// What its handler found out for one request and needs for the next.
+    /// State that the handler caches between requests.
     pub kept: Option<Arc<dyn Any + Send + Sync>>,
 }

@@ -1,32 +1,32 @@
-//! What a server counts.
+//! Server metrics.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-/// Counters of a server, and a few figures of this moment.
+/// Connection and traffic counters and gauges of a server.
 #[derive(Debug, Default)]
 pub struct ServerStats {
-    /// Connections now open.
+    /// Currently open connections.
     pub open_connections: AtomicUsize,
-    /// Connections ever accepted.
+    /// Total accepted connections.
     pub accepted_connections: AtomicU64,
-    /// Connections refused by a limit, or for want of descriptors.
+    /// Connections rejected by a limit or for lack of file descriptors.
     pub refused_connections: AtomicU64,
-    /// Connections that ended in their handshake, by TLS or a login.
+    /// Connections that failed their TLS or SASL handshake.
     pub refused_handshakes: AtomicU64,
-    /// Connections now in their handshake.
+    /// Connections currently in their handshake.
     pub handshakes: AtomicUsize,
-    /// Memory that requests and answers hold, beyond what every connection may.
+    /// Bytes of the request memory pool in use, excluding each connection's free allowance.
     pub request_memory_bytes: AtomicUsize,
-    /// The most that may be.
+    /// Size of the request memory pool in bytes.
     pub request_memory_max_bytes: AtomicUsize,
-    /// Connections that were too slow when others needed their memory.
+    /// Slow connections that were closed to reclaim memory.
     pub gave_way: AtomicU64,
-    /// Connections whose request took too long to arrive.
+    /// Connections closed by the receive timeout.
     pub late_requests: AtomicU64,
-    /// Bytes read.
+    /// Total bytes read from clients.
     pub received_bytes: AtomicU64,
-    /// Bytes of answers, as they were queued.
+    /// Total response bytes, counted when queued.
     pub sent_bytes: AtomicU64,
-    /// Requests handed to the handler.
+    /// Total requests passed to the handler.
     pub requests: AtomicU64,
 }

@@ -1,37 +1,38 @@
-//! Who the active controller is, and the way to it.
+//! Locating the active controller.
 //!
-//! [`QuorumHandle::active_controller`](crate::QuorumHandle::active_controller) says who it is, and
-//! [`QuorumHandle::watch_controller`](crate::QuorumHandle::watch_controller) tells of changes. Another node is asked over this node's one connection to it, which is in the answer; when
-//! this node is the active controller itself, commands are submitted ([`QuorumHandle::submit`](crate::QuorumHandle::submit)).
+//! [`QuorumHandle::active_controller`](crate::QuorumHandle::active_controller) returns it, and
+//! [`QuorumHandle::watch_controller`](crate::QuorumHandle::watch_controller) reports changes. A
+//! remote controller is reached over the shared connection in the result. Commands for the local
+//! one go to [`QuorumHandle::submit`](crate::QuorumHandle::submit).
 //!
-//! An active controller is a leader of the quorum that has applied all that was committed before its
-//! epoch and may decide. This node knows of another's leadership as soon as it follows it; that one
-//! may answer NOT_CONTROLLER until it is active, which is to be tried again.
+//! The active controller is the Raft leader, once it has applied everything committed before its
+//! epoch. A follower learns of a new leader earlier than that, so the leader may still respond with
+//! `NOT_CONTROLLER`. The caller should retry.
 
 use keld_transport::Peer;
 use keld_types::{BrokerId, LeaderEpoch};
 
-/// Who the controller is.
+/// The active controller, as known to this node.
 #[derive(Clone, Debug, Default)]
 pub enum ActiveController {
-    /// No leader is known, or it is not known where it is.
+    /// The leader or its address is unknown.
     #[default]
     Unknown,
-    /// This node leads in this epoch and may decide: submit commands.
+    /// This node is the active controller in the given epoch and accepts commands.
     Local(LeaderEpoch),
-    /// Another node leads.
+    /// Another node is the quorum leader.
     Remote {
-        /// Its node id.
+        /// The leader's node ID.
         id: BrokerId,
-        /// The epoch it leads.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// The connection to its controller listener.
+        /// The connection to the leader's controller listener.
         peer: Peer,
     },
 }
 
 impl ActiveController {
-    /// Whether nobody needs to be told of the other.
+    /// Whether both describe the same controller, so that watchers need no notification.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Unknown, Self::Unknown) => true,

@@ -1,4 +1,4 @@
-//! Where the nodes of the quorum are reached, and the one connection to each.
+//! Addresses of the quorum's nodes, and the connections to them.
 
 use keld_config::NodeConfig;
 use keld_env::{Address, Env};
@@ -7,13 +7,13 @@ use keld_types::BrokerId;
 use keld_wire::quorum_records::VotersRecord;
 use std::collections::BTreeMap;
 
-/// The stand-in id of the first bootstrap server, as in Kafka; the next ones count down.
+/// Placeholder node ID of the first bootstrap server, as in Kafka. Later ones count down.
 const FIRST_BOOTSTRAP: i32 = -2;
 
-/// How many addresses are remembered: voters and leaders come and go, but not without bound.
+/// Maximum number of cached addresses, since voters and leaders change over time.
 const ADDRESSES_MAX: usize = 1000;
 
-/// Addresses by node id.
+/// Addresses of and connections to the quorum's nodes, by node ID.
 #[derive(Debug)]
 pub(crate) struct Addresses {
     env: Env,
@@ -21,13 +21,13 @@ pub(crate) struct Addresses {
     listener: Option<String>,
     known: BTreeMap<BrokerId, Address>,
     peers: BTreeMap<Address, Peer>,
-    /// What is asked of a controller has a connection of its own: a change is answered when it is
-    /// committed, for which the fetches of the quorum must not wait behind it.
+    /// Separate connections for controller requests. Their responses wait for a commit, and the
+    /// Raft fetches that the commit needs must not queue behind them.
     controllers: BTreeMap<Address, Peer>,
 }
 
 impl Addresses {
-    /// Static voters, or the bootstrap servers by stand-in ids.
+    /// Starts with the static voters and the bootstrap servers, the latter under placeholder IDs.
     pub(crate) fn new(config: &NodeConfig, env: &Env) -> Self {
         let address = |at: &keld_config::HostPort| Address { host: at.host.clone(), port: at.port };
         let mut known: BTreeMap<BrokerId, Address> =
@@ -47,19 +47,19 @@ impl Addresses {
         }
     }
 
-    /// The stand-in ids of the bootstrap servers.
+    /// The placeholder IDs of the bootstrap servers.
     pub(crate) fn bootstrap(&self) -> Vec<BrokerId> {
         self.known.keys().copied().filter(|id| *id < BrokerId::NONE).collect()
     }
 
-    /// Somebody says where a node is.
+    /// Records a node's address.
     pub(crate) fn learn(&mut self, id: BrokerId, address: Address) {
         if self.known.len() < ADDRESSES_MAX || self.known.contains_key(&id) {
             self.known.insert(id, address);
         }
     }
 
-    /// The log says where the voters are.
+    /// Records the voters' addresses from a `VotersRecord`.
     pub(crate) fn learn_voters(&mut self, record: &VotersRecord) {
         for voter in &record.voters {
             let named = |name: &str| voter.endpoints.iter().find(|known| &*known.name == name);
@@ -75,7 +75,7 @@ impl Addresses {
         self.known.get(&id)
     }
 
-    /// The connection to a node as a controller.
+    /// The connection to a node for controller requests.
     pub(crate) fn controller(&mut self, id: BrokerId) -> Option<Peer> {
         let address = self.known.get(&id)?.clone();
         if self.controllers.len() > ADDRESSES_MAX {
@@ -86,7 +86,7 @@ impl Addresses {
         Some(peer.or_insert_with_key(|at| Peer::new(env, client_id, at.clone())).clone())
     }
 
-    /// The connection to a node of the quorum.
+    /// The connection to a node for Raft requests.
     pub(crate) fn peer(&mut self, id: BrokerId) -> Option<Peer> {
         let address = self.known.get(&id)?.clone();
         if self.peers.len() > ADDRESSES_MAX {
@@ -98,7 +98,7 @@ impl Addresses {
     }
 }
 
-/// Whether an address is one of this node's own controller listeners.
+/// Whether `at` is one of this node's own controller listeners.
 pub(crate) fn is_own(config: &NodeConfig, at: &keld_config::HostPort) -> bool {
     config.roles.controller
         && config

@@ -1,14 +1,15 @@
-//! The driver's state and one round of it. Everything here blocks on the disk.
+//! The quorum driver's state and one iteration (a turn) of its loop. Everything here blocks on disk
+//! I/O.
 
 use crate::addresses::Addresses;
 use crate::error::QuorumError;
 use crate::event;
-use crate::event::Served;
+use crate::event::ServedResponse;
 use crate::handle::Submission;
-use crate::load::{Loaded, epochs, load};
+use crate::load::{LoadedState, epochs, load};
 use crate::metadata_place;
-use crate::pending::{Incoming, Pending};
-use crate::rpc::Identity;
+use crate::pending::{Incoming, PendingBatch};
+use crate::rpc::ClientContext;
 use crate::snapshots::{PartialSnapshot, SnapshotFiles};
 use crate::state_file;
 use crate::status::Tally;
@@ -36,38 +37,38 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A reply that is true once everything before an offset is committed.
+/// A reply that is held back until all offsets before `committed` are committed.
 #[derive(Debug)]
-struct Held {
+struct HeldReply {
     committed: Offset,
     sender: oneshot::Sender<Reply>,
     reply: Reply,
 }
 
-/// What a turn gives back.
+/// The output of one turn of the driver.
 #[derive(Debug, Default)]
-pub(crate) struct Turn {
-    /// Replies that are true once the changes are published.
+pub(crate) struct TurnOutput {
+    /// Replies to send once `deltas` are published.
     pub(crate) released: Vec<(oneshot::Sender<Reply>, Reply)>,
-    /// The committed changes, in order.
+    /// The newly committed metadata changes, in order.
     pub(crate) deltas: Vec<LoadedDelta>,
-    /// Requests to other nodes.
+    /// Raft requests to send to other nodes.
     pub(crate) sends: Vec<Outgoing>,
-    /// The changes up to here are all that was committed at this time, as the leader says.
+    /// According to the leader, this node has everything that was committed as of this time.
     pub(crate) complete_as_of: Option<Monotonic>,
 }
 
-/// A request to another node.
+/// A Raft request to another node.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     pub(crate) to: BrokerId,
-    /// `None` when it is not known where that node is.
+    /// `None` if the node's address is unknown.
     pub(crate) peer: Option<Peer>,
     pub(crate) request_id: RequestId,
     pub(crate) request: Request,
 }
 
-/// When the last snapshot was, and what came since.
+/// The last snapshot, its time, and the log bytes appended since.
 #[derive(Debug)]
 pub(crate) struct SnapshotProgress {
     pub(crate) last: Option<SnapshotId>,
@@ -89,22 +90,22 @@ pub(crate) struct Core {
     pub(crate) loader: ImageLoader,
     pub(crate) voters: VoterHistory,
     pub(crate) addresses: Addresses,
-    identity: Identity,
-    pub(crate) pending: VecDeque<Pending>,
-    /// The epoch in which this node decides.
+    identity: ClientContext,
+    pub(crate) pending: VecDeque<PendingBatch>,
+    /// The epoch in which this node is the active controller, if it is.
     pub(crate) active: Option<LeaderEpoch>,
-    held: VecDeque<Held>,
-    /// Requests of other nodes that the core has not answered yet.
-    pub(crate) asked: BTreeMap<RequestId, (oneshot::Sender<Served>, usize)>,
-    pub(crate) next_asked: u64,
-    /// What the response brought that is being dealt with.
+    held: VecDeque<HeldReply>,
+    /// Inbound Raft requests that await a response, each with its response size limit.
+    pub(crate) asked: BTreeMap<RequestId, (oneshot::Sender<ServedResponse>, usize)>,
+    pub(crate) next_request_id: u64,
+    /// The payload of the fetch response that is being processed.
     pub(crate) incoming: Incoming,
     pub(crate) partial: Option<PartialSnapshot>,
     pub(crate) voter_change: Option<(Offset, oneshot::Sender<Result<(), ApiError>>)>,
     sends: Vec<Outgoing>,
     pub(crate) deltas: Vec<LoadedDelta>,
     pub(crate) snapshots: SnapshotProgress,
-    /// When the log got its last records, or could not for want of space.
+    /// Time of the last append, including one that failed on a full disk.
     pub(crate) appended_at_ms: i64,
     pub(crate) tally: Tally,
 }
@@ -123,7 +124,7 @@ impl Core {
         let dir = directory.path().join("__cluster_metadata-0");
         let files = SnapshotFiles::new(Arc::clone(&env.disk), dir.clone());
         files.remove_partial()?;
-        let Loaded { log, mut loader, voters, snapshot, mut pending, bytes_since_snapshot } =
+        let LoadedState { log, mut loader, voters, snapshot, mut pending, bytes_since_snapshot } =
             load(&config, directory, &files, now_ms)?;
         let known = voters.latest();
         known.check(&config, local)?;
@@ -133,7 +134,7 @@ impl Core {
         }
         let voter_set = known.voter_set(&config);
         if voter_set.len() == 1 && voter_set.contains(local) {
-            // All that the only voter finds on its disk is committed.
+            // With a single voter, everything on its disk is committed.
             for batch in pending.drain(..) {
                 loader.load(&batch.records, batch.last)?;
             }
@@ -149,7 +150,7 @@ impl Core {
         )
         .with_snapshots(snapshots);
         let controller = Controller::new(meta.cluster_id.clone(), config.node_id, layers);
-        let identity = Identity::new(&config, meta.cluster_id.clone());
+        let identity = ClientContext::new(&config, meta.cluster_id.clone());
         let mut raft_config = raft_config(&config, local, &voters);
         raft_config.bootstrap = addresses.bootstrap();
         raft_config.has_lost_log = log.log_end_offset() == Offset::ZERO
@@ -173,7 +174,7 @@ impl Core {
             active: None,
             held: VecDeque::new(),
             asked: BTreeMap::new(),
-            next_asked: 0,
+            next_request_id: 0,
             incoming: Incoming::default(),
             partial: None,
             voter_change: None,
@@ -188,49 +189,49 @@ impl Core {
             tally: Tally { vote, ..Tally::default() },
             env,
         };
-        core.carry_out(effects, now_ms)?;
+        core.execute_effects(effects, now_ms)?;
         core.settle(now_ms)?;
         Ok(core)
     }
 
-    /// The committed state.
+    /// The committed metadata image.
     pub(crate) fn image(&self) -> &ClusterImage {
         self.loader.image()
     }
 
-    /// The changes so far are known.
+    /// Discards the deltas that have not been published.
     pub(crate) fn forget_deltas(&mut self) {
         self.deltas.clear();
     }
 
-    /// How many voters there are beside this node.
+    /// The number of voters other than this node.
     pub(crate) fn others(&self) -> usize {
         self.raft.voters().iter().filter(|voter| voter.id != self.local.id).count()
     }
 
-    /// Whether this node is the whole quorum.
+    /// Whether this node is the only voter.
     pub(crate) fn is_alone(&self) -> bool {
         let voters = self.raft.voters();
         voters.len() == 1 && voters.contains(self.local)
     }
 
-    pub(crate) fn identity(&self) -> &Identity {
+    pub(crate) fn identity(&self) -> &ClientContext {
         &self.identity
     }
 
-    /// When the core must be asked again for its own sake.
+    /// When the Raft state machine next needs a tick.
     pub(crate) fn deadline(&self) -> Millis {
         self.raft.deadline()
     }
 
-    /// Takes what came, decides, appends, syncs, commits and applies. When there is no space for the
-    /// records, the commands are refused; any other error leaves the core unusable.
+    /// Runs one turn: processes events and commands, then appends, syncs, commits and applies.
+    /// Commands are rejected if the disk is full. Any other error leaves the core unusable.
     pub(crate) fn turn(
         &mut self,
         events: Vec<event::Event>,
         submissions: Vec<Submission>,
         now_ms: i64,
-    ) -> Result<Turn, QuorumError> {
+    ) -> Result<TurnOutput, QuorumError> {
         for event in events {
             self.take(event, now_ms)?;
             self.settle(now_ms)?;
@@ -263,7 +264,7 @@ impl Core {
         }
         self.settle(now_ms)?;
         let complete_as_of = self.raft.complete_as_of();
-        Ok(Turn {
+        Ok(TurnOutput {
             complete_as_of: complete_as_of.map(|at| Duration::from_millis(at.get())),
             released: self.release(),
             deltas: std::mem::take(&mut self.deltas),
@@ -286,12 +287,12 @@ impl Core {
         reply: Reply,
     ) {
         if let Some(sender) = sender {
-            self.held.push_back(Held { committed, sender, reply });
+            self.held.push_back(HeldReply { committed, sender, reply });
         }
     }
 
-    /// The replies that are true by now. A node that does not decide any more cannot tell what
-    /// becomes of what it appended.
+    /// Returns the held replies whose records are committed. A node that is no longer the active
+    /// controller fails the rest with `NOT_CONTROLLER`, because it cannot know their outcome.
     fn release(&mut self) -> Vec<(oneshot::Sender<Reply>, Reply)> {
         let committed = self.raft.high_watermark().unwrap_or(Offset::ZERO);
         let refusal = self.active.is_none().then(|| self.not_controller());
@@ -306,8 +307,8 @@ impl Core {
         released
     }
 
-    /// Becomes the active controller, or stops to be it, as the core says; makes durable what waits
-    /// for it.
+    /// Syncs the log if needed, then activates or deactivates the controller to match the Raft
+    /// state.
     fn settle(&mut self, now_ms: i64) -> Result<(), QuorumError> {
         if self.log.durable_offset() < self.log.log_end_offset() {
             self.flush(now_ms)?;
@@ -330,8 +331,8 @@ impl Core {
         self.settle_voter_change()
     }
 
-    /// Tells the core of voters that this node wrote into the log.
-    pub(crate) fn tell_voters(
+    /// Passes to Raft the voter sets that this node has appended since `before`.
+    pub(crate) fn report_voters(
         &mut self,
         before: &VoterHistory,
         now_ms: i64,
@@ -371,13 +372,13 @@ impl Core {
         Ok(())
     }
 
-    /// Gives the core an input and does what it says.
+    /// Feeds one input to the Raft state machine and executes its effects.
     pub(crate) fn step(&mut self, input: Input, now_ms: i64) -> Result<(), QuorumError> {
         let effects = self.raft.step(millis(&self.env), input)?;
-        self.carry_out(effects, now_ms)
+        self.execute_effects(effects, now_ms)
     }
 
-    /// Makes what is appended durable, and tells the core.
+    /// Syncs the log and reports the durable offset to Raft.
     pub(crate) fn flush(&mut self, now_ms: i64) -> Result<(), QuorumError> {
         let durable = match Mistake::ControllerCountsUnsynced.is_planted() {
             true => self.log.log_end_offset(),
@@ -386,7 +387,7 @@ impl Core {
         self.step(Input::Flushed(durable), now_ms)
     }
 
-    pub(crate) fn carry_out(
+    pub(crate) fn execute_effects(
         &mut self,
         effects: Vec<Effect>,
         now_ms: i64,
@@ -426,7 +427,7 @@ impl Core {
                 Effect::Append { batches, .. } => self.append_incoming(&batches, now_ms)?,
                 Effect::Truncate(end) => self.truncate(end, now_ms)?,
                 Effect::WriteSnapshot { snapshot, position, .. } => {
-                    self.write_piece(snapshot, position)?;
+                    self.write_chunk(snapshot, position)?;
                 }
                 Effect::InstallSnapshot(snapshot) => self.install(snapshot, now_ms)?,
             }
@@ -466,9 +467,9 @@ impl Core {
         let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
         let summary = BatchSummary { base_offset, last_offset: base_offset + (count - 1), epoch };
         let last = Provenance { offset: summary.last_offset, epoch, timestamp_ms: now_ms };
-        self.pending.push_back(Pending { records: Vec::new(), last });
+        self.pending.push_back(PendingBatch { records: Vec::new(), last });
         self.append(bytes, &[summary], now_ms)?;
-        self.tell_voters(&before, now_ms)
+        self.report_voters(&before, now_ms)
     }
 
     fn commit(&mut self, high_watermark: Offset) -> Result<(), QuorumError> {
@@ -489,7 +490,7 @@ impl Core {
         Ok(())
     }
 
-    /// How long until a round has something to do without a command.
+    /// Time until periodic work is due: a snapshot, an idle record or a controller tick.
     pub(crate) fn due_in_ms(&self, now_ms: i64) -> u64 {
         let snapshot = self.snapshot_due_in_ms(now_ms);
         if self.active.is_none() {
@@ -501,13 +502,13 @@ impl Core {
         idle.map_or(u64::MAX, |ms| ms.max(1)).min(snapshot).min(tick)
     }
 
-    /// How long until the log gets a record that says nothing, which shows that it goes on.
+    /// Time until a `NoOpRecord` is due (`metadata.max.idle.interval.ms`). `None` if disabled.
     fn idle_record_due_in_ms(&self, now_ms: i64) -> Option<u64> {
         let interval = i64::from(self.config.metadata_log.max_idle_interval_ms);
         if interval <= 0 {
             return None;
         }
-        // A clock that was set back must not make it wait for longer than the interval.
+        // If the clock was set back, do not wait longer than the interval.
         let waited = now_ms.saturating_sub(self.appended_at_ms);
         let left = if waited < 0 { 0 } else { interval.saturating_sub(waited).max(0) };
         u64::try_from(left).ok()

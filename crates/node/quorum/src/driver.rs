@@ -1,12 +1,13 @@
-//! The task that turns what comes in into turns of the core. What a turn committed goes to the node as
-//! a [`Publication`], so that a long publication does not keep the quorum waiting.
+//! The task that drives the quorum: it batches events and commands into turns of the core.
+//! Committed changes are queued to the node as [`Publication`]s, so that slow publishing does not
+//! stall the quorum.
 
 use crate::active_controller::ActiveController;
-use crate::core::{Core, Outgoing, Turn};
+use crate::core::{Core, Outgoing, TurnOutput};
 use crate::error::QuorumError;
 use crate::event::Event;
 use crate::handle::{Inbox, QuorumHandle, Submission};
-use crate::rpc::{ExchangeError, Identity, exchange};
+use crate::rpc::{ClientContext, RpcError, exchange};
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_controller::{ApiError, Reply};
 use keld_env::{Env, Monotonic};
@@ -19,27 +20,27 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// How many commands share one sync at most.
-const ROUND_LENGTH: usize = 256;
+/// Maximum commands, and maximum events, per turn. The commands of a turn share one sync.
+const TURN_INPUTS_MAX: usize = 256;
 
-/// Turns that may wait for their publication; the driver waits when there are more.
+/// Capacity of the publication queue. The driver waits when it is full.
 const PUBLICATIONS_MAX: usize = 256;
 
-/// How long a leader that stops waits for the others to be told.
+/// How long a stopping leader waits for the other voters to acknowledge its resignation.
 const RESIGN_GRACE: Duration = Duration::from_millis(500);
 
-/// What was committed, for the node to become; then the replies are true.
+/// Committed metadata changes for the node to apply, with the replies to send afterwards.
 #[derive(Debug)]
 pub struct Publication {
-    /// The changes, in order.
+    /// The metadata changes, in log order.
     pub deltas: Vec<LoadedDelta>,
-    /// With them the node has all that was committed at this time.
+    /// With these changes, the node has everything that was committed as of this time.
     pub complete_as_of: Option<Monotonic>,
     released: Vec<(oneshot::Sender<Reply>, Reply)>,
 }
 
 impl Publication {
-    /// The node is what the changes say: whoever waits for them is answered.
+    /// Sends the waiting replies. Call this after applying the changes.
     pub fn release(self) {
         for (sender, reply) in self.released {
             if sender.send(reply).is_err() {
@@ -49,10 +50,10 @@ impl Publication {
     }
 }
 
-/// Publications as they come, each after the one before; they end with the quorum.
+/// The stream of publications, in log order. Ends when the quorum stops.
 pub type Publications = mpsc::Receiver<Publication>;
 
-/// A quorum whose log was read and whose driver does not run yet.
+/// A quorum whose log is loaded but whose driver has not started.
 #[derive(Debug)]
 pub struct OpenQuorum {
     env: Env,
@@ -62,8 +63,8 @@ pub struct OpenQuorum {
 }
 
 impl QuorumHandle {
-    /// Reads the metadata log in `directory`. The only voter of a quorum leads when this returns; any
-    /// other node finds its quorum once the driver runs. A quorum is opened once.
+    /// Loads the metadata log in `directory`. A sole voter is the leader when this returns. Any
+    /// other node joins the quorum once the driver runs. Can be called only once.
     pub async fn open(
         &self,
         env: &Env,
@@ -77,24 +78,24 @@ impl QuorumHandle {
         let mut core = env.block("open quorum", open).await.ok_or(QuorumError::Stopped)??;
         self.shared.status.store(Some(Arc::new(core.status())));
         self.shared.controller.send_replace(core.active_controller());
-        // What the open of the only voter committed is in the image already.
+        // The image already includes what a sole voter committed while opening.
         core.forget_deltas();
         Ok(OpenQuorum { env: env.clone(), core, handle: self.clone(), inbox })
     }
 }
 
 impl OpenQuorum {
-    /// All that is known to be committed.
+    /// The committed metadata image.
     pub fn image(&self) -> &ClusterImage {
         self.core.image()
     }
 
-    /// Whether this node is the whole quorum.
+    /// Whether this node is the only voter.
     pub fn is_alone(&self) -> bool {
         self.core.is_alone()
     }
 
-    /// Starts the driver. The node must take the publications, or the quorum waits.
+    /// Starts the driver. The node must consume the publications, or the quorum stalls.
     pub fn run(self) -> Publications {
         let Self { env, core, handle, inbox } = self;
         handle.shared.stopped.send_replace(false);
@@ -106,7 +107,7 @@ impl OpenQuorum {
             handle,
             inbox,
             publications,
-            told_complete: None,
+            published_complete_as_of: None,
         };
         env.spawn.spawn("quorum", Box::pin(driver.run()));
         published
@@ -119,14 +120,14 @@ struct Driver {
     handle: QuorumHandle,
     inbox: Inbox,
     publications: mpsc::Sender<Publication>,
-    identity: Arc<Identity>,
-    /// As of when the node was told last that it has everything.
-    told_complete: Option<Monotonic>,
+    identity: Arc<ClientContext>,
+    /// The last `complete_as_of` that was published.
+    published_complete_as_of: Option<Monotonic>,
 }
 
 impl Driver {
     async fn run(mut self) {
-        // The core may have something to say already: votes, a fetch.
+        // Raft may already have requests to send, such as votes or a fetch.
         let mut goes_on = self.turn(Vec::new(), Vec::new()).await;
         while goes_on {
             let (events, submissions, is_last) = self.next().await;
@@ -147,7 +148,7 @@ impl Driver {
         self.handle.shared.stopped.send_replace(true);
     }
 
-    /// A leader that stops tells the others, so that they need not wait for it.
+    /// Resigns leadership on shutdown, so that the other voters need not wait for a timeout.
     async fn resign(&mut self) {
         let is_leader = self.handle.status().is_some_and(|status| status.is_leader);
         if !is_leader || lock(&self.core).is_alone() {
@@ -164,13 +165,13 @@ impl Driver {
                 () = env.clock.sleep_until(until) => None,
             };
             let Some(event) = event else { return };
-            answers += usize::from(matches!(event, Event::Answered { .. }));
+            answers += usize::from(matches!(event, Event::Responded { .. }));
             goes_on = self.turn(vec![event], Vec::new()).await;
         }
     }
 
-    /// Waits for something to come in, until the core, a snapshot or an idle record is due, or until
-    /// the stop; takes what is there.
+    /// Waits for an event, a command, a timer or shutdown. Returns the queued events and commands,
+    /// and whether this is the last turn.
     async fn next(&mut self) -> (Vec<Event>, Vec<Submission>, bool) {
         let env = &self.env;
         let (wait_ms, deadline) = {
@@ -191,17 +192,17 @@ impl Driver {
             event = self.inbox.events.recv() => events.extend(event),
             submission = self.inbox.submissions.recv() => match submission {
                 Some(first) => submissions.push(first),
-                // Every handle is gone.
+                // All handles were dropped.
                 None => is_last = true,
             },
             () = timer => {}
         }
-        while events.len() < ROUND_LENGTH
+        while events.len() < TURN_INPUTS_MAX
             && let Ok(event) = self.inbox.events.try_recv()
         {
             events.push(event);
         }
-        while submissions.len() < ROUND_LENGTH {
+        while submissions.len() < TURN_INPUTS_MAX {
             match self.inbox.submissions.try_recv() {
                 Ok(next) => submissions.push(next),
                 Err(_) => return (events, submissions, is_last),
@@ -210,7 +211,7 @@ impl Driver {
         (events, submissions, false)
     }
 
-    /// Whether the driver may go on.
+    /// Runs one turn on a blocking thread. Returns `false` if the quorum has failed.
     async fn turn(&mut self, events: Vec<Event>, submissions: Vec<Submission>) -> bool {
         let (sender, receiver) = oneshot::channel();
         let (core, env) = (Arc::clone(&self.core), self.env.clone());
@@ -232,7 +233,7 @@ impl Driver {
         };
         self.env.spawn.blocking("quorum-turn", Box::new(work)).await;
         let failure = match receiver.await {
-            Ok(Ok(Turn { released, deltas, sends, complete_as_of })) => {
+            Ok(Ok(TurnOutput { released, deltas, sends, complete_as_of })) => {
                 for outgoing in sends {
                     self.send(outgoing);
                 }
@@ -250,23 +251,23 @@ impl Driver {
         false
     }
 
-    /// Hands the node what it must become. False when nobody takes it any more.
+    /// Queues a publication for the node. Returns `false` if the receiver is gone.
     async fn publish(&mut self, publication: Publication) -> bool {
         let complete_as_of = publication.complete_as_of;
         if publication.released.is_empty() && publication.deltas.is_empty() {
-            // That nothing changed is told when there is room: the next turn says it again.
-            if complete_as_of != self.told_complete
+            // An empty publication is best effort: the next turn repeats it.
+            if complete_as_of != self.published_complete_as_of
                 && self.publications.try_send(publication).is_ok()
             {
-                self.told_complete = complete_as_of;
+                self.published_complete_as_of = complete_as_of;
             }
             return true;
         }
-        self.told_complete = complete_as_of;
+        self.published_complete_as_of = complete_as_of;
         self.publications.send(publication).await.is_ok()
     }
 
-    /// Asks another node beside the driver; what comes of it is an event.
+    /// Sends a Raft request on a separate task. The response or failure comes back as an event.
     fn send(&self, outgoing: Outgoing) {
         let Outgoing { to, peer, request_id, request } = outgoing;
         let (identity, events) = (Arc::clone(&self.identity), self.handle.events.clone());
@@ -278,7 +279,7 @@ impl Driver {
                 Some(peer) => tokio::select! {
                     biased;
                     answered = exchange(peer, &identity, request) => {
-                        let foreign = answered.as_ref().is_err_and(ExchangeError::is_foreign);
+                        let foreign = answered.as_ref().is_err_and(RpcError::is_foreign);
                         if foreign || answered.is_ok() {
                             shared.note_refusal(foreign.then(|| foreign_cluster(peer, &identity)));
                         }
@@ -291,7 +292,7 @@ impl Driver {
                 None => Err(("nobody knows where it is".to_owned(), false)),
             };
             let event = match answered {
-                Ok(exchanged) => Event::Answered {
+                Ok(exchanged) => Event::Responded {
                     from: to,
                     request_id,
                     answer: exchanged.answer,
@@ -302,14 +303,14 @@ impl Driver {
                     Event::Failed { to, request_id, is_refused }
                 }
             };
-            // The driver may have ended.
+            // The driver may have stopped.
             events.send(event).await.ok();
         };
         self.env.spawn.spawn("quorum request", Box::pin(ask));
     }
 }
 
-fn foreign_cluster(peer: &Peer, own: &Identity) -> ApiError {
+fn foreign_cluster(peer: &Peer, own: &ClientContext) -> ApiError {
     let why = format!("{} is not of cluster {}, as this node is", peer.address(), own.cluster_id);
     ApiError::new(ErrorCode::INCONSISTENT_CLUSTER_ID, why)
 }

@@ -1,4 +1,4 @@
-//! Why the quorum cannot start or go on.
+//! Errors of the metadata quorum.
 
 use keld_log::{AppendError, LogError};
 use keld_metadata::snapshot::SnapshotReadError;
@@ -8,89 +8,90 @@ use keld_types::Offset;
 use std::io;
 use std::path::PathBuf;
 
-/// Why the quorum cannot start or go on. None of them can be retried in this process.
+/// An error that prevents the quorum from starting or continuing. Not retriable within this
+/// process.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
-    /// A file of the metadata directory cannot be read or written.
+    /// A file in the metadata directory cannot be read or written.
     #[error("cannot {action} {}: {source}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A small file has nonsense in it.
+    /// A state file such as `quorum-state` is malformed.
     #[error("{}: {reason}", path.display())]
     Content {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong.
+        /// The parse error.
         reason: String,
     },
-    /// The log fails.
+    /// A metadata log operation failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// An append fails.
+    /// An append to the metadata log failed.
     #[error(transparent)]
     Append(#[from] AppendError),
-    /// A record cannot be read.
+    /// A metadata record cannot be decoded.
     #[error(transparent)]
     Read(#[from] BatchReadError),
-    /// The log's bytes are no batches.
+    /// The metadata log contains an invalid batch.
     #[error("metadata log at offset {offset}: {reason}")]
     Batch {
-        /// Where.
+        /// The batch's offset.
         offset: Offset,
-        /// What is wrong.
+        /// The parse error.
         reason: String,
     },
-    /// A record cannot be written.
+    /// A metadata record cannot be encoded.
     #[error(transparent)]
     Write(#[from] BatchWriteError),
-    /// A record does not fit.
+    /// A record cannot be applied to the metadata image.
     #[error(transparent)]
     Replay(#[from] ReplayError),
-    /// The core found that the quorum is not right.
+    /// The Raft state machine reported an error.
     #[error(transparent)]
     Raft(#[from] RaftError),
-    /// A snapshot is damaged and nothing can take its place.
+    /// A snapshot is corrupt and there is no fallback.
     #[error("{}: {source}", path.display())]
     Snapshot {
-        /// Which file.
+        /// The snapshot's path.
         path: PathBuf,
-        /// What is wrong.
+        /// The parse error.
         source: SnapshotReadError,
     },
-    /// The log does not go on where the newest snapshot ends.
+    /// There is a gap between the newest snapshot and the start of the log.
     #[error(
         "the metadata log begins at offset {log_start}, after the end {end} of the newest snapshot"
     )]
     Gap {
-        /// First offset of the log.
+        /// The log start offset.
         log_start: Offset,
-        /// End of the snapshot.
+        /// The snapshot's end offset.
         end: Offset,
     },
-    /// The log has a hole.
+    /// A range in the middle of the log is corrupt.
     #[error("the metadata log is damaged from offset {from} to {to}; it must not be cut silently")]
     Damaged {
-        /// First bad offset.
+        /// First corrupt offset.
         from: Offset,
-        /// First good offset after it.
+        /// First valid offset after the corruption.
         to: Offset,
     },
-    /// The driver's work was dropped: the node is stopping.
+    /// Loading was cancelled because the node is stopping.
     #[error("the node stops while its metadata is loaded")]
     Stopped,
-    /// No voter is known.
+    /// Neither voters nor other bootstrap servers are known.
     #[error(
         "no voters are known: format the directory with --standalone, or set \
          controller.quorum.voters"
     )]
     NoVoters,
-    /// This node is not the one voter.
+    /// The only voter has this node's ID but a different directory ID.
     #[error("{0}")]
     NotTheVoter(String),
 }

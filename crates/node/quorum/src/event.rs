@@ -1,4 +1,4 @@
-//! What reaches the quorum's driver from other nodes.
+//! Events that the quorum driver processes, mostly messages from other nodes.
 
 use bytes::Bytes;
 use keld_env::Address;
@@ -10,68 +10,66 @@ use keld_types::{BrokerId, Offset};
 use keld_wire::quorum_records::voters_record::Voter;
 use tokio::sync::oneshot;
 
-/// Something from another node.
+/// An input to the quorum driver other than a controller command.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// It asks.
-    Asked(Asked),
-    /// It answers what this node asked.
-    Answered {
-        /// Whom this node asked.
+    /// A Raft request from another node.
+    InboundRequest(InboundRequest),
+    /// A response to one of this node's Raft requests.
+    Responded {
+        /// The node that the request was sent to.
         from: BrokerId,
-        /// The core's name of the request.
+        /// Raft's ID of the request.
         request_id: RequestId,
-        /// The answer.
-        answer: Answer,
-        /// Where nodes are reached, as it says.
+        answer: PeerResponse,
+        /// Node addresses included in the response.
         located: Vec<(BrokerId, Address)>,
     },
-    /// It did not answer.
+    /// One of this node's Raft requests failed.
     Failed {
-        /// Whom this node asked.
+        /// The node that the request was sent to.
         to: BrokerId,
-        /// The core's name of the request.
+        /// Raft's ID of the request.
         request_id: RequestId,
-        /// Nobody listens where it is reached.
+        /// The connection was refused, so nothing listens at the node's address.
         is_refused: bool,
     },
-    /// Somebody wants other voters.
+    /// A request to change the voter set.
     ChangeVoter(VoterRequest),
-    /// This node is about to stop: it gives up leadership.
+    /// This node is about to stop and resigns leadership.
     Resign,
 }
 
-/// A request of another node.
+/// A Raft request from another node.
 #[derive(Debug)]
-pub(crate) struct Asked {
-    /// Which node.
+pub(crate) struct InboundRequest {
+    /// The sender's node ID.
     pub(crate) from: BrokerId,
-    /// What it asks.
     pub(crate) request: Request,
-    /// Most bytes of records to send.
+    /// Maximum bytes of records or snapshot data in the response.
     pub(crate) bytes_max: usize,
-    /// Where the node is reached, as it says.
+    /// The sender's address, if the request includes it.
     pub(crate) located: Option<(BrokerId, Address)>,
-    /// Takes the answer.
-    pub(crate) reply: oneshot::Sender<Served>,
+    /// Receives the response.
+    pub(crate) reply: oneshot::Sender<ServedResponse>,
 }
 
-/// This node's answer.
+/// This node's response to a Raft request.
 #[derive(Debug)]
-pub(crate) struct Served {
-    /// What the core says.
+pub(crate) struct ServedResponse {
+    /// The Raft state machine's response.
     pub(crate) response: Response,
-    /// Records, or a piece of a snapshot.
+    /// Record batches or a snapshot chunk.
     pub(crate) bytes: Bytes,
-    /// Where the leader is, if it is known.
+    /// The leader's address, if known.
     pub(crate) leader_address: Option<Address>,
-    /// Where this node's log begins.
+    /// This node's log start offset.
     pub(crate) log_start: Offset,
 }
 
-/// Another node's answer, its records not looked at yet.
+/// Another node's Raft response. Its records are not parsed yet.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum PeerResponse {
     Vote(VoteAnswer),
     BeginQuorumEpoch(EpochAnswer),
     EndQuorumEpoch(EpochAnswer),
@@ -79,24 +77,23 @@ pub(crate) enum Answer {
     FetchSnapshot(FetchSnapshotAnswer, Bytes),
 }
 
-/// A change of one voter.
+/// A request to add, remove or update one voter.
 #[derive(Debug)]
 pub(crate) struct VoterRequest {
-    /// What is asked.
     pub(crate) change: VoterEdit,
-    /// Answer when it is committed, not when it is only written.
+    /// Whether to reply after the change is committed, rather than after it is appended.
     pub(crate) when_committed: bool,
-    /// Takes the answer.
+    /// Receives the result.
     pub(crate) reply: oneshot::Sender<Result<(), keld_controller::ApiError>>,
 }
 
-/// Which change.
+/// A change to the voter set (KIP-853).
 #[derive(Clone, Debug)]
 pub enum VoterEdit {
-    /// This node becomes a voter.
+    /// Adds a node as a voter.
     Add(Voter),
-    /// This voter becomes an observer.
+    /// Removes a voter, which becomes an observer.
     Remove(ReplicaKey),
-    /// This voter is reached elsewhere, or supports other versions.
+    /// Updates a voter's endpoints or supported versions.
     Update(Voter),
 }

@@ -1,5 +1,6 @@
-//! Formatting directories: `bootstrap.checkpoint`, for a dynamic quorum the snapshot with the voters,
-//! and last `meta.properties`, which makes a directory formatted. Apache Kafka starts on them.
+//! Formats log directories, compatibly with Apache Kafka. Writes `bootstrap.checkpoint`, the
+//! initial voter snapshot of a dynamic quorum, and finally `meta.properties`, which marks a
+//! directory as formatted.
 
 mod bootstrap;
 mod error;
@@ -21,7 +22,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Formats the node's directories that are not formatted yet, and prints what Kafka prints.
+/// Formats the node's unformatted directories and prints the same output as `kafka-storage format`.
 pub fn format(
     env: &Env,
     config: &NodeConfig,
@@ -64,7 +65,7 @@ pub fn format(
         writeln!(out, "All of the log directories are already formatted.")?;
         return Ok(());
     }
-    // The metadata log may lie elsewhere than in the first of `log.dirs`: there is only one.
+    // An existing metadata log may be in any of `log.dirs`. Do not create a second one.
     let disk = env.disk.as_ref();
     let voters = request.initial_controllers.as_ref().map(|known| &known.voters[..]);
     let begins_alone = match voters {
@@ -173,7 +174,7 @@ fn format_one(
         ),
     };
     LogDirectory::format(disk, path, &meta).map_err(|error| failed(&error))?;
-    // The directory itself may be new: its name must survive a power loss too.
+    // The directory itself may be new, so sync its parent too.
     match path.parent() {
         Some(parent) => disk.sync_dir(parent).map_err(|error| failed(&error)),
         None => Ok(()),

@@ -1,4 +1,4 @@
-//! What the rest of a node has of its quorum: commands in, replies out, and who decides.
+//! The handle through which the rest of the node submits commands and observes the quorum.
 
 use crate::active_controller::ActiveController;
 use crate::event::{Event, VoterEdit, VoterRequest};
@@ -13,49 +13,49 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Commands that may wait for the driver. More than that, and requests are refused at once.
+/// Capacity of the command queue. Further commands are rejected immediately.
 const SUBMISSIONS_MAX: usize = 4096;
 
-/// Requests and answers of other nodes that may wait for the driver.
+/// Capacity of the queue of Raft requests and responses from other nodes.
 const EVENTS_MAX: usize = 1024;
 
-/// A command on its way to the controller.
+/// A queued controller command with its reply channel.
 #[derive(Debug)]
 pub(crate) struct Submission {
     pub(crate) command: Command,
     pub(crate) reply: oneshot::Sender<Reply>,
 }
 
-/// What the driver takes.
+/// The receiving ends of the driver's queues.
 #[derive(Debug)]
 pub(crate) struct Inbox {
     pub(crate) submissions: mpsc::Receiver<Submission>,
     pub(crate) events: mpsc::Receiver<Event>,
 }
 
-/// What the driver shares with those who ask.
+/// State shared between the driver and its handles.
 #[derive(Debug)]
 pub(crate) struct Shared {
     cluster_id: ClusterId,
     node_id: BrokerId,
-    /// The listener by which controllers reach each other.
+    /// Name of the listener that controllers use to reach each other.
     controller_listener: Option<String>,
-    /// The driver's end, until the driver takes it.
+    /// Holds the receivers until the driver takes them.
     inbox: Mutex<Option<Inbox>>,
     pub(crate) status: ArcSwapOption<QuorumStatus>,
     pub(crate) failure: watch::Sender<Option<String>>,
-    /// Take no more commands.
+    /// Cancelled to stop the driver.
     pub(crate) stop: CancellationToken,
-    /// The driver runs until this is cancelled; before it ran, it is.
+    /// `false` while the driver runs, `true` before it starts and after it stops.
     pub(crate) stopped: watch::Sender<bool>,
-    /// Who decides.
+    /// The current active controller.
     pub(crate) controller: watch::Sender<ActiveController>,
-    /// Why the nodes that this one asks do not let it in.
+    /// The error with which other quorum nodes reject this node, such as a cluster ID mismatch.
     refusal: ArcSwapOption<ApiError>,
 }
 
 impl Shared {
-    /// A node of the quorum let this one in, or said why not.
+    /// Records that a quorum node rejected this node (`Some`) or accepted it (`None`).
     pub(crate) fn note_refusal(&self, refusal: Option<ApiError>) {
         let known = self.refusal.load();
         if known.as_deref() == refusal.as_ref() {
@@ -68,7 +68,7 @@ impl Shared {
     }
 }
 
-/// Asks the controller. Cheap to clone.
+/// A handle to the node's metadata quorum and controller. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct QuorumHandle {
     sender: mpsc::Sender<Submission>,
@@ -77,7 +77,7 @@ pub struct QuorumHandle {
 }
 
 impl QuorumHandle {
-    /// The handle of a node whose quorum is opened later ([`Self::open`]).
+    /// Creates a handle. The quorum is opened later with [`Self::open`].
     pub fn new(config: &NodeConfig, cluster_id: ClusterId) -> Self {
         let (sender, submissions) = mpsc::channel(SUBMISSIONS_MAX);
         let (events, received) = mpsc::channel(EVENTS_MAX);
@@ -97,7 +97,7 @@ impl QuorumHandle {
         Self { sender, events, shared: Arc::new(shared) }
     }
 
-    /// What comes in for the driver; only the first caller gets it.
+    /// Takes the driver's receivers. Only the first call returns them.
     pub(crate) fn take_inbox(&self) -> Option<Inbox> {
         self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -114,28 +114,28 @@ impl QuorumHandle {
         self.shared.controller_listener.as_deref()
     }
 
-    /// Leader, epoch, offsets, voters; `None` before the driver was opened.
+    /// The quorum's leader, epoch, offsets and voters. `None` until the quorum is opened.
     pub fn status(&self) -> Option<Arc<QuorumStatus>> {
         self.shared.status.load_full()
     }
 
-    /// Who the controller is now.
+    /// The current active controller.
     pub fn active_controller(&self) -> ActiveController {
         self.shared.controller.borrow().clone()
     }
 
-    /// Tells of changes of [`Self::active_controller`].
+    /// Subscribes to changes of [`Self::active_controller`].
     pub fn watch_controller(&self) -> watch::Receiver<ActiveController> {
         self.shared.controller.subscribe()
     }
 
-    /// Why the nodes of the quorum do not let this one in; `None` when none has refused it, or one
-    /// has answered since.
+    /// The error with which the quorum rejects this node. `None` if it never did, or if a request
+    /// has succeeded since.
     pub fn refusal(&self) -> Option<Arc<ApiError>> {
         self.shared.refusal.load_full()
     }
 
-    /// Asks the leader, which must be this node, for other voters.
+    /// Changes the voter set. This node must be the leader.
     pub async fn change_voter(
         &self,
         change: VoterEdit,
@@ -149,13 +149,13 @@ impl QuorumHandle {
         done.await.unwrap_or_else(|_| Err(ApiError::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER)))
     }
 
-    /// Says why the quorum failed, once it did: the node must stop then.
+    /// Subscribes to the quorum's fatal error. The node must stop once it is set.
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.shared.failure.subscribe()
     }
 
-    /// A leader of several voters gives its leadership up while it can still be asked for its vote,
-    /// and waits until another leads, at most for `timeout`.
+    /// If this node leads a quorum of several voters, resigns and waits up to `timeout` for a new
+    /// leader. The node keeps running meanwhile, so that it can vote.
     pub async fn hand_over(&self, env: &Env, timeout: Duration) {
         let has_others = |status: &QuorumStatus| status.is_leader && status.voter_states.len() > 1;
         if !self.status().is_some_and(|status| has_others(&status)) {
@@ -174,7 +174,7 @@ impl QuorumHandle {
         }
     }
 
-    /// Finishes the commands that wait, takes no more, and closes the metadata log.
+    /// Finishes the queued commands, rejects new ones and closes the metadata log.
     pub async fn stop(&self) {
         self.shared.stop.cancel();
         let mut stopped = self.shared.stopped.subscribe();
@@ -183,7 +183,7 @@ impl QuorumHandle {
         }
     }
 
-    /// Asks for a change; the future gives the reply once it is true.
+    /// Submits a controller command. The reply arrives once its records are committed and applied.
     pub fn submit(&self, command: Command) -> impl Future<Output = Reply> + Send + use<> {
         let (reply, receiver) = oneshot::channel();
         let sent = self.sender.try_send(Submission { command, reply });

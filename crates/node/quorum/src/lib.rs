@@ -1,41 +1,41 @@
-//! The metadata quorum of a node: commands in, replies out once they are committed and applied.
+//! Runs a node's KRaft metadata quorum: takes controller commands and replies once they are
+//! committed and applied.
 //!
-//! The driver owns the metadata log on disk, the quorum core that decides what of it is committed,
-//! the controller that decides what goes into it, and the image that follows from it. One round
-//! takes every command that queued meanwhile: decide each on the image after the ones before, append
-//! them in one write, sync once, let the core commit, apply, publish, answer. A command is answered
-//! only when its records are on the disk and the node has become what they say
-//! ([`Publication::release`]). Commands are refused while the volume is full;
-//! any other failed write, and a failed sync, ends the driver:
-//! nothing more is decided, and the node must stop.
+//! The driver owns the metadata log, the Raft state machine, the controller and the metadata image.
+//! Each turn takes the queued commands and runs them in order. It appends their records in one
+//! write, syncs once, and then commits, applies, publishes and replies. A reply is sent only after
+//! its records are durable and the node has applied them ([`Publication::release`]).
 //!
-//! A node that is the only voter leads when it is opened. With other voters, or as an observer, the
-//! driver talks to them: it sends what the core wants to have sent over one connection a node, and
-//! answers their requests, which the node hands on ([`QuorumHandle::vote`] and its like). What the log
-//! has is pending until the leader says that it is committed. A leader decides
-//! ([`ActiveController::Local`]) once it has applied all that was committed before its epoch.
+//! Commands are rejected while the disk is full. Any other write error, or a failed sync, stops the
+//! driver, and the node must then stop.
 //!
-//! [`format()`] writes the directories that a quorum begins on.
+//! A sole voter becomes leader when it is opened. Otherwise the driver sends Raft requests over one
+//! connection per node, and serves the requests that the node passes in ([`QuorumHandle::vote`] and
+//! others). Appended records are pending until the leader reports them committed. A leader becomes
+//! the active controller ([`ActiveController::Local`]) once it has applied everything committed
+//! before its epoch.
+//!
+//! [`format()`] formats the directories of a new quorum.
 
 mod active_controller;
 mod addresses;
+mod commands;
 mod core;
-mod deciding;
+mod describe;
 mod driver;
 mod error;
 mod event;
-mod follow;
 mod format;
 mod handle;
 mod load;
 mod membership;
 pub mod metadata_place;
 mod pending;
+mod replication;
 mod rpc;
 mod server;
 mod snapshots;
 mod snapshotting;
-mod standing;
 mod state_file;
 mod status;
 mod voters;

@@ -1,7 +1,7 @@
-//! Start: the newest snapshot that is whole, then the log after it.
+//! Loads the metadata at startup: the newest intact snapshot, then the log after it.
 
 use crate::error::QuorumError;
-use crate::pending::Pending;
+use crate::pending::PendingBatch;
 use crate::snapshots::{SnapshotFiles, StoredSnapshot};
 use crate::voters::{KnownVoters, VoterHistory, note_control};
 use keld_config::NodeConfig;
@@ -14,23 +14,24 @@ use keld_record::batches;
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use std::collections::VecDeque;
 
-/// How much of the log is read at once.
+/// Bytes of the log to read at a time.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// What start found.
-pub(crate) struct Loaded {
+/// The metadata state loaded from disk at startup.
+pub(crate) struct LoadedState {
     pub(crate) log: PartitionLog,
     pub(crate) loader: ImageLoader,
     pub(crate) voters: VoterHistory,
-    /// The batches of the log after the snapshot: whether they are committed is to be seen.
-    pub(crate) pending: VecDeque<Pending>,
-    /// The snapshot that the image began with.
+    /// The batches after the snapshot, not yet known to be committed.
+    pub(crate) pending: VecDeque<PendingBatch>,
+    /// The snapshot that the image was loaded from.
     pub(crate) snapshot: Option<SnapshotId>,
-    /// Bytes of the log after it.
+    /// Bytes of the log after that snapshot.
     pub(crate) bytes_since_snapshot: u64,
 }
 
-/// What the metadata log obeys. Only snapshots let its segments go.
+/// The metadata log's configuration. Retention is off, because only snapshots allow deleting
+/// segments.
 fn log_config(config: &NodeConfig) -> LogConfig {
     let metadata = &config.metadata_log;
     LogConfig {
@@ -49,7 +50,7 @@ pub(crate) fn load(
     directory: &LogDirectory,
     files: &SnapshotFiles,
     now_ms: i64,
-) -> Result<Loaded, QuorumError> {
+) -> Result<LoadedState, QuorumError> {
     let partition =
         TopicPartition::new(TopicName::new("__cluster_metadata"), PartitionIndex::new(0));
     let mut log = directory.open_log(OpenLog {
@@ -68,7 +69,7 @@ pub(crate) fn load(
     let mut from = log.log_start_offset();
     let snapshot_id = stored.as_ref().map(|known| known.id);
     if let Some(StoredSnapshot { id, snapshot }) = stored {
-        // Also after a stop between the arrival of a snapshot and the cut of the log.
+        // The log is also behind after a crash between fetching a snapshot and truncating the log.
         let is_behind = (log.latest_epoch(), log.log_end_offset()) < (id.epoch, id.end_offset);
         let is_empty = log.log_start_offset() == log.log_end_offset();
         let goes_on = is_empty && log.log_end_offset() == id.end_offset;
@@ -96,10 +97,11 @@ pub(crate) fn load(
     let mut pending = VecDeque::new();
     let bytes_since_snapshot = replay(&mut log, from, &mut pending, &mut voters)?;
     let snapshot = snapshot_id;
-    Ok(Loaded { log, loader, voters, snapshot, pending, bytes_since_snapshot })
+    Ok(LoadedState { log, loader, voters, snapshot, pending, bytes_since_snapshot })
 }
 
-/// A damaged snapshot is passed over when an older one and the log have all that it had.
+/// Returns the newest readable snapshot. A corrupt one is skipped only if an older snapshot and the
+/// log cover the same offsets.
 fn newest_usable(
     files: &SnapshotFiles,
     log_start: Offset,
@@ -126,7 +128,7 @@ fn newest_usable(
 fn replay(
     log: &mut PartitionLog,
     from: Offset,
-    pending: &mut VecDeque<Pending>,
+    pending: &mut VecDeque<PendingBatch>,
     voters: &mut VoterHistory,
 ) -> Result<u64, QuorumError> {
     let end = log.log_end_offset();
@@ -156,7 +158,7 @@ fn replay(
             };
             match read_batch(&batch)? {
                 BatchContent::Data(records) => {
-                    pending.push_back(Pending { records, last: provenance });
+                    pending.push_back(PendingBatch { records, last: provenance });
                 }
                 BatchContent::Control(records) => {
                     let mut known = voters.latest().clone();
@@ -166,7 +168,7 @@ fn replay(
                     if known != *voters.latest() {
                         voters.note(header.base_offset, known);
                     }
-                    pending.push_back(Pending { records: Vec::new(), last: provenance });
+                    pending.push_back(PendingBatch { records: Vec::new(), last: provenance });
                 }
             }
             bytes += batch.bytes().len() as u64;
@@ -182,8 +184,8 @@ fn replay(
     Ok(bytes)
 }
 
-/// The epochs of the log for the core; a log that goes on where a snapshot ends begins with the
-/// snapshot's.
+/// The log's leader epochs for Raft. A log that starts at a snapshot's end begins with the
+/// snapshot's epoch.
 pub(crate) fn epochs(
     log: &PartitionLog,
     snapshot: Option<SnapshotId>,
@@ -194,7 +196,7 @@ pub(crate) fn epochs(
         && id.end_offset == log.log_start_offset()
         && entries.first().is_none_or(|(first, _)| id.epoch < *first)
     {
-        // The last record that the snapshot stands for.
+        // The offset of the last record that the snapshot covers.
         entries.insert(0, (id.epoch, id.end_offset + -1));
     }
     entries

@@ -1,9 +1,9 @@
-//! Other voters: adding, removing and updating one (KIP-853), by a record of the log.
+//! Adds, removes and updates voters (KIP-853) by appending a `VotersRecord`.
 
 use crate::core::{Core, millis};
 use crate::error::QuorumError;
 use crate::event::{VoterEdit, VoterRequest};
-use crate::pending::Pending;
+use crate::pending::PendingBatch;
 use crate::voters::KnownVoters;
 use keld_controller::ApiError;
 use keld_metadata::{BatchPlace, Provenance, control_batch, snapshot};
@@ -13,7 +13,7 @@ use keld_wire::quorum_records::VotersRecord;
 use keld_wire::quorum_records::voters_record::Voter;
 
 impl Core {
-    /// Writes the record, if the core allows it, and answers now or when it is committed.
+    /// Appends the voter change if Raft allows it, and replies immediately or after the commit.
     pub(crate) fn change_voter(
         &mut self,
         request: VoterRequest,
@@ -29,7 +29,7 @@ impl Core {
         };
         let kraft_version = self.voters.latest().kraft_version;
         let (base_offset, epoch) = (self.log.log_end_offset(), self.raft.epoch());
-        // Only the voters: `kraft.version` stands in the log already.
+        // Keep only the `VotersRecord`. `kraft.version` is already in the log.
         let mut records = snapshot::kraft_records(kraft_version, Some(&record))
             .map_err(|error| QuorumError::Write(keld_metadata::BatchWriteError::Encode(error)))?;
         records.drain(..records.len().saturating_sub(1));
@@ -37,7 +37,7 @@ impl Core {
         let bytes = control_batch(&records, place)?;
         let summary = BatchSummary { base_offset, last_offset: base_offset, epoch };
         let last = Provenance { offset: base_offset, epoch, timestamp_ms: now_ms };
-        self.pending.push_back(Pending { records: Vec::new(), last });
+        self.pending.push_back(PendingBatch { records: Vec::new(), last });
         if let Err(error) = self.append(bytes, &[summary], now_ms) {
             if !error.is_no_space() {
                 return Err(error);
@@ -59,7 +59,7 @@ impl Core {
         self.flush(now_ms)
     }
 
-    /// Answers whoever waits for a change of the voters.
+    /// Replies to the pending voter change once it is committed or leadership is lost.
     pub(crate) fn settle_voter_change(&mut self) -> Result<(), QuorumError> {
         let Some((offset, reply)) = self.voter_change.take() else { return Ok(()) };
         if self.raft.high_watermark().is_some_and(|known| known > offset) {

@@ -1,19 +1,19 @@
-//! Where a node's metadata log lies, found out before anything is opened or written.
+//! Locates a node's metadata log before anything is opened or written.
 //!
-//! It belongs in `metadata.log.dir`, else in the first of `log.dirs`. But people write `log.dirs` in
-//! another order, put a new disk first, set the option later, or start without a disk. A controller
-//! that begins an empty log then begins an empty cluster, which knows none of the partitions on its
-//! disks.
+//! The log belongs in `metadata.log.dir`, or else in the first of `log.dirs`. But operators reorder
+//! `log.dirs`, put a new disk first, set the option later, or start with a disk missing. A
+//! controller that then started an empty log would create an empty cluster that knows none of the
+//! partitions on its disks.
 //!
-//! | where it belongs | in others of `log.dirs` | outcome |
+//! | expected directory | other `log.dirs` | outcome |
 //! |---|---|---|
-//! | a log | none | it is used |
-//! | a log | another | it is used if it is named, or goes as far as the other; else refused |
-//! | none | one | that one is used; refused where `metadata.log.dir` names the empty place |
-//! | none | several | refused |
-//! | none | none | a new one, unless this node would begin a cluster beside partitions it has |
+//! | a log | none | use it |
+//! | a log | another | use it if it is configured explicitly or reaches as far, else fail |
+//! | none | one | use that one, but fail if `metadata.log.dir` names the empty directory |
+//! | none | several | fail |
+//! | none | none | create one, unless that would start a new cluster beside existing partitions |
 //!
-//! A node that is no controller can have the metadata from others at any time: it is never refused.
+//! A node without the controller role never fails here, because it can fetch the metadata again.
 
 use keld_config::NodeConfig;
 use keld_env::{Disk, FileKind, OpenMode};
@@ -23,16 +23,16 @@ use keld_types::Offset;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The directory of the metadata log in a log directory.
+/// Name of the metadata log's directory within a log directory.
 const NAME: &str = "__cluster_metadata-0";
 
-/// Largest `0-0.checkpoint` that is read: it has the voters only.
+/// Maximum size of the bootstrap snapshot, which holds only the voters.
 const VOTERS_BYTES_MAX: u64 = 1 << 20;
 
-/// Metadata is not where it belongs, and nobody but the operator can say what is right.
+/// The metadata log is not where it is expected, and the operator must resolve it.
 #[derive(Debug, thiserror::Error)]
 pub enum MisplacedMetadata {
-    /// The option names an empty place.
+    /// `metadata.log.dir` has no metadata log, but another directory does.
     #[error(
         "no metadata log is in metadata.log.dir={}, but there is one in {}; set \
          metadata.log.dir={} to go on with it (nothing was changed)",
@@ -41,22 +41,22 @@ pub enum MisplacedMetadata {
     Elsewhere {
         /// `metadata.log.dir`.
         named: PathBuf,
-        /// Where it is.
+        /// The directory that has the metadata log.
         found: PathBuf,
     },
-    /// Two logs, of which the one that would be used is not the longer one.
+    /// Several directories have a metadata log, and it is unclear which one to use.
     #[error(
         "there are metadata logs in {} and in {}; set metadata.log.dir to the one that is right, \
          most likely {} (nothing was changed)",
         first.display(), other.display(), other.display()
     )]
     Several {
-        /// One place.
+        /// A directory with a metadata log.
         first: PathBuf,
-        /// Another, in which the log goes further.
+        /// Another directory, whose metadata log reaches at least as far.
         other: PathBuf,
     },
-    /// There are partitions, but no metadata that knows them.
+    /// There are partitions on disk but no metadata log.
     #[error(
         "no metadata log is in {dirs}, but there are partitions, as {}: an empty cluster would not \
          know them. Mount the disk that is missing, or set metadata.log.dir to the directory that \
@@ -64,15 +64,15 @@ pub enum MisplacedMetadata {
         partition.display()
     )]
     Missing {
-        /// Where it was looked for.
+        /// The directories that were searched.
         dirs: String,
         /// One of the partitions.
         partition: PathBuf,
     },
 }
 
-/// The directory whose metadata log is to be used, or begun. `begins_alone`: an empty one would make
-/// this node a cluster of its own.
+/// Returns the directory in which to open or create the metadata log. `begins_alone` means that an
+/// empty log would make this node a new single-voter cluster.
 pub fn locate(
     disk: &dyn Disk,
     config: &NodeConfig,
@@ -119,7 +119,7 @@ pub fn locate(
     }
 }
 
-/// Whether this node would be the whole quorum on an empty log.
+/// Whether this node would be the only voter if its log were empty.
 pub fn begins_alone(disk: &dyn Disk, config: &NodeConfig) -> bool {
     let voters = &config.quorum.voters;
     if !voters.is_empty() {
@@ -135,12 +135,12 @@ pub fn begins_alone(disk: &dyn Disk, config: &NodeConfig) -> bool {
     })
 }
 
-/// A partition that one of the log directories has: somebody wrote to it under some metadata.
+/// Any partition in the log directories. Its presence shows that the node has had metadata before.
 pub fn first_partition(disk: &dyn Disk, config: &NodeConfig) -> Option<PathBuf> {
     config.log_dirs.iter().find_map(|dir| partition_in(disk, dir))
 }
 
-/// A partition that a log directory has.
+/// Any partition in the log directory `dir`.
 pub fn partition_in(disk: &dyn Disk, dir: &Path) -> Option<PathBuf> {
     let entries = disk.list(dir).ok()?;
     let names = entries.iter().filter(|entry| entry.kind == FileKind::Directory);
@@ -148,7 +148,7 @@ pub fn partition_in(disk: &dyn Disk, dir: &Path) -> Option<PathBuf> {
     paths.find(|path| matches!(disk.stat(&path.join("partition.metadata")), Ok(Some(_))))
 }
 
-/// Whether a directory has a metadata log; what cannot be read is taken for one.
+/// Whether `dir` has a metadata log. An unreadable directory is assumed to have one.
 fn has_log(disk: &dyn Disk, dir: &Path) -> bool {
     match disk.list(&dir.join(NAME)) {
         Ok(entries) => entries.iter().any(|entry| {
@@ -159,7 +159,7 @@ fn has_log(disk: &dyn Disk, dir: &Path) -> bool {
     }
 }
 
-/// Where a metadata log ends; zero when it cannot be read. Nothing in it is verified.
+/// The end offset of a metadata log, or zero if it is unreadable. Checksums are not verified.
 fn end_of(disk: &dyn Disk, dir: &Path) -> Offset {
     let dir = dir.join(NAME);
     let entries = disk.list(&dir).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Batches on their way into the image: appended and not committed, or fetched and not appended.
+//! Batches not yet applied to the image: appended but uncommitted, or fetched but not appended.
 
 use crate::error::QuorumError;
 use crate::voters::{KnownVoters, note_control};
@@ -6,30 +6,30 @@ use bytes::Bytes;
 use keld_metadata::{BatchContent, Provenance, VersionedRecord, read_batch};
 use keld_raft::BatchSummary;
 
-/// A batch that is appended and not committed yet.
+/// A batch that is appended but not yet committed.
 #[derive(Clone, Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingBatch {
     pub(crate) records: Vec<VersionedRecord>,
     pub(crate) last: Provenance,
 }
 
-/// The batches of a fetch response, read but not taken yet; or a piece of a snapshot.
+/// The parsed batches of a Fetch response, or the chunk of a FetchSnapshot response.
 #[derive(Debug, Default)]
 pub(crate) struct Incoming {
     pub(crate) batches: Vec<IncomingBatch>,
-    pub(crate) piece: Bytes,
+    pub(crate) chunk: Bytes,
 }
 
 #[derive(Debug)]
 pub(crate) struct IncomingBatch {
     pub(crate) summary: BatchSummary,
     pub(crate) bytes: Bytes,
-    pub(crate) pending: Pending,
-    /// What the batch says of the voters, if it does.
+    pub(crate) pending: PendingBatch,
+    /// The new voter state, if the batch changes it.
     pub(crate) voters: Option<KnownVoters>,
 }
 
-/// Reads a batch, and notes in `known` what it says of the voters.
+/// Parses a fetched batch and applies its voter control records to `known`.
 pub(crate) fn read_incoming(
     batch: &keld_record::RecordBatch,
     known: &mut KnownVoters,
@@ -57,7 +57,7 @@ pub(crate) fn read_incoming(
             epoch: header.partition_leader_epoch,
         },
         bytes: batch.bytes().clone(),
-        pending: Pending { records, last },
+        pending: PendingBatch { records, last },
         voters: (*known != before).then(|| known.clone()),
     })
 }

@@ -1,7 +1,6 @@
-//! What this node asks the others of the quorum: the core's requests as Kafka's, and the answers
-//! back.
+//! Outbound Raft RPCs: converts Raft requests to Kafka requests, and the responses back.
 
-use crate::event::Answer;
+use crate::event::PeerResponse;
 use bytes::Bytes;
 use keld_config::NodeConfig;
 use keld_env::Address;
@@ -19,14 +18,14 @@ use keld_wire::messages::{
 use keld_wire::{ApiKey, Str};
 use std::time::Duration;
 
-/// The one topic of the quorum.
+/// Name of the metadata topic.
 pub(crate) const TOPIC: &str = "__cluster_metadata";
 
-/// Who asks, and within which bounds.
+/// This node's identity and limits for outbound Raft requests.
 #[derive(Clone, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct ClientContext {
     pub(crate) cluster_id: ClusterId,
-    /// This node's controller listeners: name, host, port.
+    /// This node's controller listeners, by name and address.
     pub(crate) listeners: Vec<(String, Address)>,
     pub(crate) fetch_wait_max_ms: i32,
     pub(crate) fetch_bytes_max: i32,
@@ -34,7 +33,7 @@ pub(crate) struct Identity {
     pub(crate) timeout: Duration,
 }
 
-impl Identity {
+impl ClientContext {
     pub(crate) fn new(config: &NodeConfig, cluster_id: ClusterId) -> Self {
         let listeners = config.advertised_controller_listeners.iter().map(|listener| {
             let host = listener.host.clone().unwrap_or_else(|| "localhost".to_owned());
@@ -57,75 +56,75 @@ impl Identity {
     }
 }
 
-/// How long a leader may hold a fetch, as in Kafka.
+/// How long the leader may delay a fetch, as in Kafka.
 const FETCH_WAIT_MAX_MS: i32 = 500;
 
-/// What came back.
-pub(crate) struct Exchanged {
-    pub(crate) answer: Answer,
-    /// Where nodes are reached, as the answer says.
+/// The result of a successful Raft RPC.
+pub(crate) struct RpcResult {
+    pub(crate) answer: PeerResponse,
+    /// Node addresses included in the response.
     pub(crate) located: Vec<(BrokerId, Address)>,
 }
 
-/// The other node answers, but not with what the core could use.
+/// A Raft RPC produced no response that the state machine can use.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum ExchangeError {
-    /// No answer.
+pub(crate) enum RpcError {
+    /// The request got no response.
     #[error(transparent)]
     Peer(#[from] PeerError),
-    /// It is no node of this quorum, or cannot serve.
+    /// The node belongs to another cluster or cannot serve the request.
     #[error("{api} is refused with {code}")]
     Refused {
-        /// What was asked.
+        /// The API name.
         api: &'static str,
-        /// With what.
+        /// The error code in the response.
         code: ErrorCode,
     },
-    /// Not the one partition that was asked for.
+    /// The response does not contain exactly one partition.
     #[error("{api} answer is not about the metadata log")]
     Shape {
-        /// What was asked.
+        /// The API name.
         api: &'static str,
     },
 }
 
-impl ExchangeError {
+impl RpcError {
     /// Whether the other node belongs to another cluster.
     pub(crate) fn is_foreign(&self) -> bool {
         matches!(self, Self::Refused { code: ErrorCode::INCONSISTENT_CLUSTER_ID, .. })
     }
 
-    /// Whether nobody listens where the node is reached.
+    /// Whether the connection was refused, so that nothing listens at the node's address.
     pub(crate) fn is_refused(&self) -> bool {
         matches!(self, Self::Peer(PeerError::Connect { is_refused: true, .. }))
     }
 }
 
-/// Asks and waits for the answer.
+/// Sends a Raft request and awaits the response.
 pub(crate) async fn exchange(
     peer: &Peer,
-    own: &Identity,
+    own: &ClientContext,
     request: Request,
-) -> Result<Exchanged, ExchangeError> {
+) -> Result<RpcResult, RpcError> {
     match request {
-        Request::Vote(request) => ask_vote(peer, own, &request).await,
-        Request::BeginQuorumEpoch(request) => ask_begin(peer, own, &request).await,
-        Request::EndQuorumEpoch(request) => ask_end(peer, own, &request).await,
-        Request::Fetch(request) => ask_fetch(peer, own, &request).await,
-        Request::FetchSnapshot(request) => ask_snapshot(peer, own, &request).await,
+        Request::Vote(request) => send_vote(peer, own, &request).await,
+        Request::BeginQuorumEpoch(request) => send_begin_quorum_epoch(peer, own, &request).await,
+        Request::EndQuorumEpoch(request) => send_end_quorum_epoch(peer, own, &request).await,
+        Request::Fetch(request) => send_fetch(peer, own, &request).await,
+        Request::FetchSnapshot(request) => send_fetch_snapshot(peer, own, &request).await,
     }
 }
 
-async fn ask_vote(
+async fn send_vote(
     peer: &Peer,
-    own: &Identity,
+    own: &ClientContext,
     request: &keld_raft::Vote,
-) -> Result<Exchanged, ExchangeError> {
+) -> Result<RpcResult, RpcError> {
     if request.pre_vote && peer.versions(ApiKey::Vote).await?.max < 2 {
-        // A node from before pre-votes: nothing speaks against the election.
+        // The node predates pre-votes, so treat the pre-vote as granted.
         let answer = EpochAnswer { code: RaftCode::None, epoch: request.epoch, leader: None };
-        let answer = Answer::Vote(VoteAnswer { answer, granted: true });
-        return Ok(Exchanged { answer, located: Vec::new() });
+        let answer = PeerResponse::Vote(VoteAnswer { answer, granted: true });
+        return Ok(RpcResult { answer, located: Vec::new() });
     }
     let partition = vote::PartitionData {
         partition_index: 0,
@@ -156,15 +155,15 @@ async fn ask_vote(
     let partition = only(response.topics, |topic| topic.partitions, "Vote")?;
     let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
     let answer = epoch_answer("Vote", partition.error_code, leader, epoch)?;
-    let answer = Answer::Vote(VoteAnswer { answer, granted: partition.vote_granted });
-    Ok(Exchanged { answer, located })
+    let answer = PeerResponse::Vote(VoteAnswer { answer, granted: partition.vote_granted });
+    Ok(RpcResult { answer, located })
 }
 
-async fn ask_begin(
+async fn send_begin_quorum_epoch(
     peer: &Peer,
-    own: &Identity,
+    own: &ClientContext,
     request: &keld_raft::BeginQuorumEpoch,
-) -> Result<Exchanged, ExchangeError> {
+) -> Result<RpcResult, RpcError> {
     let partition = begin::PartitionData {
         partition_index: 0,
         voter_directory_id: request.voter.directory_id.uuid(),
@@ -197,14 +196,14 @@ async fn ask_begin(
     let partition = only(response.topics, |topic| topic.partitions, "BeginQuorumEpoch")?;
     let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
     let answer = epoch_answer("BeginQuorumEpoch", partition.error_code, leader, epoch)?;
-    Ok(Exchanged { answer: Answer::BeginQuorumEpoch(answer), located })
+    Ok(RpcResult { answer: PeerResponse::BeginQuorumEpoch(answer), located })
 }
 
-async fn ask_end(
+async fn send_end_quorum_epoch(
     peer: &Peer,
-    own: &Identity,
+    own: &ClientContext,
     request: &keld_raft::EndQuorumEpoch,
-) -> Result<Exchanged, ExchangeError> {
+) -> Result<RpcResult, RpcError> {
     let successors = &request.preferred_successors;
     let candidate = |key: &ReplicaKey| end::ReplicaInfo {
         candidate_id: key.id.get(),
@@ -250,14 +249,14 @@ async fn ask_end(
     let partition = only(response.topics, |topic| topic.partitions, "EndQuorumEpoch")?;
     let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
     let answer = epoch_answer("EndQuorumEpoch", partition.error_code, leader, epoch)?;
-    Ok(Exchanged { answer: Answer::EndQuorumEpoch(answer), located })
+    Ok(RpcResult { answer: PeerResponse::EndQuorumEpoch(answer), located })
 }
 
-async fn ask_fetch(
+async fn send_fetch(
     peer: &Peer,
-    own: &Identity,
+    own: &ClientContext,
     request: &keld_raft::Fetch,
-) -> Result<Exchanged, ExchangeError> {
+) -> Result<RpcResult, RpcError> {
     let message = |version: i16| {
         let partition = fetch::FetchPartition {
             partition: 0,
@@ -314,15 +313,15 @@ async fn ask_fetch(
     let records = partition.records.and_then(|records| records.to_bytes()).unwrap_or_default();
     let high_watermark =
         (partition.high_watermark >= 0).then(|| Offset::new(partition.high_watermark));
-    let answer = Answer::Fetch(FetchAnswer { answer, high_watermark, outcome }, records);
-    Ok(Exchanged { answer, located })
+    let answer = PeerResponse::Fetch(FetchAnswer { answer, high_watermark, outcome }, records);
+    Ok(RpcResult { answer, located })
 }
 
-async fn ask_snapshot(
+async fn send_fetch_snapshot(
     peer: &Peer,
-    own: &Identity,
+    own: &ClientContext,
     request: &keld_raft::FetchSnapshot,
-) -> Result<Exchanged, ExchangeError> {
+) -> Result<RpcResult, RpcError> {
     let id = snapshot::SnapshotId {
         end_offset: request.snapshot.offset.get(),
         epoch: request.snapshot.epoch.get(),
@@ -367,29 +366,29 @@ async fn ask_snapshot(
         position: u64::try_from(partition.position).unwrap_or(0),
         length: bytes.len() as u64,
     };
-    Ok(Exchanged { answer: Answer::FetchSnapshot(answer, bytes), located })
+    Ok(RpcResult { answer: PeerResponse::FetchSnapshot(answer, bytes), located })
 }
 
-fn check(api: &'static str, code: ErrorCode) -> Result<(), ExchangeError> {
-    if code == ErrorCode::NONE { Ok(()) } else { Err(ExchangeError::Refused { api, code }) }
+fn check(api: &'static str, code: ErrorCode) -> Result<(), RpcError> {
+    if code == ErrorCode::NONE { Ok(()) } else { Err(RpcError::Refused { api, code }) }
 }
 
-/// The partition of an answer that is about one.
+/// Extracts the single partition of a response.
 fn only<T, P>(
     topics: Vec<T>,
     partitions: impl FnOnce(T) -> Vec<P>,
     api: &'static str,
-) -> Result<P, ExchangeError> {
+) -> Result<P, RpcError> {
     let mut topics = topics.into_iter();
     match (topics.next(), topics.next()) {
         (Some(topic), None) => {
             let mut partitions = partitions(topic).into_iter();
             match (partitions.next(), partitions.next()) {
                 (Some(partition), None) => Ok(partition),
-                (Some(_) | None, _) => Err(ExchangeError::Shape { api }),
+                (Some(_) | None, _) => Err(RpcError::Shape { api }),
             }
         }
-        (Some(_) | None, _) => Err(ExchangeError::Shape { api }),
+        (Some(_) | None, _) => Err(RpcError::Shape { api }),
     }
 }
 
@@ -397,14 +396,14 @@ fn located(id: i32, host: &Str, port: u16) -> (BrokerId, Address) {
     (BrokerId::new(id), Address { host: host.as_str().to_owned(), port })
 }
 
-/// What every answer says. A code that the core knows nothing of is not for it.
+/// Builds the fields common to all Raft responses. A code unknown to Raft becomes an error.
 fn epoch_answer(
     api: &'static str,
     code: ErrorCode,
     leader: i32,
     epoch: i32,
-) -> Result<EpochAnswer, ExchangeError> {
-    let known = raft_code(code).ok_or(ExchangeError::Refused { api, code })?;
+) -> Result<EpochAnswer, RpcError> {
+    let known = raft_code(code).ok_or(RpcError::Refused { api, code })?;
     let leader = (leader >= 0).then(|| BrokerId::new(leader));
     Ok(EpochAnswer { code: known, epoch: LeaderEpoch::new(epoch), leader })
 }
@@ -425,11 +424,11 @@ fn raft_code(code: ErrorCode) -> Option<RaftCode> {
     CODES.iter().find(|(_, known)| *known == code).map(|(code, _)| *code)
 }
 
-/// Kafka's code for the core's.
+/// Converts a Raft code to a Kafka error code.
 pub(crate) fn error_code(code: RaftCode) -> ErrorCode {
     let known = CODES.iter().find(|(known, _)| *known == code);
     known.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |(_, code)| *code)
 }
 
-/// Bytes of an answer that holds no records.
+/// The payload of a response without records.
 pub(crate) const NO_BYTES: Bytes = Bytes::new();

@@ -1,7 +1,7 @@
-//! What this node answers the others of the quorum, on its controller listeners: Vote,
-//! BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot of the metadata log.
+//! Handlers for inbound Raft RPCs on the controller listeners: Vote, BeginQuorumEpoch,
+//! EndQuorumEpoch, Fetch and FetchSnapshot.
 
-use crate::event::{Asked, Event, Served};
+use crate::event::{Event, InboundRequest, ServedResponse};
 use crate::handle::QuorumHandle;
 use crate::rpc::{TOPIC, error_code};
 use keld_env::Address;
@@ -15,11 +15,11 @@ use keld_wire::messages::{
 use keld_wire::{Records, Str};
 use tokio::sync::oneshot;
 
-/// Longest that a fetch is held.
+/// Upper limit on a fetch's `max_wait_ms`.
 const FETCH_WAIT_MAX_MS: u64 = 30_000;
 
 impl QuorumHandle {
-    /// Vote.
+    /// Handles a Vote request.
     pub async fn vote(&self, version: i16, request: wire::VoteRequest) -> wire::VoteResponse {
         let refuse = |error_code| wire::VoteResponse { error_code, ..Default::default() };
         if !self.is_for(request.cluster_id.as_ref()) {
@@ -40,7 +40,7 @@ impl QuorumHandle {
             pre_vote: asked.pre_vote,
         });
         let from = BrokerId::new(asked.replica_id);
-        let Some(Served { response: Response::Vote(answer), leader_address, .. }) =
+        let Some(ServedResponse { response: Response::Vote(answer), leader_address, .. }) =
             self.ask_core(from, core, 0, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
@@ -74,7 +74,7 @@ impl QuorumHandle {
         }
     }
 
-    /// BeginQuorumEpoch.
+    /// Handles a BeginQuorumEpoch request.
     pub async fn begin_quorum_epoch(
         &self,
         version: i16,
@@ -102,8 +102,11 @@ impl QuorumHandle {
             (BrokerId::new(asked.leader_id), address)
         });
         let from = BrokerId::new(asked.leader_id);
-        let Some(Served { response: Response::BeginQuorumEpoch(answer), leader_address, .. }) =
-            self.ask_core(from, core, 0, located).await
+        let Some(ServedResponse {
+            response: Response::BeginQuorumEpoch(answer),
+            leader_address,
+            ..
+        }) = self.ask_core(from, core, 0, located).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::BeginQuorumEpochResponse { error_code, ..Default::default() };
@@ -135,7 +138,7 @@ impl QuorumHandle {
         }
     }
 
-    /// EndQuorumEpoch.
+    /// Handles an EndQuorumEpoch request.
     pub async fn end_quorum_epoch(
         &self,
         version: i16,
@@ -161,8 +164,9 @@ impl QuorumHandle {
             preferred_successors,
         });
         let from = BrokerId::new(asked.leader_id);
-        let Some(Served { response: Response::EndQuorumEpoch(answer), leader_address, .. }) =
-            self.ask_core(from, core, 0, None).await
+        let Some(ServedResponse {
+            response: Response::EndQuorumEpoch(answer), leader_address, ..
+        }) = self.ask_core(from, core, 0, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::EndQuorumEpochResponse { error_code, ..Default::default() };
@@ -194,7 +198,7 @@ impl QuorumHandle {
         }
     }
 
-    /// Fetch on a controller listener: of the metadata log.
+    /// Handles a Fetch request for the metadata log.
     pub async fn fetch(&self, version: i16, request: wire::FetchRequest) -> wire::FetchResponse {
         let refuse = |error_code| wire::FetchResponse { error_code, ..Default::default() };
         if !self.is_for(request.cluster_id.as_ref()) {
@@ -210,7 +214,7 @@ impl QuorumHandle {
         let asked = only(&request.topics, named, |t| &t.partitions[..], |p| p.partition);
         let Some(asked) = asked else { return refuse(ErrorCode::INVALID_REQUEST) };
         let id = if version >= 15 { request.replica_state.replica_id } else { request.replica_id };
-        // Versions that do not tell a high watermark do not want to be told of a new one.
+        // Versions without a high watermark field are not woken when it advances.
         let high_watermark = asked.high_watermark;
         let Ok(wait_max_ms) = u64::try_from(request.max_wait_ms) else {
             return refuse(ErrorCode::INVALID_REQUEST);
@@ -223,8 +227,12 @@ impl QuorumHandle {
             high_watermark: (high_watermark >= 0).then(|| Offset::new(high_watermark)),
             wait_max_ms: wait_max_ms.min(FETCH_WAIT_MAX_MS),
         });
-        let Some(Served { response: Response::Fetch(answer), bytes, leader_address, log_start }) =
-            self.ask_core(BrokerId::new(id), core, request.max_bytes, None).await
+        let Some(ServedResponse {
+            response: Response::Fetch(answer),
+            bytes,
+            leader_address,
+            log_start,
+        }) = self.ask_core(BrokerId::new(id), core, request.max_bytes, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
             return wire::FetchResponse { error_code, ..Default::default() };
@@ -276,7 +284,7 @@ impl QuorumHandle {
         }
     }
 
-    /// FetchSnapshot.
+    /// Handles a FetchSnapshot request.
     pub async fn fetch_snapshot(
         &self,
         version: i16,
@@ -297,12 +305,15 @@ impl QuorumHandle {
                 offset: Offset::new(asked.snapshot_id.end_offset),
                 epoch: LeaderEpoch::new(asked.snapshot_id.epoch),
             },
-            // What lies before the beginning lies past every end.
+            // Treat a negative position as out of range.
             position: u64::try_from(asked.position).unwrap_or(u64::MAX),
         });
         let position = asked.position;
-        let Some(Served {
-            response: Response::FetchSnapshot(answer), bytes, leader_address, ..
+        let Some(ServedResponse {
+            response: Response::FetchSnapshot(answer),
+            bytes,
+            leader_address,
+            ..
         }) = self.ask_core(replica.id, core, request.max_bytes, None).await
         else {
             let error_code = ErrorCode::BROKER_NOT_AVAILABLE;
@@ -340,23 +351,24 @@ impl QuorumHandle {
         }
     }
 
-    /// Whether a request is for this cluster; one that names none is.
+    /// Whether a request is for this cluster. One without a cluster ID is accepted.
     fn is_for(&self, cluster_id: Option<&Str>) -> bool {
         cluster_id.is_none_or(|id| id.as_str() == self.cluster_id().as_str())
     }
 
-    /// Lets the driver answer; `None` when it has stopped or has too much to do.
+    /// Passes a request to the driver. Returns `None` if the driver has stopped or its queue is
+    /// full.
     async fn ask_core(
         &self,
         from: BrokerId,
         request: Request,
         bytes_max: i32,
         located: Option<(BrokerId, Address)>,
-    ) -> Option<Served> {
+    ) -> Option<ServedResponse> {
         let (reply, served) = oneshot::channel();
         let bytes_max = usize::try_from(bytes_max).unwrap_or(0);
-        let asked = Asked { from, request, bytes_max, located, reply };
-        self.events.try_send(Event::Asked(asked)).ok()?;
+        let asked = InboundRequest { from, request, bytes_max, located, reply };
+        self.events.try_send(Event::InboundRequest(asked)).ok()?;
         served.await.ok()
     }
 }
@@ -365,7 +377,7 @@ fn key(id: i32, directory: Uuid) -> ReplicaKey {
     ReplicaKey::new(BrokerId::new(id), DirectoryId::new(directory))
 }
 
-/// The one partition of a request that is about the metadata log.
+/// Extracts the request's single partition, if it is the metadata partition.
 fn only<'a, T, P>(
     topics: &'a [T],
     is_named: impl FnOnce(&T) -> bool,
@@ -380,7 +392,7 @@ fn only<'a, T, P>(
     (index(partition) == 0).then_some(partition)
 }
 
-/// Leader and epoch of an answer; the leader's place, where it is known.
+/// The leader ID and epoch of a response, with the leader's endpoint if known.
 fn leader_of(answer: EpochAnswer, address: Option<Address>) -> (i32, i32, Option<(i32, Address)>) {
     let leader = answer.leader.unwrap_or(BrokerId::NONE).get();
     let place = answer.leader.and(address).map(|address| (leader, address));

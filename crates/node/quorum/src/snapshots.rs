@@ -1,4 +1,4 @@
-//! Snapshot files in the metadata directory: writing, reading, letting go.
+//! Reads, writes and deletes snapshot files in the metadata directory.
 
 use crate::error::QuorumError;
 use bytes::Bytes;
@@ -10,10 +10,10 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Largest snapshot that is read into memory.
+/// Maximum size of a snapshot that is read into memory.
 const BYTES_MAX: u64 = 4 << 30;
 
-/// A snapshot and which one it is.
+/// A snapshot with its ID.
 pub(crate) struct StoredSnapshot {
     pub(crate) id: SnapshotId,
     pub(crate) snapshot: Snapshot,
@@ -31,7 +31,7 @@ impl SnapshotFiles {
         Self { disk, dir }
     }
 
-    /// Those that are finished, oldest first.
+    /// Lists the complete snapshots, oldest first.
     pub(crate) fn list(&self) -> Result<Vec<SnapshotId>, QuorumError> {
         let is_there = self.disk.stat(&self.dir).map_err(QuorumError::file("stat", &self.dir))?;
         if is_there.is_none() {
@@ -55,7 +55,7 @@ impl SnapshotFiles {
             .map_err(|source| QuorumError::Snapshot { path, source })
     }
 
-    /// Writes a snapshot; it is whole and durable, or not there, whatever happens.
+    /// Writes a snapshot atomically and durably.
     pub(crate) fn write(
         &self,
         id: SnapshotId,
@@ -78,7 +78,7 @@ impl SnapshotFiles {
         self.disk.remove_file(&path).map_err(QuorumError::file("remove", &path))
     }
 
-    /// The earliest and the latest, for the core.
+    /// The end offsets and epochs of the earliest and latest snapshots.
     pub(crate) fn earliest_and_latest(
         &self,
     ) -> Result<Option<(OffsetAndEpoch, OffsetAndEpoch)>, QuorumError> {
@@ -87,8 +87,9 @@ impl SnapshotFiles {
         Ok(ids.first().map(point).zip(ids.last().map(point)))
     }
 
-    /// A piece of a snapshot, with the length of the whole; `None` when there is no such snapshot.
-    pub(crate) fn piece(
+    /// Reads a chunk of a snapshot and returns it with the total size. `None` if the snapshot does
+    /// not exist.
+    pub(crate) fn chunk(
         &self,
         id: SnapshotId,
         position: u64,
@@ -102,13 +103,13 @@ impl SnapshotFiles {
         };
         let size = file.len().map_err(QuorumError::file("stat", &path))?;
         let left = usize::try_from(size.saturating_sub(position)).unwrap_or(usize::MAX);
-        let mut piece = vec![0; left.min(bytes_max.min(PIECE_BYTES_MAX))];
-        let read = file.read_at(&mut piece, position).map_err(QuorumError::file("read", &path))?;
-        piece.truncate(read);
-        Ok(Some((size, Bytes::from(piece))))
+        let mut chunk = vec![0; left.min(bytes_max.min(CHUNK_BYTES_MAX))];
+        let read = file.read_at(&mut chunk, position).map_err(QuorumError::file("read", &path))?;
+        chunk.truncate(read);
+        Ok(Some((size, Bytes::from(chunk))))
     }
 
-    /// Begins to write a snapshot that comes in pieces.
+    /// Creates the temporary file for a snapshot that is fetched in chunks.
     pub(crate) fn begin(&self, id: SnapshotId) -> Result<PartialSnapshot, QuorumError> {
         self.remove_partial()?;
         let path = self.dir.join(format!("{id}.checkpoint{PARTIAL}"));
@@ -118,8 +119,8 @@ impl SnapshotFiles {
         Ok(PartialSnapshot { path, file })
     }
 
-    /// Checks a snapshot of which all pieces are there and makes it one of the directory; `None`
-    /// when it is not sound.
+    /// Validates a fully fetched snapshot and renames it into place. Returns `None` if it is
+    /// corrupt.
     pub(crate) fn finish(
         &self,
         partial: &PartialSnapshot,
@@ -143,7 +144,7 @@ impl SnapshotFiles {
         Ok(Some(stored))
     }
 
-    /// Removes what is left of a snapshot that did not arrive whole.
+    /// Deletes partly fetched snapshots.
     pub(crate) fn remove_partial(&self) -> Result<(), QuorumError> {
         let is_there = self.disk.stat(&self.dir).map_err(QuorumError::file("stat", &self.dir))?;
         if is_there.is_none() {
@@ -162,13 +163,13 @@ impl SnapshotFiles {
     }
 }
 
-/// The end of the name of a snapshot that is not whole yet, as in Kafka.
+/// File name suffix of a partly fetched snapshot, as in Kafka.
 const PARTIAL: &str = ".part";
 
-/// Largest piece that is served at once.
-const PIECE_BYTES_MAX: usize = 8 << 20;
+/// Maximum snapshot chunk per FetchSnapshot response.
+const CHUNK_BYTES_MAX: usize = 8 << 20;
 
-/// A snapshot that comes in pieces.
+/// A snapshot that is being fetched in chunks.
 #[derive(Debug)]
 pub(crate) struct PartialSnapshot {
     path: PathBuf,
@@ -176,8 +177,8 @@ pub(crate) struct PartialSnapshot {
 }
 
 impl PartialSnapshot {
-    pub(crate) fn write(&self, piece: &[u8], position: u64) -> Result<(), QuorumError> {
-        let written = self.file.write_all_at(&mut [IoSlice::new(piece)], position);
+    pub(crate) fn write(&self, chunk: &[u8], position: u64) -> Result<(), QuorumError> {
+        let written = self.file.write_all_at(&mut [IoSlice::new(chunk)], position);
         written.map_err(QuorumError::file("write", &self.path))
     }
 }

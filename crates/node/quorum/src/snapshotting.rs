@@ -1,4 +1,4 @@
-//! Snapshots of the committed state, and letting go of the log that they cover.
+//! Takes snapshots of the committed metadata and deletes the log that they cover.
 
 use crate::core::{Core, SnapshotProgress};
 use crate::error::QuorumError;
@@ -7,7 +7,8 @@ use keld_raft::Input;
 use std::collections::VecDeque;
 
 impl Core {
-    /// How long until a snapshot may be due by time.
+    /// Time until a snapshot may be due by `metadata.log.max.snapshot.interval.ms`, at most one
+    /// minute.
     pub(crate) fn snapshot_due_in_ms(&self, now_ms: i64) -> u64 {
         const LONGEST_MS: i64 = 60_000;
         let interval = self.config.metadata_log.max_snapshot_interval_ms;
@@ -47,19 +48,19 @@ impl Core {
         self.snapshots = SnapshotProgress { last: Some(id), bytes_since: 0, at_ms: now_ms };
         tracing::info!(snapshot = %id, "wrote a metadata snapshot");
         self.voters.settle(id.end_offset);
-        self.let_go(now_ms)?;
-        self.tell_snapshots(now_ms)
+        self.apply_retention(now_ms)?;
+        self.report_snapshots(now_ms)
     }
 
-    pub(crate) fn tell_snapshots(&mut self, now_ms: i64) -> Result<(), QuorumError> {
+    pub(crate) fn report_snapshots(&mut self, now_ms: i64) -> Result<(), QuorumError> {
         match self.files.earliest_and_latest()? {
             Some((earliest, latest)) => self.step(Input::Snapshots { earliest, latest }, now_ms),
             None => Ok(()),
         }
     }
 
-    /// Removes snapshots, and the log that a newer one covers, beyond what retention keeps.
-    fn let_go(&mut self, now_ms: i64) -> Result<(), QuorumError> {
+    /// Applies retention: deletes old snapshots and the log segments that a newer snapshot covers.
+    fn apply_retention(&mut self, now_ms: i64) -> Result<(), QuorumError> {
         let settings = &self.config.metadata_log;
         let (bytes_max, age_max) = (settings.retention_bytes, settings.retention_ms);
         let mut ids = VecDeque::from(self.files.list()?);

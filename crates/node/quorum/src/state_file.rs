@@ -1,11 +1,11 @@
-//! `quorum-state`: what a node remembers of elections, one line of JSON as Kafka writes it.
+//! The `quorum-state` file: the persistent election state, as one line of JSON in Kafka's format.
 //!
 //! ```text
 //! {"leaderId":1,"leaderEpoch":4,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}
 //! ```
 //!
-//! A static quorum (`kraft.version` 0) has version 0, with the ids of its voters and without
-//! directories.
+//! A static quorum (`kraft.version` 0) uses version 0, which lists the voter IDs and has no
+//! directory IDs.
 
 use crate::error::QuorumError;
 use keld_env::{Disk, OpenMode};
@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 use std::io;
 use std::path::Path;
 
-/// Largest file that is read.
+/// Maximum size of the file.
 const BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) const FILE_NAME: &str = "quorum-state";
 
-/// Reads the file; `None` when there is none.
+/// Reads the election state. Returns `None` if the file does not exist.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<ElectionState>, QuorumError> {
     let content = match disk.read_file(path, BYTES_MAX) {
         Ok(content) => content,
@@ -32,7 +32,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<ElectionState>
         .map_err(|reason| QuorumError::Content { path: path.to_owned(), reason })
 }
 
-/// Replaces the file; it is durable when this returns.
+/// Replaces the file atomically. The new state is durable when this returns.
 pub(crate) fn write(
     disk: &dyn Disk,
     path: &Path,
@@ -49,10 +49,10 @@ pub(crate) fn write(
     disk.replace_file(path, content.as_bytes()).map_err(QuorumError::file("write", path))
 }
 
-/// `static_voters` are those of a quorum with `kraft.version` 0.
+/// `static_voters` is set for a quorum with `kraft.version` 0.
 fn encode(election: &ElectionState, static_voters: Option<&VoterSet>) -> String {
     let leader = election.leader.unwrap_or(BrokerId::NONE);
-    // Kafka keeps no vote of an epoch whose leader it knows: the leader says it all.
+    // Like Kafka, omit the vote once the epoch's leader is known.
     let voted = election.voted.filter(|_| election.leader.is_none());
     let voted_id = voted.map_or(BrokerId::NONE, |key| key.id);
     match static_voters {

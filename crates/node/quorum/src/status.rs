@@ -1,58 +1,58 @@
-//! The quorum as DescribeQuorum and ApiVersions show it.
+//! The quorum's status, as reported by DescribeQuorum and ApiVersions.
 
 use keld_raft::ReplicaKey;
 use keld_types::{BrokerId, DirectoryId, LeaderEpoch, Offset};
 use keld_wire::quorum_records::VotersRecord;
 
-/// Leader, epoch, offsets, voters.
+/// This node's view of the quorum: leader, epoch, offsets and voters.
 #[derive(Clone, PartialEq, Debug)]
 pub struct QuorumStatus {
-    /// The epoch's leader.
+    /// The leader of the current epoch, if known.
     pub leader: Option<BrokerId>,
-    /// The epoch.
+    /// The current leader epoch.
     pub epoch: LeaderEpoch,
     /// Whether this node is the leader.
     pub is_leader: bool,
-    /// Everything before it is committed.
+    /// The offset below which all records are committed, if known.
     pub high_watermark: Option<Offset>,
-    /// The end of this node's metadata log.
+    /// The end offset of this node's metadata log.
     pub log_end: Offset,
-    /// This node, and the directory of its metadata log.
+    /// This node's ID and the ID of its metadata directory.
     pub local: (BrokerId, DirectoryId),
     /// `kraft.version`: 1 is a dynamic quorum.
     pub kraft_version: i16,
     /// The voters of a dynamic quorum, with their endpoints.
     pub voters: Option<VotersRecord>,
-    /// How far each voter is, as the leader knows it.
+    /// Replication progress of each voter, as known to the leader.
     pub voter_states: Vec<ReplicaStatus>,
-    /// How far each observer is, as the leader knows it.
+    /// Replication progress of each observer, as known to the leader.
     pub observer_states: Vec<ReplicaStatus>,
-    /// What is kept for metrics only.
+    /// Values that are tracked only for metrics.
     pub tally: Tally,
 }
 
-/// What this node has done in the quorum since it started.
+/// This node's quorum metrics since startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
-    /// Whom it voted for in this epoch.
+    /// The candidate this node voted for in the current epoch.
     pub vote: Option<BrokerId>,
-    /// Of records and snapshots that came from leaders.
+    /// Bytes of records and snapshots fetched from leaders.
     pub fetched_bytes: u64,
-    /// Batches that were committed while it led.
+    /// Batches committed while this node was the active controller.
     pub commits: u64,
-    /// The time from their append to their commit, of all together.
+    /// Total append-to-commit latency of those batches in milliseconds.
     pub commits_ms: u64,
 }
 
-/// How far a replica of the metadata log is.
+/// Replication progress of one replica of the metadata log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaStatus {
-    /// Which one.
+    /// The replica's node and directory IDs.
     pub key: ReplicaKey,
-    /// Its durable end; −1 when it is not known.
+    /// The replica's durable log end offset, or -1 if unknown.
     pub log_end: Offset,
-    /// When it fetched last, in milliseconds since 1970; −1 when it is not known.
+    /// Time of the replica's last fetch in Unix milliseconds, or -1 if unknown.
     pub fetched_ms: i64,
-    /// When it had all there was; −1 when it is not known.
+    /// When the replica was last caught up, in Unix milliseconds, or -1 if unknown.
     pub caught_up_ms: i64,
 }

@@ -1,7 +1,7 @@
-//! The one-voter quorum on the simulated disk: what it acknowledged survives every crash; and on
-//! directories that Apache Kafka 4.3.1 left behind.
+//! Tests of a single-voter quorum: crash recovery on the simulated disk, and startup on directories
+//! written by Apache Kafka 4.3.1.
 
-mod answers;
+mod corrupt_responses;
 
 use crate::core::Core;
 use crate::error::QuorumError;
@@ -109,7 +109,7 @@ fn round(core: &mut Core, commands: Vec<Command>) -> Vec<Reply> {
     try_round(core, commands, 1_700_000_000_000).expect("the disk works")
 }
 
-/// The replies of one turn; the only voter has them all by the end of it.
+/// Runs one turn and returns its replies. A sole voter has them all by the end of the turn.
 fn try_round(
     core: &mut Core,
     commands: Vec<Command>,
@@ -179,7 +179,7 @@ fn a_new_cluster_starts_with_its_bootstrap_and_keeps_its_topics() {
     }
 }
 
-/// A workload with marks: after how many disk changes each topic was acknowledged.
+/// Creates topics and returns the number of disk operations after which each was acknowledged.
 fn workload(process: &Process, layers: &BrokerLayers) -> Vec<(usize, String)> {
     let disk = process.disk();
     let (mut core, _directory) = open(process.env(), layers).expect("starts");
@@ -196,7 +196,7 @@ fn workload(process: &Process, layers: &BrokerLayers) -> Vec<(usize, String)> {
 
 #[test]
 fn what_was_acknowledged_survives_a_crash_after_every_change_of_the_disk() {
-    // A snapshot every few rounds, so that crashes fall into snapshots and the cleaning after them.
+    // Snapshot every few turns, so that crashes also hit snapshotting and cleanup.
     let layers = layers(
         &[
             ("metadata.log.max.record.bytes.between.snapshots", "1500"),
@@ -313,7 +313,7 @@ fn an_idle_log_gets_a_record_at_each_interval() {
         assert_eq!(core.status().log_end, end + records, "after {after_ms} ms");
         assert_eq!(core.due_in_ms(start + after_ms), due_in_ms, "after {after_ms} ms");
     }
-    // A clock that was set back does not silence it.
+    // Idle records continue after the clock is set back.
     try_round(&mut core, Vec::new(), start - 100_000).expect("the disk works");
     assert_eq!(core.status().log_end, end + 2);
     assert_eq!(core.due_in_ms(start - 100_000), 500);

@@ -1,4 +1,4 @@
-//! Who votes: the static list of the configuration, or the log's own records.
+//! The voter set, from the static configuration or from control records in the log.
 
 use crate::addresses::is_own;
 use crate::error::QuorumError;
@@ -11,19 +11,18 @@ use keld_wire::Str;
 use keld_wire::quorum_records::VotersRecord;
 use keld_wire::quorum_records::voters_record::{Endpoint, KRaftVersionFeature, Voter};
 
-/// What control records of the log and snapshots say.
+/// The voter state according to the control records of the log and its snapshots.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct KnownVoters {
     /// `kraft.version`.
     pub(crate) kraft_version: i16,
     /// The voters of a dynamic quorum.
     pub(crate) record: Option<VotersRecord>,
-    /// Whether the log itself holds them, not only the formatter's checkpoint.
+    /// Whether the voters are in the log, and not only in the bootstrap checkpoint.
     pub(crate) in_log: bool,
 }
 
-/// What is known of the voters, and since which offset: a cut of the log takes back what stood
-/// after it. Never empty.
+/// The voter state by log offset, so that truncating the log reverts later changes. Never empty.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct VoterHistory {
     before: KnownVoters,
@@ -35,35 +34,35 @@ impl VoterHistory {
         Self { before, in_log: Vec::new() }
     }
 
-    /// What counts now: the log's last word, committed or not.
+    /// The voter state in effect: the last one in the log, committed or not.
     pub(crate) fn latest(&self) -> &KnownVoters {
         self.in_log.last().map_or(&self.before, |(_, known)| known)
     }
 
-    /// What the log says before `end`.
+    /// The voter state in effect just before offset `end`.
     pub(crate) fn at(&self, end: Offset) -> &KnownVoters {
         let position = self.in_log.partition_point(|(offset, _)| *offset < end);
         let last = position.checked_sub(1).and_then(|last| self.in_log.get(last));
         last.map_or(&self.before, |(_, known)| known)
     }
 
-    /// The log says something new at `offset`.
+    /// Records a voter change at `offset`.
     pub(crate) fn note(&mut self, offset: Offset, known: KnownVoters) {
         self.in_log.push((offset, known));
     }
 
-    /// The log was cut.
+    /// Drops the changes at or after `end`, after the log was truncated.
     pub(crate) fn truncate(&mut self, end: Offset) {
         self.in_log.retain(|(offset, _)| *offset < end);
     }
 
-    /// Nothing before `offset` is cut any more.
+    /// Collapses the history before `offset`, which can no longer be truncated.
     pub(crate) fn settle(&mut self, offset: Offset) {
         self.before = self.at(offset).clone();
         self.in_log.retain(|(at, _)| *at >= offset);
     }
 
-    /// The records of the log, for the core.
+    /// The voter changes in the log, with their offsets.
     pub(crate) fn in_log(&self) -> &[(Offset, KnownVoters)] {
         &self.in_log
     }
@@ -74,7 +73,8 @@ impl VoterHistory {
 }
 
 impl KnownVoters {
-    /// The voters by id and directory; none while they are to be heard of by the bootstrap servers.
+    /// The voters' node and directory IDs. Empty until they are discovered through the bootstrap
+    /// servers.
     pub(crate) fn voter_set(&self, config: &NodeConfig) -> VoterSet {
         match &self.record {
             Some(record) if self.kraft_version > 0 => {
@@ -95,7 +95,7 @@ impl KnownVoters {
         }
     }
 
-    /// Whether there can be a quorum at all for this node.
+    /// Checks that this node can form or find a quorum.
     pub(crate) fn check(&self, config: &NodeConfig, local: ReplicaKey) -> Result<(), QuorumError> {
         let voters = self.voter_set(config);
         let can_ask = config.quorum.bootstrap_servers.iter().any(|at| !is_own(config, at));
@@ -113,8 +113,8 @@ impl KnownVoters {
         Ok(())
     }
 
-    /// The voters to write at the beginning of an epoch: when the log has none yet, or when this
-    /// node is reached elsewhere now.
+    /// The `VotersRecord` to append at the start of an epoch, if the log has none yet or this
+    /// node's endpoints have changed.
     pub(crate) fn record_to_write(
         &self,
         config: &NodeConfig,
@@ -136,12 +136,12 @@ impl KnownVoters {
     }
 }
 
-/// The record of a quorum of one.
+/// The `VotersRecord` of a quorum with only this node.
 pub(crate) fn voters_record(config: &NodeConfig, local: ReplicaKey) -> VotersRecord {
     VotersRecord { voters: vec![own_voter(config, local)], ..VotersRecord::default() }
 }
 
-/// This node, as a voter.
+/// This node's entry in a `VotersRecord`.
 pub(crate) fn own_voter(config: &NodeConfig, local: ReplicaKey) -> Voter {
     let endpoints = config
         .advertised_controller_listeners
@@ -166,7 +166,7 @@ pub(crate) fn own_voter(config: &NodeConfig, local: ReplicaKey) -> Voter {
     }
 }
 
-/// Takes what a control record says of the voters.
+/// Applies a `KRaftVersion` or `KRaftVoters` control record to `voters`.
 pub(crate) fn note_control(
     record: &keld_record::ControlRecord,
     voters: &mut KnownVoters,

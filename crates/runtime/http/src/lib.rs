@@ -1,16 +1,15 @@
-//! What everybody needs who serves something over HTTP: listeners on `keld_env`, the text in an
-//! address, and the answers that all of them have.
+//! Shared HTTP server support: listeners on `keld_env`, URL decoding and common responses.
 //!
-//! Routes, and what stands behind them, belong to the callers. Nobody is asked for more than a
-//! certificate, and that only by listeners of `https://` with `ssl.client.auth`.
+//! Callers provide the routes and handlers. The only authentication here is the client certificate
+//! check of `https://` listeners with `ssl.client.auth`.
 
-mod address;
-mod answers;
 mod body;
 mod listener;
+mod responses;
 mod serve;
+mod url;
 
-pub use address::{pairs, unescaped};
-pub use answers::{OPEN_METRICS_TYPE, readiness};
 pub use body::whole_body;
+pub use responses::{OPEN_METRICS_TYPE, readiness};
 pub use serve::{ListenError, Site, serve};
+pub use url::{pairs, unescaped};

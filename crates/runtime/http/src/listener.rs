@@ -1,7 +1,8 @@
-//! A listener of `keld_env` as axum wants it.
+//! Adapts a `keld_env` listener to axum.
 //!
-//! It refuses connections while too many descriptors are in use: the system gives the lowest number
-//! that is free. The handshake of TLS belongs to each connection, so that none waits for another's.
+//! Connections are rejected while too many file descriptors are in use. The descriptor number shows
+//! this, because the OS assigns the lowest free one. Each connection runs its own TLS handshake, so
+//! a slow handshake does not block the accept loop.
 
 use axum::serve::Listener;
 use keld_env::{BoxFuture, Clock, Stream};
@@ -17,26 +18,26 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// How long accepting pauses after an error.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Backoff after a failed `accept`.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// No handshake may take longer.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// Timeout of the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// An axum listener that keeps a reserve of file descriptors free.
 #[derive(Debug)]
-pub(crate) struct Sparing {
+pub(crate) struct ReservingListener {
     pub(crate) tls: Option<Arc<TlsAcceptor>>,
     pub(crate) listener: Box<dyn keld_env::Listener>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// The first number of a descriptor that is left to others.
+    /// Connections with this descriptor number or a higher one are rejected.
     pub(crate) descriptors_max: usize,
 }
 
-/// A connection as axum wants it.
+/// An accepted connection that implements Tokio's I/O traits for axum.
 pub(crate) enum Connection {
-    /// Both sides agree on keys; the first read or write waits for them.
-    Beginning(BoxFuture<io::Result<Box<dyn Stream>>>),
+    /// The TLS handshake is pending. The first read or write drives it.
+    Handshaking(BoxFuture<io::Result<Box<dyn Stream>>>),
     Open(Box<dyn Stream>),
 }
 
@@ -50,8 +51,8 @@ impl Connection {
     fn new(stream: Box<dyn Stream>, tls: Option<Arc<TlsAcceptor>>, clock: &Arc<dyn Clock>) -> Self {
         let Some(tls) = tls else { return Self::Open(stream) };
         let clock = Arc::clone(clock);
-        Self::Beginning(Box::pin(async move {
-            let deadline = clock.monotonic() + HANDSHAKE_MAX;
+        Self::Handshaking(Box::pin(async move {
+            let deadline = clock.monotonic() + HANDSHAKE_TIMEOUT;
             match timer::until(&*clock, deadline, tls.accept(stream)).await {
                 Ok(Ok(stream)) => Ok(Box::new(stream) as Box<dyn Stream>),
                 Ok(Err(error)) => {
@@ -64,17 +65,17 @@ impl Connection {
     }
 
     fn poll_open(&mut self, context: &mut Context<'_>) -> Poll<io::Result<&mut Box<dyn Stream>>> {
-        if let Self::Beginning(handshake) = self {
+        if let Self::Handshaking(handshake) = self {
             *self = Self::Open(ready!(handshake.as_mut().poll(context))?);
         }
         match self {
             Self::Open(stream) => Poll::Ready(Ok(stream)),
-            Self::Beginning(_) => Poll::Pending,
+            Self::Handshaking(_) => Poll::Pending,
         }
     }
 }
 
-impl Listener for Sparing {
+impl Listener for ReservingListener {
     type Io = Connection;
     type Addr = SocketAddr;
 
@@ -90,7 +91,7 @@ impl Listener for Sparing {
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot accept an HTTP connection");
-                    self.clock.sleep_until(self.clock.monotonic() + ACCEPT_RETRY).await;
+                    self.clock.sleep_until(self.clock.monotonic() + ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -136,14 +137,14 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // Nothing is kept back.
+        // Writes are not buffered.
         Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut *self {
             Self::Open(stream) => stream.poll_shutdown(context),
-            Self::Beginning(_) => Poll::Ready(Ok(())),
+            Self::Handshaking(_) => Poll::Ready(Ok(())),
         }
     }
 }

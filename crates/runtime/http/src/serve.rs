@@ -1,6 +1,6 @@
-//! Serving routes on the addresses that an option names.
+//! Serves routes on the configured HTTP listeners.
 
-use crate::listener::Sparing;
+use crate::listener::ReservingListener;
 use axum::Router;
 use keld_config::{HttpConfig, HttpListener};
 use keld_env::{Address, Env};
@@ -9,38 +9,38 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Who asks by HTTP is served when clients have taken all descriptors that are for them, but for this
-/// part of the descriptors, without which no log can be opened.
-const SPARED_PART: usize = 32;
+/// HTTP connections leave 1/32 of the file descriptors free for opening logs. The reserve is
+/// smaller than that of Kafka listeners, so HTTP stays reachable when Kafka clients exhaust theirs.
+const RESERVED_PART: usize = 32;
 
-/// Connections that wait to be accepted.
+/// Size of the listen backlog.
 const BACKLOG: u32 = 1024;
 
-/// What is served.
+/// An HTTP service to serve.
 #[derive(Debug)]
 pub struct Site {
-    /// What people call it.
+    /// The service's name in log messages.
     pub name: &'static str,
-    /// The option with its addresses.
+    /// Name of the option that lists the listen addresses.
     pub option: &'static str,
-    /// What is there.
+    /// The service's routes.
     pub routes: Router,
 }
 
-/// An address cannot be listened at.
+/// An HTTP listener could not be started.
 #[derive(Debug, thiserror::Error)]
 #[error("{option}: {error}")]
 pub struct ListenError {
     /// The option that names the address.
     pub option: &'static str,
-    /// What went wrong, with the address.
+    /// The underlying error.
     pub error: io::Error,
 }
 
-/// Serves a site on every configured address and says where it listens.
+/// Serves `site` on every configured address and returns the bound addresses.
 ///
-/// A port in use is an error only when the option was set: a second node on a machine must not fail
-/// for the sake of a default.
+/// A port in use is an error only if the option was set explicitly, so that a second node on the
+/// same machine does not fail on a default port.
 pub async fn serve(
     env: &Env,
     config: &HttpConfig,
@@ -48,7 +48,7 @@ pub async fn serve(
 ) -> Result<Vec<SocketAddr>, ListenError> {
     let Site { name, option, routes } = site;
     let descriptors = env.disk.open_files_max();
-    let descriptors_max = descriptors - descriptors / SPARED_PART;
+    let descriptors_max = descriptors - descriptors / RESERVED_PART;
     let mut listening = Vec::new();
     for HttpListener { at, ssl } in &config.listeners {
         let tls = ssl.as_ref().map(|ssl| TlsAcceptor::for_http(env, ssl)).transpose();
@@ -64,7 +64,8 @@ pub async fn serve(
         };
         listening.push(listener.local_address());
         let tls = tls.map(Arc::new);
-        let listener = Sparing { tls, listener, clock: Arc::clone(&env.clock), descriptors_max };
+        let listener =
+            ReservingListener { tls, listener, clock: Arc::clone(&env.clock), descriptors_max };
         let routes = routes.clone();
         let serving = async move {
             if let Err(error) = axum::serve(listener, routes).await {

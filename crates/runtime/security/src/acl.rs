@@ -1,29 +1,30 @@
-//! Who may do what: Kafka's access control lists, and the rules by which they are read.
+//! Authorization with Kafka ACLs.
 //!
-//! An [`Acl`] is one entry, an [`AclFilter`] chooses some. [`Rules`] is what a set of entries amounts
-//! to, compiled once a change and then asked by every request without a lock, and without an
-//! allocation but for members of groups and roles. The rules are those of Kafka's
-//! `StandardAuthorizer`; ranges of addresses as hosts (`10.0.0.0/8`), groups and roles are ours, and
-//! stand in entries as Kafka has them.
+//! An [`Acl`] is one entry, and an [`AclFilter`] selects entries. [`Rules`] is a set of ACLs
+//! compiled for lookup. It is rebuilt on each change and queried by every request without locking,
+//! and without allocating unless the principal has groups or roles.
+//!
+//! The semantics are those of Kafka's `StandardAuthorizer`. CIDR hosts (`10.0.0.0/8`), groups and
+//! roles are Keld extensions that are stored as ordinary Kafka ACLs.
 
 mod entry;
+mod enums;
 mod filter;
 mod host;
 mod rules;
 #[cfg(test)]
 mod tests;
-mod words;
 
 pub use entry::{Acl, InvalidAcl};
+pub use enums::{AclOperation, PatternType, Permission, ResourceType};
 pub use filter::{AclFilter, PatternFilter};
 pub use rules::{Action, Asker, Refusal, Rules, RulesConfig};
-pub use words::{AclOperation, PatternType, Permission, ResourceType};
 
-/// The one name of the resource type [`ResourceType::Cluster`].
+/// The only valid resource name for [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// The type of principals that are groups of an identity provider's tokens.
+/// The principal type of groups from an identity provider's token.
 pub const GROUP: &str = "Group";
-/// The type of principals that are roles.
+/// The principal type of roles.
 pub const ROLE: &str = "Role";
-/// Whom, where and what an entry with this name is about: all of them.
+/// Matches any principal name, host or resource name in an ACL.
 pub const WILDCARD: &str = "*";

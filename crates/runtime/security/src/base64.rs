@@ -1,8 +1,9 @@
-//! Base64 (RFC 4648): the usual alphabet with padding, and the one of URLs without.
+//! Base64 (RFC 4648): the standard alphabet with padding, and the URL-safe alphabet without.
 
-const USUAL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+const STANDARD_ALPHABET: &[u8; 64] =
+    b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// Bytes as text.
+/// Encodes `bytes` as standard padded Base64.
 pub fn encode(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for group in bytes.chunks(3) {
@@ -12,7 +13,7 @@ pub fn encode(bytes: &[u8]) -> String {
         }
         let bits = u32::from_be_bytes(word);
         for at in 0..4 {
-            let letter = USUAL.get((bits >> (18 - 6 * at)) as usize & 63);
+            let letter = STANDARD_ALPHABET.get((bits >> (18 - 6 * at)) as usize & 63);
             text.push(if at > group.len() {
                 '='
             } else {
@@ -23,21 +24,21 @@ pub fn encode(bytes: &[u8]) -> String {
     text
 }
 
-/// Bytes of a text with its padding; `None` for anything else.
+/// Decodes standard padded Base64. Returns `None` if `text` is invalid.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     if !text.len().is_multiple_of(4) {
         return None;
     }
     let letters = text.strip_suffix("==").or_else(|| text.strip_suffix('=')).unwrap_or(text);
-    letters_to_bytes(letters, [b'+', b'/'])
+    decode_unpadded(letters, [b'+', b'/'])
 }
 
-/// Bytes of a text of URLs and tokens, which has no padding; `None` for anything else.
+/// Decodes unpadded URL-safe Base64, as used in JWTs. Returns `None` if `text` is invalid.
 pub fn decode_url(text: &str) -> Option<Vec<u8>> {
-    letters_to_bytes(text, [b'-', b'_'])
+    decode_unpadded(text, [b'-', b'_'])
 }
 
-fn letters_to_bytes(letters: &str, last_two: [u8; 2]) -> Option<Vec<u8>> {
+fn decode_unpadded(letters: &str, last_two: [u8; 2]) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(letters.len() / 4 * 3 + 2);
     for group in letters.as_bytes().chunks(4) {
         let mut bits = 0_u32;
@@ -53,7 +54,7 @@ fn letters_to_bytes(letters: &str, last_two: [u8; 2]) -> Option<Vec<u8>> {
             bits = bits << 6 | u32::from(value);
         }
         let word = (bits << (6 * (4 - group.len()))).to_be_bytes();
-        // One letter alone is no byte, and what is beyond the last whole one must be zero.
+        // A single character encodes no byte, and the trailing bits must be zero.
         let (whole, rest) = word.get(1..)?.split_at(group.len() - 1);
         if whole.is_empty() || rest.iter().any(|byte| *byte != 0) {
             return None;

@@ -1,9 +1,9 @@
-//! What is looked at of an X.509 certificate besides its signature: whose it is, who issued it, and
-//! from when until when it holds.
+//! Parses the subject, issuer and validity period of X.509 certificates. Does not verify
+//! signatures.
 
 use crate::der::{Der, Element, dotted, tag};
 
-/// A certificate, borrowed from its DER form.
+/// An X.509 certificate that borrows from its DER encoding.
 #[derive(Clone, Copy, Debug)]
 pub struct Certificate<'a> {
     issuer: &'a [u8],
@@ -14,10 +14,10 @@ pub struct Certificate<'a> {
 }
 
 impl<'a> Certificate<'a> {
-    /// Reads the DER form; `None` when it is none.
+    /// Parses a DER certificate. Returns `None` if it is malformed.
     pub fn parse(der: &'a [u8]) -> Option<Self> {
         let mut inner = Der(der).within(tag::SEQUENCE)?.within(tag::SEQUENCE)?;
-        inner.maybe(tag::FIRST);
+        inner.maybe(tag::CONTEXT_0);
         inner.take(tag::INTEGER)?;
         inner.take(tag::SEQUENCE)?;
         let issuer = inner.take(tag::SEQUENCE)?.whole;
@@ -28,7 +28,7 @@ impl<'a> Certificate<'a> {
         Some(Self { issuer, subject, public_key, from_ms, until_ms })
     }
 
-    /// Whose it is, as Java prints it (RFC 2253): `CN=anna,OU=dev,O=Example`.
+    /// The subject DN in RFC 2253 form, as Java prints it: `CN=anna,OU=dev,O=Example`.
     pub fn subject(&self) -> String {
         name(self.subject).unwrap_or_default()
     }
@@ -38,24 +38,24 @@ impl<'a> Certificate<'a> {
         self.public_key
     }
 
-    /// Whether `other` is named as its issuer.
+    /// Whether this certificate's issuer is the subject of `other`.
     pub fn names_as_issuer(&self, other: &Certificate<'_>) -> bool {
         self.issuer == other.subject
     }
 
-    /// Whether it holds at a time in milliseconds since 1970.
+    /// Whether the certificate is valid at `now_ms`, in Unix milliseconds.
     pub fn holds_at(&self, now_ms: i64) -> bool {
         (self.from_ms..=self.until_ms).contains(&now_ms)
     }
 
-    /// Until when it holds, in milliseconds since 1970.
+    /// The expiry time (`notAfter`) in Unix milliseconds.
     pub fn until_ms(&self) -> i64 {
         self.until_ms
     }
 }
 
-/// Puts a chain in order: the certificate with this public key first, then each one's issuer. What
-/// belongs to nobody there is left out. `None` when no certificate has the key.
+/// Orders a certificate chain: the certificate with `public_key` first, then each issuer in turn.
+/// Unrelated certificates are dropped. Returns `None` if no certificate has the key.
 pub fn chain_of(public_key: &[u8], mut certificates: Vec<Vec<u8>>) -> Option<Vec<Vec<u8>>> {
     let has_key = |der: &Vec<u8>| {
         Certificate::parse(der).is_some_and(|certificate| certificate.public_key == public_key)
@@ -75,7 +75,7 @@ pub fn chain_of(public_key: &[u8], mut certificates: Vec<Vec<u8>>) -> Option<Vec
     Some(chain)
 }
 
-/// The attributes that RFC 2253 has a short name for, by the end of their identifiers.
+/// The RFC 2253 short name of an attribute OID, if it has one.
 fn keyword(oid: &[u8]) -> Option<&'static str> {
     Some(match oid {
         [0x55, 4, 3] => "CN",
@@ -91,7 +91,8 @@ fn keyword(oid: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// The parts of a name, the last first; several attributes of one part are joined by a plus sign.
+/// Formats a distinguished name with its RDNs in reverse order. The attributes of a multi-valued
+/// RDN are joined with `+`.
 fn name(der: &[u8]) -> Option<String> {
     let mut parts = Vec::new();
     let mut input = Der(der).within(tag::SEQUENCE)?;
@@ -137,7 +138,7 @@ fn escaped(value: &str) -> String {
     text
 }
 
-/// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ` in milliseconds since 1970.
+/// Converts `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ` to Unix milliseconds.
 fn time_ms(element: Element<'_>) -> Option<i64> {
     let text = std::str::from_utf8(element.content).ok()?.strip_suffix('Z')?;
     if !text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -157,14 +158,14 @@ fn time_ms(element: Element<'_>) -> Option<i64> {
     Some((days_since_1970(year, month, day) * 86_400 + seconds) * 1000)
 }
 
-/// Years are counted from March on, so that the leap day is the last of its year.
+/// Years are counted from March, so that the leap day is the last day of its year.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let days = 365 * year + year / 4 - year / 100 + year / 400;
     days + (153 * month + 2) / 5 + day - 1 - 719_468
 }
 
-/// The other way: year, month and day of a time in milliseconds since 1970.
+/// Converts Unix milliseconds to year, month and day.
 pub fn date_of(ms: i64) -> (i64, i64, i64) {
     let days = ms.div_euclid(86_400_000) + 719_468;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -197,7 +198,7 @@ mod tests {
         ] {
             assert_eq!(attribute_text(&cn, text(12, value.as_bytes())), expected);
         }
-        // An e-mail address has no short name, and a bit string is no text.
+        // An email address has no short name, and a bit string is not text.
         let mail = [0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 1, 9, 1];
         assert_eq!(attribute_text(&mail, text(22, b"\x01")), "1.2.840.113549.1.9.1=#01");
         assert_eq!(attribute_text(&cn, text(3, b"\xff")), "CN=#ff");

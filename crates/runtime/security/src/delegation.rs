@@ -1,14 +1,14 @@
-//! Delegation tokens (KIP-48): a user has one made for his programs, which log in with its id and its
-//! secret by SCRAM, and are him.
+//! Delegation tokens (KIP-48). A client authenticates over SCRAM with a token's ID and HMAC, and
+//! then acts as the token's owner.
 //!
-//! The secret follows from the id and a key that all nodes have, so that no record holds it.
+//! The HMAC is derived from the ID and a key shared by all nodes, so no metadata record stores it.
 
 use crate::base64;
 use crate::sasl::are_equal;
 use ring::hmac;
 use std::fmt;
 
-/// The key of a cluster's tokens: `delegation.token.secret.key`.
+/// The cluster's master key for delegation tokens (`delegation.token.secret.key`).
 #[derive(Clone)]
 pub struct TokenKey(hmac::Key);
 
@@ -19,22 +19,22 @@ impl fmt::Debug for TokenKey {
 }
 
 impl TokenKey {
-    /// From the option's text.
+    /// Creates the key from the option's value.
     pub fn new(secret: &str) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes()))
     }
 
-    /// The secret of a token.
+    /// Computes a token's HMAC.
     pub fn secret_of(&self, token_id: &str) -> Vec<u8> {
         hmac::sign(&self.0, token_id.as_bytes()).as_ref().to_vec()
     }
 
-    /// The same as programs log in with it.
+    /// The token's HMAC in Base64, which clients use as their SCRAM password.
     pub fn password_of(&self, token_id: &str) -> String {
         base64::encode(&self.secret_of(token_id))
     }
 
-    /// Whether this is the secret of a token.
+    /// Checks in constant time whether `secret` is the token's HMAC.
     pub fn is_secret_of(&self, secret: &[u8], token_id: &str) -> bool {
         are_equal(&self.secret_of(token_id), secret)
     }

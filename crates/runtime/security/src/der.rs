@@ -1,6 +1,6 @@
-//! Reading DER, the form of certificates and keys: one element after the other.
+//! A minimal sequential DER reader for certificates and keys.
 
-/// The tags that are met.
+/// The ASN.1 tags in use.
 pub(crate) mod tag {
     pub(crate) const INTEGER: u8 = 0x02;
     pub(crate) const OCTETS: u8 = 0x04;
@@ -9,22 +9,22 @@ pub(crate) mod tag {
     pub(crate) const GENERALIZED_TIME: u8 = 0x18;
     pub(crate) const SEQUENCE: u8 = 0x30;
     pub(crate) const SET: u8 = 0x31;
-    /// `[0]` with other elements in it.
-    pub(crate) const FIRST: u8 = 0xa0;
-    /// `[0]` with bytes in it.
-    pub(crate) const FIRST_PLAIN: u8 = 0x80;
+    /// Context-specific tag `[0]`, constructed.
+    pub(crate) const CONTEXT_0: u8 = 0xa0;
+    /// Context-specific tag `[0]`, primitive.
+    pub(crate) const CONTEXT_0_PRIMITIVE: u8 = 0x80;
 }
 
-/// One element.
+/// A DER tag-length-value element.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Element<'a> {
     pub(crate) tag: u8,
     pub(crate) content: &'a [u8],
-    /// The content with what stands before it.
+    /// The full encoding, including the tag and length.
     pub(crate) whole: &'a [u8],
 }
 
-/// What is left to read.
+/// A cursor over the remaining DER input.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Der<'a>(pub(crate) &'a [u8]);
 
@@ -33,7 +33,7 @@ impl<'a> Der<'a> {
         self.0.is_empty()
     }
 
-    /// The next element.
+    /// Reads the next element.
     pub(crate) fn any(&mut self) -> Option<Element<'a>> {
         let (tag, first) = (*self.0.first()?, *self.0.get(1)?);
         let (head, length) = if first < 0x80 {
@@ -52,22 +52,22 @@ impl<'a> Der<'a> {
         Some(Element { tag, content: whole.get(head..)?, whole })
     }
 
-    /// The next element, which must have this tag.
+    /// Reads the next element, which must have `tag`.
     pub(crate) fn take(&mut self, tag: u8) -> Option<Element<'a>> {
         self.any().filter(|element| element.tag == tag)
     }
 
-    /// The next element if it has this tag.
+    /// Reads the next element only if it has `tag`.
     pub(crate) fn maybe(&mut self, tag: u8) -> Option<Element<'a>> {
         if self.0.first() == Some(&tag) { self.any() } else { None }
     }
 
-    /// What is in the next element, which must have this tag.
+    /// Returns a reader for the contents of the next element, which must have `tag`.
     pub(crate) fn within(&mut self, tag: u8) -> Option<Der<'a>> {
         self.take(tag).map(|element| Der(element.content))
     }
 
-    /// The next element as a number that is not negative.
+    /// Reads a non-negative `INTEGER`.
     pub(crate) fn number(&mut self) -> Option<u32> {
         let digits = self.take(tag::INTEGER)?.content;
         if digits.is_empty() || digits.len() > 5 || digits[0] >= 0x80 {
@@ -78,7 +78,7 @@ impl<'a> Der<'a> {
     }
 }
 
-/// An object identifier as people write it.
+/// Formats an OID in dotted notation.
 pub(crate) fn dotted(oid: &[u8]) -> String {
     let mut parts = Vec::new();
     let mut value = 0_u64;

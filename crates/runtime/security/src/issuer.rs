@@ -1,6 +1,6 @@
-//! Certificates to try TLS with: an authority, and what it signs for nodes and clients.
+//! A certificate authority (CA) that issues node and client certificates for trying out TLS.
 //!
-//! All keys are on the curve P-256, which every client knows. What is drawn comes from the caller.
+//! All keys use the P-256 curve, which every client supports. The caller supplies the randomness.
 
 use crate::certificate::date_of;
 use crate::der::tag;
@@ -14,10 +14,10 @@ const SIGNED_BY_P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
 const CURVE_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
-/// `id-kp-…` but for its last number: 1 is a server, 2 a client.
+/// The `id-kp` OID prefix. Append 1 for `serverAuth` or 2 for `clientAuth`.
 const PURPOSE: [u8; 7] = [0x2b, 6, 1, 5, 5, 7, 3];
 
-/// Extensions of a certificate, by the last number of `id-ce`.
+/// X.509 extensions, identified by the last arc of their `id-ce` OID.
 mod extension {
     pub(super) const SUBJECT_KEY: u8 = 14;
     pub(super) const USAGE: u8 = 15;
@@ -27,53 +27,53 @@ mod extension {
     pub(super) const PURPOSES: u8 = 37;
 }
 
-/// No certificate can be made.
+/// The reason a certificate could not be issued.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum IssueError {
-    /// Not a key that was made here.
+    /// The key is not a PKCS#8 P-256 private key.
     #[error("it is no private key of the curve P-256")]
     Key,
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     #[error("there are no random bytes")]
     Random,
-    /// A name that no certificate can have.
+    /// A host is neither a valid DNS name nor an IP address.
     #[error("`{0}` is neither a host's name nor an address")]
     Host(String),
 }
 
-/// Whose a certificate is to be, and from when until when, in milliseconds since 1970.
+/// The subject and validity period of a certificate to issue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request<'a> {
-    /// The name of a user or a node.
+    /// The common name of the user or node.
     pub name: &'a str,
-    /// By which names and addresses a node is reached.
+    /// DNS names and IP addresses for the subject alternative names.
     pub hosts: &'a [String],
-    /// From when it holds.
+    /// Start of the validity period in Unix milliseconds.
     pub from_ms: i64,
-    /// Until when.
+    /// End of the validity period in Unix milliseconds.
     pub until_ms: i64,
 }
 
-/// A key and its certificate, as PEM texts.
+/// A private key and its certificate, PEM-encoded.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Issued {
-    /// `PRIVATE KEY`
+pub struct IssuedCertificate {
+    /// The `PRIVATE KEY` block.
     pub key: String,
-    /// `CERTIFICATE`
+    /// The `CERTIFICATE` block.
     pub certificate: String,
 }
 
-impl std::fmt::Debug for Issued {
+impl std::fmt::Debug for IssuedCertificate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Issued").field("certificate", &self.certificate).finish_non_exhaustive()
     }
 }
 
-/// Signs certificates.
+/// A certificate authority that signs certificates.
 pub struct Authority<'a> {
     random: &'a dyn SecureRandom,
     key: EcdsaKeyPair,
-    /// As certificates have it.
+    /// The CA's distinguished name in DER.
     name: Vec<u8>,
 }
 
@@ -84,17 +84,17 @@ impl std::fmt::Debug for Authority<'_> {
 }
 
 impl<'a> Authority<'a> {
-    /// A new one, with the key and the certificate to keep.
+    /// Generates a CA. Also returns its key and self-signed certificate for the caller to store.
     pub fn new(
         request: &Request<'_>,
         random: &'a dyn SecureRandom,
-    ) -> Result<(Self, Issued), IssueError> {
+    ) -> Result<(Self, IssuedCertificate), IssueError> {
         let (key, text) = new_key(random)?;
         let name = authority_name(request.name, &key);
         let authority = Self { random, key, name };
         let key_id = key_id(authority.key.public_key().as_ref());
         let extensions = [
-            // An authority, which signs certificates and lists of revoked ones.
+            // Mark it as a CA that signs certificates and CRLs.
             of_extension(extension::CONSTRAINTS, true, &sequence(&[&element(1, &[&[0xff]])])),
             of_extension(extension::USAGE, true, &element(3, &[&[1, 0b110]])),
             of_extension(extension::SUBJECT_KEY, false, &element(tag::OCTETS, &[&key_id])),
@@ -102,10 +102,10 @@ impl<'a> Authority<'a> {
         let public_key = authority.key.public_key().as_ref();
         let (name, extensions) = (&authority.name, extensions.concat());
         let certificate = authority.sign(request, name, public_key, &extensions)?;
-        Ok((authority, Issued { key: text, certificate }))
+        Ok((authority, IssuedCertificate { key: text, certificate }))
     }
 
-    /// The one with this key, a PEM text, and name.
+    /// Loads an existing CA from its PEM private key and its name.
     pub fn open(key: &str, name: &str, random: &'a dyn SecureRandom) -> Result<Self, IssueError> {
         let Ok(pem::PrivateKey::Pkcs8(der)) = pem::private_key(key, None) else {
             return Err(IssueError::Key);
@@ -115,9 +115,9 @@ impl<'a> Authority<'a> {
         Ok(Self { random, name: authority_name(name, &key), key })
     }
 
-    /// Draws a key and signs a certificate for it, good for both sides of a connection: a node is a
-    /// client of the others.
-    pub fn issue(&self, request: &Request<'_>) -> Result<Issued, IssueError> {
+    /// Generates a key and issues a certificate for it. The certificate is valid for both server
+    /// and client authentication, because nodes are clients of each other.
+    pub fn issue(&self, request: &Request<'_>) -> Result<IssuedCertificate, IssueError> {
         let (key, text) = new_key(self.random)?;
         let purpose = |number: u8| element(tag::OID, &[&PURPOSE, &[number]]);
         let own_id = key_id(key.public_key().as_ref());
@@ -129,7 +129,7 @@ impl<'a> Authority<'a> {
             of_extension(
                 extension::AUTHORITY_KEY,
                 false,
-                &sequence(&[&element(tag::FIRST_PLAIN, &[&signer_id])]),
+                &sequence(&[&element(tag::CONTEXT_0_PRIMITIVE, &[&signer_id])]),
             ),
         ];
         if !request.hosts.is_empty() {
@@ -140,7 +140,7 @@ impl<'a> Authority<'a> {
         let public_key = key.public_key().as_ref();
         let (name, extensions) = (common_name(request.name), extensions.concat());
         let certificate = self.sign(request, &name, public_key, &extensions)?;
-        Ok(Issued { key: text, certificate })
+        Ok(IssuedCertificate { key: text, certificate })
     }
 
     fn sign(
@@ -152,13 +152,13 @@ impl<'a> Authority<'a> {
     ) -> Result<String, IssueError> {
         let mut serial = [0; 16];
         self.random.fill(&mut serial).map_err(|_| IssueError::Random)?;
-        // Positive, and as long as it says.
+        // Keep the serial number positive and free of leading zero bytes.
         serial[0] = serial[0] & 0x3f | 0x40;
         let method = sequence(&[&element(tag::OID, &[SIGNED_BY_P256])]);
         let kind = sequence(&[&element(tag::OID, &[CURVE_KEY]), &element(tag::OID, &[P256])]);
         let signed = sequence(&[
-            // The third version of the form.
-            &element(tag::FIRST, &[&element(tag::INTEGER, &[&[2]])]),
+            // X.509 version 3.
+            &element(tag::CONTEXT_0, &[&element(tag::INTEGER, &[&[2]])]),
             &element(tag::INTEGER, &[&serial]),
             &method,
             &self.name,
@@ -180,7 +180,7 @@ fn new_key(random: &dyn SecureRandom) -> Result<(EcdsaKeyPair, String), IssueErr
     Ok((key.map_err(|_| IssueError::Key)?, pem::encode("PRIVATE KEY", der.as_ref())))
 }
 
-/// An element with its parts one after the other.
+/// Encodes a DER element whose content is the concatenation of `parts`.
 fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let digits = length.to_be_bytes();
@@ -203,7 +203,7 @@ fn sequence(parts: &[&[u8]]) -> Vec<u8> {
     element(tag::SEQUENCE, parts)
 }
 
-/// A string of whole bytes of bits.
+/// Encodes a `BIT STRING` with no unused bits.
 fn bits(bytes: &[u8]) -> Vec<u8> {
     element(3, &[&[0], bytes])
 }
@@ -214,7 +214,7 @@ fn common_name(name: &str) -> Vec<u8> {
     sequence(&[&element(tag::SET, &[&attribute])])
 }
 
-/// With a part of the key's id: two authorities of one name are told apart by it.
+/// Builds the CA's name. A prefix of the key ID distinguishes CAs with the same name.
 fn authority_name(name: &str, key: &EcdsaKeyPair) -> Vec<u8> {
     let id = key_id(key.public_key().as_ref());
     let id: String = id.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
@@ -245,13 +245,13 @@ fn of_extension(number: u8, is_critical: bool, content: &[u8]) -> Vec<u8> {
     ])
 }
 
-/// By which a certificate finds the key that signed it.
+/// The key identifier that links a certificate to its signing key.
 fn key_id(public_key: &[u8]) -> Vec<u8> {
     let digest = digest::digest(&digest::SHA256, public_key);
     digest.as_ref().iter().take(20).copied().collect()
 }
 
-/// Two digits of the year until 2049, four from then on (RFC 5280).
+/// Encodes a time as `UTCTime` through 2049 and as `GeneralizedTime` afterwards (RFC 5280).
 fn time(ms: i64) -> Vec<u8> {
     let (year, month, day) = date_of(ms);
     let seconds = ms.div_euclid(1000).rem_euclid(86_400);
@@ -271,7 +271,7 @@ mod tests {
     use ring::rand::SystemRandom;
 
     const FROM_MS: i64 = 1_700_000_000_000;
-    /// In 2051, where years have four digits.
+    /// In 2051, which needs a four-digit year.
     const UNTIL_MS: i64 = 2_570_000_000_000;
 
     fn request<'a>(name: &'a str, hosts: &'a [String]) -> Request<'a> {

@@ -1,4 +1,4 @@
-//! The lines of Java's login configuration that Kafka's files have: `sasl.jaas.config`.
+//! Parser for the JAAS login configuration in `sasl.jaas.config`.
 //!
 //! ```text
 //! org.apache.kafka.common.security.plain.PlainLoginModule required username="anna" password="x";
@@ -9,7 +9,7 @@ use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// What a login module does, by the names of Kafka's classes.
+/// A supported JAAS login module, identified by its Kafka class name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LoginModule {
     /// `PlainLoginModule`
@@ -20,18 +20,18 @@ pub enum LoginModule {
     OAuthBearer,
 }
 
-/// One login, with its options. Its values are secrets: they are not shown.
+/// A JAAS login module entry with its options. `Debug` omits the options because they hold secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
-    /// What it does.
+    /// The login module.
     pub module: LoginModule,
     options: BTreeMap<String, String>,
 }
 
-/// A text that is no login, in Kafka's words.
+/// An invalid `sasl.jaas.config`. The messages match Kafka's.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("sasl.jaas.config: {0}")]
-pub struct InvalidLogin(String);
+pub struct InvalidJaasConfig(String);
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -40,9 +40,9 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// Reads the option's text, which has one login.
-    pub fn parse(text: &str) -> Result<Self, InvalidLogin> {
-        let invalid = |reason: String| Err(InvalidLogin(reason));
+    /// Parses the option's value, which must contain exactly one login module.
+    pub fn parse(text: &str) -> Result<Self, InvalidJaasConfig> {
+        let invalid = |reason: String| Err(InvalidJaasConfig(reason));
         let mut tokens = Tokens(text.chars().peekable());
         let mut found: Option<Self> = None;
         let mut count = 0;
@@ -75,27 +75,27 @@ impl Login {
         }
     }
 
-    /// All options.
+    /// All options of the login module, as name-value pairs.
     pub fn options(&self) -> impl Iterator<Item = (&str, &str)> {
         self.options.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// An option.
+    /// The value of the option `name`.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(String::as_str)
     }
 
-    /// The user and the password that a client logs in with.
+    /// The `username` and `password` options that a client authenticates with.
     pub fn credentials(&self) -> Option<(&str, &str)> {
         Some((self.option("username")?, self.option("password")?))
     }
 
-    /// The password of a user of a listener: the option `user_NAME`.
+    /// A user's password from a listener's `user_NAME` option.
     pub fn password_of(&self, user: &str) -> Option<&str> {
         self.option(&format!("user_{user}"))
     }
 
-    /// The users of a listener.
+    /// The users defined by a listener's `user_NAME` options.
     pub fn users(&self) -> impl Iterator<Item = &str> {
         self.options.keys().filter_map(|name| name.strip_prefix("user_"))
     }
@@ -106,13 +106,13 @@ fn is_flag(text: &str) -> bool {
     known.iter().any(|flag| flag.eq_ignore_ascii_case(text))
 }
 
-fn module(class: &str) -> Result<LoginModule, InvalidLogin> {
+fn module(class: &str) -> Result<LoginModule, InvalidJaasConfig> {
     Ok(match class.rsplit('.').next().unwrap_or(class) {
         "PlainLoginModule" => LoginModule::Plain,
         "ScramLoginModule" => LoginModule::Scram,
         "OAuthBearerLoginModule" => LoginModule::OAuthBearer,
         _other => {
-            return Err(InvalidLogin(format!(
+            return Err(InvalidJaasConfig(format!(
                 "{class} names Java code, which Keld cannot load; PlainLoginModule, \
                  ScramLoginModule and OAuthBearerLoginModule are built in"
             )));
@@ -120,8 +120,8 @@ fn module(class: &str) -> Result<LoginModule, InvalidLogin> {
     })
 }
 
-/// `name=value` until the semicolon.
-fn options(tokens: &mut Tokens<'_>) -> Result<BTreeMap<String, String>, InvalidLogin> {
+/// Parses `name=value` pairs up to the semicolon.
+fn options(tokens: &mut Tokens<'_>) -> Result<BTreeMap<String, String>, InvalidJaasConfig> {
     let mut options = BTreeMap::new();
     loop {
         let name = match tokens.next() {
@@ -129,7 +129,7 @@ fn options(tokens: &mut Tokens<'_>) -> Result<BTreeMap<String, String>, InvalidL
             Some(Token::Word(name)) => name,
             Some(Token::Sign(_)) | None => {
                 let text = "JAAS config entry not terminated by semi-colon";
-                return Err(InvalidLogin(text.to_owned()));
+                return Err(InvalidJaasConfig(text.to_owned()));
             }
         };
         let value = match tokens.next() {
@@ -138,7 +138,7 @@ fn options(tokens: &mut Tokens<'_>) -> Result<BTreeMap<String, String>, InvalidL
         };
         let Some(Token::Word(value)) = value else {
             let text = format!("Value not specified for key '{name}' in JAAS config");
-            return Err(InvalidLogin(text));
+            return Err(InvalidJaasConfig(text));
         };
         options.insert(name, value);
     }
@@ -150,7 +150,7 @@ enum Token {
     Sign(char),
 }
 
-/// Words, quoted or not, and signs; comments are left out.
+/// A JAAS tokenizer that yields quoted or bare words and punctuation, and skips comments.
 struct Tokens<'a>(Peekable<Chars<'a>>);
 
 impl Tokens<'_> {

@@ -1,42 +1,42 @@
-//! Tokens of an identity provider: JSON Web Tokens (RFC 7519), signed by one of its keys (RFC 7517).
+//! Validates JSON Web Tokens (RFC 7519) against an identity provider's key set (JWKS, RFC 7517).
 //!
-//! A token counts only with a signature of a known key by an algorithm of the list below, the expected
-//! issuer and audience, and times that fit. `none` and shared secrets are never accepted.
+//! A token needs a signature from a known key with a supported algorithm, the expected issuer and
+//! audience, and valid timestamps. `none` and HMAC algorithms are never accepted.
 
 use crate::base64;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
 
-/// A longer token is refused before it is read.
+/// Larger tokens are rejected without parsing.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
-/// What a token must say.
+/// Settings for validating a JWT's claims.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TokenRules {
-    /// `sasl.oauthbearer.expected.issuer`; anybody without it.
+    /// `sasl.oauthbearer.expected.issuer`. `None` accepts any issuer.
     pub issuer: Option<String>,
-    /// `sasl.oauthbearer.expected.audience`: one of them, anything when there are none.
+    /// `sasl.oauthbearer.expected.audience`: the token must name one of these. Empty accepts any.
     pub audiences: Vec<String>,
-    /// `sasl.oauthbearer.sub.claim.name`: where the user's name is.
+    /// `sasl.oauthbearer.sub.claim.name`: the claim that holds the user name.
     pub user_claim: String,
-    /// `keld.oauthbearer.groups.claim.name`: where the names of his groups are.
+    /// `keld.oauthbearer.groups.claim.name`: the claim that holds the user's groups.
     pub groups_claim: String,
-    /// `sasl.oauthbearer.clock.skew.seconds`
+    /// `sasl.oauthbearer.clock.skew.seconds`, in milliseconds.
     pub clock_skew_ms: i64,
 }
 
-/// Whom a token names, and until when.
+/// The identity and expiry of a validated token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TokenOwner {
-    /// The user.
+    /// The user name.
     pub user: String,
-    /// The groups that it names him a member of.
+    /// The user's groups according to the token.
     pub groups: Vec<String>,
-    /// When the token ends, in milliseconds since 1970.
+    /// The token's expiry in Unix milliseconds.
     pub until_ms: i64,
 }
 
-/// The public keys of an identity provider.
+/// An identity provider's public keys (JWKS).
 #[derive(Clone, Debug, Default)]
 pub struct ProviderKeys(Vec<ProviderKey>);
 
@@ -62,7 +62,7 @@ enum PublicKey {
 }
 
 impl ProviderKeys {
-    /// Reads a key set. Keys of kinds that are not known here are left out; none at all is an error.
+    /// Parses a JWKS document. Unsupported keys are skipped, and it is an error if none is left.
     pub fn parse(text: &str) -> Result<Self, String> {
         let set: Value = serde_json::from_str(text)
             .map_err(|error| format!("the key set is no JSON: {error}"))?;
@@ -78,7 +78,7 @@ impl ProviderKeys {
         Ok(Self(known))
     }
 
-    /// Whether a token names a key that is none of these.
+    /// Whether the token's `kid` is missing from this key set.
     pub fn lacks_key_of(&self, token: &str) -> bool {
         let header = token.split('.').next().filter(|_| token.len() <= TOKEN_BYTES_MAX);
         let header = header.and_then(json);
@@ -86,8 +86,8 @@ impl ProviderKeys {
         id.is_some_and(|id| !self.0.iter().any(|known| known.id.as_deref() == Some(id)))
     }
 
-    /// Checks a token at a time in milliseconds since 1970. The error is for the log, not for whoever
-    /// sent the token.
+    /// Validates `token` at `now_ms`, in Unix milliseconds. The error is for the log and must not
+    /// be sent to the client.
     pub fn check(
         &self,
         token: &str,
@@ -169,8 +169,8 @@ fn check_claims(claims: &Value, rules: &TokenRules, now_ms: i64) -> Result<Token
     Ok(TokenOwner { user: user.to_owned(), groups: groups(claims, &rules.groups_claim), until_ms })
 }
 
-/// A list of names, or one with blanks between them. The claim may be a member of another one, as in
-/// `realm_access.roles`.
+/// Reads the groups claim, an array or a space-separated string. `claim` may be a nested path such
+/// as `realm_access.roles`.
 fn groups(claims: &Value, claim: &str) -> Vec<String> {
     let inner = || claim.split('.').try_fold(claims, |claims, name| claims.get(name));
     match claims.get(claim).or_else(inner) {
@@ -182,7 +182,7 @@ fn groups(claims: &Value, claim: &str) -> Vec<String> {
     }
 }
 
-/// Seconds with a fraction are allowed; beyond the range of whole ones they end it.
+/// Truncates fractional seconds, saturating at the range of `i64`.
 #[allow(clippy::cast_possible_truncation, reason = "the cast saturates, which is what is wanted")]
 fn whole(seconds: f64) -> i64 {
     seconds as i64

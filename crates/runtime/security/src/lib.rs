@@ -1,11 +1,12 @@
-//! Who somebody is, and what he may do.
+//! Authentication and authorization, without I/O.
 //!
-//! [`sasl`] finds out who is at the other end of a connection, [`certificate`] and [`mapping`] whom a
-//! certificate names, [`delegation`] has the tokens that users give their programs; [`acl`] decides
-//! what he may do. [`pem`], [`pkcs12`] and [`jaas`] read what people keep keys and passwords in;
-//! [`issuer`] makes certificates.
+//! - [`sasl`] authenticates connections, and [`delegation`] implements delegation tokens.
+//! - [`certificate`] and [`mapping`] derive a principal from a client certificate.
+//! - [`acl`] authorizes operations.
+//! - [`pem`], [`pkcs12`] and [`jaas`] parse keys and credentials.
+//! - [`issuer`] issues certificates.
 //!
-//! Sans-IO: bytes, rules and the time in, answers and decisions out.
+//! Callers pass in bytes, configuration and the current time, and get back responses and decisions.
 
 pub mod acl;
 pub mod base64;

@@ -1,11 +1,12 @@
-//! From the name in a certificate to a user's name: `ssl.principal.mapping.rules`.
+//! Maps a certificate's distinguished name to a user name (`ssl.principal.mapping.rules`).
 //!
-//! Rules are `DEFAULT`, which takes the name as it is, or `RULE:pattern/replacement/` with an `L` or
-//! `U` for lower or upper case behind; the first whose pattern fits the whole name wins.
+//! A rule is `DEFAULT`, which keeps the name unchanged, or `RULE:pattern/replacement/` with an
+//! optional `L` or `U` suffix for lower or upper case. The first rule that matches the whole name
+//! applies.
 
 use regex::Regex;
 
-/// The rules in their order.
+/// An ordered list of principal mapping rules.
 #[derive(Clone, Debug)]
 pub struct MappingRules {
     text: String,
@@ -20,12 +21,12 @@ enum Rule {
 
 #[derive(Clone, Copy, Debug)]
 enum Case {
-    AsItIs,
+    Unchanged,
     Lower,
     Upper,
 }
 
-/// A rule that cannot be read.
+/// A malformed principal mapping rule.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("ssl.principal.mapping.rules: invalid rule `{rule}`{reason}")]
 pub struct InvalidRule {
@@ -34,7 +35,7 @@ pub struct InvalidRule {
 }
 
 impl MappingRules {
-    /// Reads the option's text.
+    /// Parses the value of `ssl.principal.mapping.rules`.
     pub fn parse(text: &str) -> Result<Self, InvalidRule> {
         let mut rules = Vec::new();
         let mut rest = text.trim();
@@ -56,7 +57,7 @@ impl MappingRules {
                 let (case, after) = match after.as_bytes().first() {
                     Some(b'L') => (Case::Lower, &after[1..]),
                     Some(b'U') => (Case::Upper, &after[1..]),
-                    _ => (Case::AsItIs, after),
+                    _ => (Case::Unchanged, after),
                 };
                 (Rule::Replace { pattern, replacement: replacement.to_owned(), case }, after)
             };
@@ -70,7 +71,7 @@ impl MappingRules {
         Ok(Self { text: text.trim().to_owned(), rules })
     }
 
-    /// The user's name; `None` when no rule fits.
+    /// Maps a distinguished name to a user name. Returns `None` if no rule matches.
     pub fn apply(&self, name: &str) -> Option<String> {
         self.rules.iter().find_map(|rule| match rule {
             Rule::Default => Some(name.to_owned()),
@@ -78,7 +79,7 @@ impl MappingRules {
                 let groups = pattern.captures(name)?;
                 let user = expanded(replacement, &groups);
                 Some(match case {
-                    Case::AsItIs => user,
+                    Case::Unchanged => user,
                     Case::Lower => user.to_lowercase(),
                     Case::Upper => user.to_uppercase(),
                 })
@@ -86,13 +87,13 @@ impl MappingRules {
         })
     }
 
-    /// The text they were read from.
+    /// The source text of the rules.
     pub fn text(&self) -> &str {
         &self.text
     }
 }
 
-/// What stands before the next slash that no backslash protects, and what behind it.
+/// Splits `text` at the first unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut is_protected = false;
     for (at, letter) in text.char_indices() {
@@ -106,8 +107,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// `$1` is the first group; a number that no group has loses digits from its end, and without one
-/// that fits it is plain text, as in Kafka.
+/// Expands group references such as `$1`. As in Kafka, trailing digits are dropped from the
+/// reference until it names a group. If none does, it stays literal.
 fn expanded(replacement: &str, groups: &regex::Captures<'_>) -> String {
     let mut text = String::new();
     let mut letters = replacement.char_indices().peekable();

@@ -1,11 +1,11 @@
-//! Certificates and keys as text between `-----BEGIN …-----` and `-----END …-----`.
+//! Reads and writes PEM certificates and keys.
 //!
-//! Line ends, blanks and what stands between the blocks do not matter: in a properties file a block
-//! may stand on one line.
+//! Line breaks, whitespace and text between blocks are ignored, because a properties file may hold
+//! a block on one line.
 
 use crate::{base64, pkcs8};
 
-/// A private key.
+/// A DER-encoded private key.
 #[derive(Clone, PartialEq, Eq)]
 pub enum PrivateKey {
     /// `PRIVATE KEY`: PKCS #8.
@@ -22,31 +22,31 @@ impl std::fmt::Debug for PrivateKey {
     }
 }
 
-/// Why a text does not have what it should.
+/// The reason a PEM text could not be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidPem {
-    /// Not a block of any kind.
+    /// The text has no PEM block.
     #[error("there is no -----BEGIN …----- in it: it is no PEM text")]
     NoBlock,
-    /// No block of this kind.
+    /// The text has no block of the expected type.
     #[error("it has no {wanted}, but {found}")]
     Missing {
-        /// What was looked for.
+        /// The expected block type.
         wanted: &'static str,
-        /// What is there.
+        /// The labels of the blocks that are present.
         found: String,
     },
-    /// A block that is cut short or damaged.
+    /// A block is truncated or corrupt.
     #[error("its block {number}, {label}, {reason}")]
     Damaged {
-        /// Counted from 1.
+        /// The block's position, starting at 1.
         number: usize,
-        /// What it says it is.
+        /// The block's label.
         label: String,
-        /// What is wrong.
+        /// A description of the problem.
         reason: &'static str,
     },
-    /// More keys than one.
+    /// The text has more than one private key.
     #[error("it has {0} private keys where one is expected")]
     ManyKeys(usize),
     /// The key cannot be decrypted.
@@ -60,12 +60,12 @@ struct Block {
     der: Vec<u8>,
 }
 
-/// Whether a file's content is such a text.
+/// Whether `text` contains a PEM `BEGIN` line.
 pub fn is_pem(text: &str) -> bool {
     text.contains("-----BEGIN ")
 }
 
-/// All certificates of a text, in their order.
+/// Returns all certificates in `text` as DER, in order.
 pub fn certificates(text: &str) -> Result<Vec<Vec<u8>>, InvalidPem> {
     let blocks = blocks(text)?;
     let labels = labels(&blocks);
@@ -82,7 +82,7 @@ pub fn certificates(text: &str) -> Result<Vec<Vec<u8>>, InvalidPem> {
     Ok(found)
 }
 
-/// The one private key of a text, decrypted if need be.
+/// Returns the only private key in `text`, decrypting it if needed.
 pub fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKey, InvalidPem> {
     let blocks = blocks(text)?;
     let labels = labels(&blocks);
@@ -105,7 +105,7 @@ pub fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKey, Inv
     }
 }
 
-/// A block with this label.
+/// Encodes `der` as a PEM block with `label`.
 pub fn encode(label: &str, der: &[u8]) -> String {
     let letters = base64::encode(der);
     let mut text = format!("-----BEGIN {label}-----\n");

@@ -1,31 +1,32 @@
-//! Keystores and truststores in the form PKCS #12 (RFC 7292), as `keytool` and `openssl pkcs12` write
-//! them today: their content is encrypted like keys (`pkcs8.rs`), and all of it is signed with the
-//! password.
+//! Reads PKCS#12 keystores and truststores (RFC 7292), as written by current `keytool` and
+//! `openssl pkcs12`. The contents are encrypted like private keys (`pkcs8.rs`) and protected by a
+//! password-based MAC.
 
 use crate::der::{Der, tag};
 use crate::pkcs8::{self, DecryptError};
 use ring::{digest, hmac};
 
-/// More is refused: a file is no reason to work for minutes.
+/// Limit on key derivation iterations, so that a file cannot consume minutes of CPU.
 const ITERATIONS_MAX: u32 = 10_000_000;
 
-/// `pkcs-7` and `pkcs-9` but for their last numbers, `bagtypes`, and two digests.
+/// OID prefixes of `pkcs-7` and `bagtypes`, and the OIDs of the supported digests.
 const PKCS_7: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 1, 7];
 const BAG_TYPES: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 1, 12, 10, 1];
 const SHA_1: &[u8] = &[0x2b, 14, 3, 2, 26];
 const SHA_256: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1];
 const SHA_512: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3];
 
-/// What a file holds.
+/// The contents of a PKCS#12 file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Store {
-    /// Certificates, in their order.
+    /// DER certificates, in file order.
     pub certificates: Vec<Vec<u8>>,
-    /// Private keys, as PKCS #8.
+    /// Private keys in PKCS#8.
     pub keys: Vec<Vec<u8>>,
 }
 
-/// Reads a file. `key_password` is for its keys where they have another one.
+/// Parses a PKCS#12 file. `key_password` decrypts the keys if it differs from the store's
+/// `password`.
 pub fn read(
     file: &[u8],
     password: &str,
@@ -35,8 +36,8 @@ pub fn read(
     whole.number().ok_or(DecryptError::Damaged)?;
     let content = whole.within(tag::SEQUENCE).and_then(data).ok_or(DecryptError::Damaged)?;
     if let Some(seal) = whole.maybe(tag::SEQUENCE) {
-        let is_sealed = is_sealed(Der(seal.content), content, password);
-        if !is_sealed.ok_or(DecryptError::Damaged)? {
+        let mac_matches = mac_matches(Der(seal.content), content, password);
+        if !mac_matches.ok_or(DecryptError::Damaged)? {
             return Err(DecryptError::WrongPassword);
         }
     }
@@ -56,22 +57,22 @@ pub fn read(
     Ok(store)
 }
 
-/// The bytes of a `ContentInfo` that is not encrypted.
+/// Returns the content of an unencrypted `ContentInfo`.
 fn data(mut info: Der<'_>) -> Option<&[u8]> {
     let kind = info.take(tag::OID)?.content.strip_prefix(PKCS_7)?;
-    let mut content = info.within(tag::FIRST)?;
+    let mut content = info.within(tag::CONTEXT_0)?;
     if kind == [1] { Some(content.take(tag::OCTETS)?.content) } else { None }
 }
 
-/// How a `ContentInfo` is encrypted, and the bytes.
+/// Returns the algorithm identifier and ciphertext of an encrypted `ContentInfo`.
 fn encrypted_data(mut info: Der<'_>) -> Option<(Der<'_>, &[u8])> {
     let kind = info.take(tag::OID)?.content.strip_prefix(PKCS_7)?;
-    let mut data = info.within(tag::FIRST).filter(|_| kind == [6])?.within(tag::SEQUENCE)?;
+    let mut data = info.within(tag::CONTEXT_0).filter(|_| kind == [6])?.within(tag::SEQUENCE)?;
     data.number()?;
     let mut data = data.within(tag::SEQUENCE)?;
     data.take(tag::OID)?;
     let method = data.within(tag::SEQUENCE)?;
-    Some((method, data.take(tag::FIRST_PLAIN)?.content))
+    Some((method, data.take(tag::CONTEXT_0_PRIMITIVE)?.content))
 }
 
 fn read_bags(content: &[u8], password: &str, store: &mut Store) -> Result<(), DecryptError> {
@@ -85,7 +86,7 @@ fn read_bags(content: &[u8], password: &str, store: &mut Store) -> Result<(), De
                 let certificate = |value| {
                     let mut bag = Der(value).within(tag::SEQUENCE)?;
                     bag.take(tag::OID)?;
-                    Some(bag.within(tag::FIRST)?.take(tag::OCTETS)?.content)
+                    Some(bag.within(tag::CONTEXT_0)?.take(tag::OCTETS)?.content)
                 };
                 let der = certificate(value).ok_or(DecryptError::Damaged)?;
                 store.certificates.push(der.to_vec());
@@ -96,15 +97,15 @@ fn read_bags(content: &[u8], password: &str, store: &mut Store) -> Result<(), De
     Ok(())
 }
 
-/// The kind of the next bag, and what is in it.
+/// Returns the type and value of the next `SafeBag`.
 fn next_bag<'a>(bags: &mut Der<'a>) -> Option<(u8, &'a [u8])> {
     let mut bag = bags.within(tag::SEQUENCE)?;
     let kind = *bag.take(tag::OID)?.content.strip_prefix(BAG_TYPES)?.first()?;
-    Some((kind, bag.take(tag::FIRST)?.content))
+    Some((kind, bag.take(tag::CONTEXT_0)?.content))
 }
 
-/// Whether the password is the one that the content was signed with.
-fn is_sealed(mut seal: Der<'_>, content: &[u8], password: &str) -> Option<bool> {
+/// Verifies the file's MAC with `password`. Returns `None` if the MAC is malformed or unsupported.
+fn mac_matches(mut seal: Der<'_>, content: &[u8], password: &str) -> Option<bool> {
     let mut signature = seal.within(tag::SEQUENCE)?;
     let method = signature.within(tag::SEQUENCE)?.take(tag::OID)?.content;
     let expected = signature.take(tag::OCTETS)?.content;
@@ -119,12 +120,12 @@ fn is_sealed(mut seal: Der<'_>, content: &[u8], password: &str) -> Option<bool> 
         SHA_512 => (&digest::SHA512, hmac::HMAC_SHA512),
         _ => return None,
     };
-    let key = seal_key(digest, password, salt, iterations);
+    let key = mac_key(digest, password, salt, iterations);
     Some(hmac::verify(&hmac::Key::new(algorithm, &key), content, expected).is_ok())
 }
 
-/// RFC 7292, appendix B.2, for a key that signs; it is never longer than one digest.
-fn seal_key(
+/// Derives the MAC key (RFC 7292, appendix B.2). The key is never longer than one digest.
+fn mac_key(
     algorithm: &'static digest::Algorithm,
     password: &str,
     salt: &[u8],

@@ -1,42 +1,42 @@
-//! Private keys that are encrypted with a password: PKCS #8 with PBES2 (RFC 8018), which OpenSSL and
-//! Java write today. Older forms are named, with the command that converts them.
+//! Decrypts PKCS#8 private keys that use PBES2 (RFC 8018), as current OpenSSL and Java write them.
+//! For older schemes the error gives the conversion command.
 
 use crate::der::{Der, dotted, tag};
 use aes::cipher::KeyInit as _;
 use ring::pbkdf2;
 use std::num::NonZeroU32;
 
-/// More is refused: a key file is no reason to work for minutes.
+/// Limit on key derivation iterations, so that a key file cannot consume minutes of CPU.
 const ITERATIONS_MAX: u32 = 10_000_000;
 
 const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 1, 5, 13];
 const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 1, 5, 12];
-/// `hmacWithSHA…` but for its last number.
+/// OID prefix of the `hmacWithSHA*` algorithms.
 const HMAC_WITH: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 2];
-/// `aes…` but for its last number.
+/// OID prefix of the AES ciphers.
 const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
 
-/// Why something cannot be decrypted.
+/// The reason a key or keystore could not be decrypted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecryptError {
     /// No password was given.
     #[error("is encrypted: its password is missing")]
     NoPassword,
-    /// What comes out makes no sense.
+    /// The MAC, padding or decrypted key is invalid, which indicates a wrong password.
     #[error("cannot be decrypted: the password is wrong")]
     WrongPassword,
-    /// Encrypted in a way that is not known here.
+    /// The encryption scheme is not supported.
     #[error(
         "is encrypted by an old method ({0}): convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc`, \
          or a PKCS12 file with `openssl pkcs12 -legacy -nodes`"
     )]
     Method(String),
-    /// Not what it says it is.
+    /// The DER structure is malformed.
     #[error("is damaged")]
     Damaged,
 }
 
-/// The key within an `EncryptedPrivateKeyInfo`.
+/// Decrypts an `EncryptedPrivateKeyInfo`.
 pub(crate) fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let mut info = Der(der).within(tag::SEQUENCE).ok_or(DecryptError::Damaged)?;
     let method = info.within(tag::SEQUENCE).ok_or(DecryptError::Damaged)?;
@@ -45,12 +45,12 @@ pub(crate) fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptErro
         return Err(DecryptError::NoPassword);
     }
     let key = decrypt_by(method, encrypted.content, password)?;
-    // A key begins with a sequence of its own length; nonsense hardly ever does.
+    // A valid key is one `SEQUENCE` that spans the whole buffer. Garbage almost never is.
     let is_key = Der(&key).take(tag::SEQUENCE).is_some_and(|whole| whole.whole.len() == key.len());
     if is_key { Ok(key) } else { Err(DecryptError::WrongPassword) }
 }
 
-/// Decrypts by an `AlgorithmIdentifier`.
+/// Decrypts with the scheme in the `AlgorithmIdentifier` `method`.
 pub(crate) fn decrypt_by(
     mut method: Der<'_>,
     encrypted: &[u8],
@@ -75,7 +75,7 @@ struct Parameters<'a> {
     iv: [u8; 16],
 }
 
-/// `None` when they are damaged.
+/// Parses PBES2 parameters. Returns `None` if they are malformed.
 fn parameters(mut method: Der<'_>) -> Option<Result<Parameters<'_>, DecryptError>> {
     let mut method = method.within(tag::SEQUENCE)?;
     let (mut derivation, mut cipher) =
@@ -115,7 +115,7 @@ fn parameters(mut method: Der<'_>) -> Option<Result<Parameters<'_>, DecryptError
     Some(Ok(Parameters { digest, salt, iterations, key_length, iv }))
 }
 
-/// AES in CBC mode, with the padding of PKCS #7 taken off.
+/// Decrypts AES-CBC and removes the PKCS#7 padding.
 fn decrypt_aes(key: &[u8], iv: [u8; 16], encrypted: &[u8]) -> Result<Vec<u8>, DecryptError> {
     let (blocks, rest) = encrypted.as_chunks::<16>();
     if blocks.is_empty() || !rest.is_empty() {

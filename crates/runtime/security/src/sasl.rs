@@ -1,7 +1,7 @@
-//! Finding out who somebody is: the exchanges of SASL, one state machine a mechanism and side.
+//! SASL authentication, with one state machine per mechanism and side.
 //!
-//! [`Exchange`] is the side of a listener: a client's message in, a [`Step`] out. [`ClientExchange`]
-//! is the other side. [`Accounts`] is what a listener knows of its users.
+//! [`Exchange`] is the server side: it takes a client message and returns a [`Step`].
+//! [`ClientExchange`] is the client side. [`Accounts`] looks up a listener's credentials.
 
 mod client;
 mod oauthbearer;
@@ -14,19 +14,19 @@ use crate::jwt::TokenOwner;
 use scram::{ScramCredential, ScramHash};
 use std::fmt;
 
-/// How somebody proves who he is.
+/// A supported SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Mechanism {
-    /// A password as it is.
+    /// PLAIN: a cleartext password.
     Plain,
-    /// Proof of a password that is never sent (RFC 5802).
+    /// SCRAM: proof of a password that is never sent (RFC 5802).
     Scram(ScramHash),
-    /// A token of an identity provider (RFC 7628).
+    /// OAUTHBEARER: a token from an identity provider (RFC 7628).
     OAuthBearer,
 }
 
 impl Mechanism {
-    /// All of them.
+    /// All supported mechanisms.
     pub const ALL: [Self; 4] = [
         Self::Plain,
         Self::Scram(ScramHash::Sha256),
@@ -34,7 +34,7 @@ impl Mechanism {
         Self::OAuthBearer,
     ];
 
-    /// The registered name.
+    /// The mechanism's IANA name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -43,7 +43,7 @@ impl Mechanism {
         }
     }
 
-    /// The mechanism of a name.
+    /// Looks up a mechanism by its IANA name.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }
@@ -55,39 +55,40 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// What a listener knows of those who may log in.
+/// The credential store that a listener authenticates clients against.
 pub trait Accounts {
-    /// Whether this is the password of a user of PLAIN, found out in the same time for all.
+    /// Checks a PLAIN password, taking the same time for every user.
     fn is_password(&self, user: &str, password: &str) -> bool;
 
-    /// What is kept of a user of SCRAM.
+    /// The stored SCRAM credential of `user`.
     fn scram(&self, hash: ScramHash, user: &str) -> Option<ScramCredential>;
 
-    /// What a delegation token logs in with, and whom it stands for; by its id.
+    /// The SCRAM credential and owner of the delegation token with the given ID.
     fn delegated(&self, _hash: ScramHash, _id: &str) -> Option<(ScramCredential, TokenOwner)> {
         None
     }
 
-    /// Whom a token names; the error is for the log.
+    /// Validates an OAuth token and returns its identity. The error is for the log only.
     fn owner_of(&self, token: &str) -> Result<TokenOwner, String>;
 
-    /// Letters that nobody can foresee, other ones each time.
+    /// Generates a fresh, unpredictable nonce.
     fn nonce(&self) -> String;
 
-    /// Bytes that stay as they are while the process runs and that nobody else knows.
+    /// A secret that is constant for the life of the process. Used to fake credentials of unknown
+    /// users.
     fn secret(&self) -> [u8; 32];
 }
 
-/// Somebody who has proven who he is.
+/// The identity established by a successful SASL exchange.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proven {
     /// The user's name.
     pub user: String,
-    /// The groups that a token names.
+    /// The user's groups, if the token lists any.
     pub groups: Vec<String>,
-    /// Until when the proof holds, in milliseconds since 1970, where it has an end.
+    /// The credential's expiry in Unix milliseconds, if it expires.
     pub until_ms: Option<i64>,
-    /// It was a delegation token.
+    /// Whether the client authenticated with a delegation token.
     pub is_by_token: bool,
 }
 
@@ -97,39 +98,39 @@ impl Proven {
     }
 }
 
-/// What comes of a client's message.
+/// The server's next step after a SASL message from the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Send this, and wait for another message.
+    /// Send this challenge and wait for another message.
     Go(Vec<u8>),
-    /// Send this; the exchange is over.
+    /// Send this final message. Authentication succeeded.
     Done(Vec<u8>, Proven),
 }
 
-/// Nobody is let in.
+/// A SASL authentication failure.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct Denied {
-    /// Why, for the log.
+    /// The full reason, for the log.
     pub reason: String,
-    /// What the client may know of it; most reasons would help somebody who guesses.
+    /// The message for the client, if any. Most reasons would help an attacker guess credentials.
     pub told: Option<String>,
 }
 
 impl Denied {
-    /// For a reason that the client may know.
+    /// A failure whose reason may be sent to the client.
     pub(crate) fn told(reason: impl Into<String>) -> Self {
         let reason = reason.into();
         Self { told: Some(reason.clone()), reason }
     }
 
-    /// For a reason that only the log may have.
+    /// A failure whose reason is only logged.
     pub(crate) fn hidden(reason: impl Into<String>) -> Self {
         Self { reason: reason.into(), told: None }
     }
 }
 
-/// The side of a listener.
+/// The server side of a SASL exchange.
 #[derive(Debug)]
 pub struct Exchange(State);
 
@@ -142,7 +143,7 @@ enum State {
 }
 
 impl Exchange {
-    /// Before the first message.
+    /// Creates an exchange that awaits the client's first message.
     pub fn new(mechanism: Mechanism) -> Self {
         Self(match mechanism {
             Mechanism::Plain => State::Plain,
@@ -151,7 +152,7 @@ impl Exchange {
         })
     }
 
-    /// Takes a client's message. After anything but [`Step::Go`] the exchange is over.
+    /// Processes a client message. Any result other than [`Step::Go`] ends the exchange.
     pub fn step(&mut self, message: &[u8], accounts: &dyn Accounts) -> Result<Step, Denied> {
         let step = match &mut self.0 {
             State::Plain => plain::check(message, accounts),
@@ -166,7 +167,7 @@ impl Exchange {
     }
 }
 
-/// Whether two secrets are equal, in a time that says nothing of where they differ.
+/// Compares two secrets in constant time.
 pub fn are_equal(one: &[u8], other: &[u8]) -> bool {
     let difference = one.iter().zip(other).fold(0, |sum, (one, other)| sum | (one ^ other));
     one.len() == other.len() && std::hint::black_box(difference) == 0

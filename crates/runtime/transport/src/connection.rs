@@ -1,12 +1,12 @@
-//! One connection that this process opened: frames out, frames in, matched by correlation id.
+//! An outbound Kafka protocol connection that matches responses to requests by correlation ID.
 //!
-//! A task owns the socket; [`Connection`] is a handle to it. Requests are written in the order they
-//! are asked for and may be many at once; the other side answers in the same order. When the task
-//! ends, every unanswered request fails, and so does every later one.
+//! A task owns the socket, and [`Connection`] is a handle to it. Requests are pipelined in
+//! submission order, and the peer responds in the same order. When the task ends, all pending and
+//! later requests fail.
 //!
-//! No wait here has a bound: whoever calls knows how long an answer may take.
+//! There are no timeouts here. The caller applies its own.
 
-use crate::task::{Fate, Outgoing, Task};
+use crate::io_task::{CloseState, Outgoing, Task};
 use bytes::Bytes;
 use keld_env::{Address, Clock, Env, Monotonic, Stream};
 use keld_types::ErrorCode;
@@ -20,72 +20,72 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests that wait for the task; more callers wait their turn.
+/// Capacity of the request queue. Further callers wait.
 const QUEUE_REQUESTS: usize = 64;
 
-/// A handle; clones share the connection, which ends when the last is dropped.
+/// A handle to an outbound connection. Clones share it, and it closes when the last is dropped.
 #[derive(Clone, Debug)]
 pub struct Connection {
     shared: Arc<Shared>,
     requests: mpsc::Sender<Outgoing>,
 }
 
-/// What one side of a connection says of itself, and takes.
+/// Settings of an outbound connection.
 #[derive(Clone, Debug)]
 pub struct ConnectionSettings {
-    /// The client id that requests carry.
+    /// The client ID sent in request headers.
     pub client_id: Str,
-    /// The largest answer that is taken.
+    /// Maximum response size in bytes.
     pub response_bytes_max: usize,
 }
 
-/// Why a request has no answer. Whoever called knows whom it asked.
+/// The reason a request got no response. Does not name the peer, which the caller knows.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallError {
-    /// The connection ended; whether the request was carried out is not known.
+    /// The connection closed. The peer may or may not have processed the request.
     #[error("connection ended: {0}")]
     Ended(String),
-    /// One side does not accept who the other is: trying again does not help.
+    /// TLS or SASL authentication failed. Not retriable.
     #[error("{0}")]
     Rejected(String),
-    /// The other side does not serve the API at a version known here.
+    /// The peer supports no version of the API that this build knows.
     #[error("{0} is not served at a version known here")]
     Unsupported(&'static str),
-    /// The other side refuses to say what it serves.
+    /// The peer's ApiVersions response has an error code.
     #[error("ApiVersions is answered with {0}")]
     Refused(ErrorCode),
-    /// The request cannot be written, or what came back is not what the protocol says.
+    /// The request could not be encoded, or the response could not be decoded.
     #[error("{api}: {reason}")]
     Protocol {
-        /// What was asked.
+        /// The API name.
         api: &'static str,
-        /// What is wrong.
+        /// The encoding or decoding error.
         reason: String,
     },
 }
 
-/// What the handles have in common.
+/// State shared by all handles of a connection.
 #[derive(Debug)]
 struct Shared {
     client_id: Str,
     correlation: AtomicI32,
-    /// There once the versions are agreed.
-    served: OnceLock<Served>,
-    fate: Arc<Fate>,
+    /// Set once API version negotiation completes.
+    served: OnceLock<SupportedVersions>,
+    close_state: Arc<CloseState>,
     clock: Arc<dyn Clock>,
-    /// Nothing more is asked from then on: the login ends.
+    /// When the SASL session is about to expire and the connection stops counting as alive.
     ends_at: Option<Monotonic>,
 }
 
-/// What ApiVersions told.
+/// The API versions and features from the peer's ApiVersions response.
 #[derive(Debug)]
-struct Served {
+struct SupportedVersions {
     apis: BTreeMap<i16, VersionRange>,
     features: BTreeMap<String, VersionRange>,
 }
 
 impl Connection {
-    /// Takes a stream to `peer` and asks which versions it has.
+    /// Takes over a stream connected to `peer` and negotiates API versions.
     pub async fn open(
         env: &Env,
         stream: Box<dyn Stream>,
@@ -93,66 +93,66 @@ impl Connection {
         settings: ConnectionSettings,
     ) -> Result<(Self, ApiVersionsResponse), CallError> {
         let (requests, queue) = mpsc::channel(QUEUE_REQUESTS);
-        let fate = Arc::new(Fate::new(peer.clone()));
+        let close_state = Arc::new(CloseState::new(peer.clone()));
         let shared = Arc::new(Shared {
             client_id: settings.client_id,
             correlation: AtomicI32::new(0),
             served: OnceLock::new(),
-            fate: Arc::clone(&fate),
+            close_state: Arc::clone(&close_state),
             clock: Arc::clone(&env.clock),
             ends_at: stream.ends_at(),
         });
-        let task = Task::new(stream, queue, fate, settings.response_bytes_max);
+        let task = Task::new(stream, queue, close_state, settings.response_bytes_max);
         env.spawn.spawn("connection", Box::pin(task.run()));
         let connection = Self { shared, requests };
         let versions = connection.negotiate().await?;
         Ok((connection, versions))
     }
 
-    /// Where the other side is.
+    /// The peer's address.
     pub fn peer(&self) -> &Address {
-        &self.shared.fate.peer
+        &self.shared.close_state.peer
     }
 
     /// Whether requests can still be sent.
     pub fn is_alive(&self) -> bool {
         let has_ended = |ends_at| self.shared.clock.monotonic() >= ends_at;
         !self.requests.is_closed()
-            && !self.shared.fate.given_up.is_cancelled()
+            && !self.shared.close_state.given_up.is_cancelled()
             && !self.shared.ends_at.is_some_and(has_ended)
     }
 
-    /// Whether both are handles to one connection.
+    /// Whether both handles refer to the same connection.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Ends the connection, for everybody.
+    /// Closes the connection for all handles.
     pub fn give_up(&self) {
-        self.shared.fate.given_up.cancel();
+        self.shared.close_state.given_up.cancel();
     }
 
-    /// Completes when the connection has ended.
+    /// Completes when the connection has closed.
     pub async fn ended(&self) {
         tokio::select! {
             () = self.requests.closed() => {}
-            () = self.shared.fate.given_up.cancelled() => {}
+            () = self.shared.close_state.given_up.cancelled() => {}
         }
     }
 
-    /// The range of versions of an API that both sides have.
+    /// The versions of `api` that both sides support.
     pub fn versions(&self, api: ApiKey) -> VersionRange {
         let theirs = self.shared.served.get().and_then(|served| served.apis.get(&api.code()));
         theirs.map_or(VersionRange::NONE, |theirs| theirs.intersect(api.versions()))
     }
 
-    /// The range of a feature that the other side supports.
+    /// The versions of a feature that the peer supports.
     pub fn supported_feature(&self, name: &str) -> Option<VersionRange> {
         self.shared.served.get()?.features.get(name).copied()
     }
 
-    /// Sends a request at the highest common version, at most `version_max`, and waits for the
-    /// answer. The request may depend on the version.
+    /// Sends a request at the highest common version up to `version_max` and awaits the response.
+    /// `request` builds the request for the chosen version.
     pub async fn call<R: Rpc>(
         &self,
         version_max: i16,
@@ -163,7 +163,7 @@ impl Connection {
         decode::<R>(frame, version)
     }
 
-    /// Sends a request that is never answered (Produce with acks 0).
+    /// Sends a request that has no response (Produce with `acks=0`).
     pub async fn send_unanswered<R: Rpc>(
         &self,
         version_max: i16,
@@ -211,8 +211,8 @@ impl Connection {
         Ok((correlation, parts))
     }
 
-    /// Asks for the versions; a node that does not know our version answers in version 0 with
-    /// UNSUPPORTED_VERSION and its own range (KIP-511).
+    /// Negotiates API versions. A peer that does not support our ApiVersions version responds in
+    /// version 0 with `UNSUPPORTED_VERSION` and its own range (KIP-511).
     async fn negotiate(&self) -> Result<ApiVersionsResponse, CallError> {
         let mut version = ApiVersionsRequest::LATEST_STABLE_VERSION;
         loop {
@@ -235,15 +235,15 @@ impl Connection {
             if response.error_code != ErrorCode::NONE {
                 return Err(CallError::Refused(response.error_code));
             }
-            self.shared.served.get_or_init(|| Served::of(&response));
+            self.shared.served.get_or_init(|| SupportedVersions::of(&response));
             return Ok(response);
         }
     }
 
     fn lost(&self) -> CallError {
-        let ended = self.shared.fate.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = self.shared.close_state.ended.lock().unwrap_or_else(PoisonError::into_inner);
         let reason = ended.clone().unwrap_or_else(|| "it was closed".to_owned());
-        if self.shared.fate.is_refused.load(Ordering::Acquire) {
+        if self.shared.close_state.is_refused.load(Ordering::Acquire) {
             CallError::Rejected(reason)
         } else {
             CallError::Ended(reason)
@@ -251,7 +251,7 @@ impl Connection {
     }
 }
 
-impl Served {
+impl SupportedVersions {
     fn of(response: &ApiVersionsResponse) -> Self {
         let apis = response
             .api_keys

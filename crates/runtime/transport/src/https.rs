@@ -1,6 +1,6 @@
-//! Small requests to others over HTTP: documents that they offer, and what is sent to them.
+//! A minimal HTTP/1.1 client for small requests.
 //!
-//! One request a connection, no redirections, and a bound on everything.
+//! It opens one connection per request, follows no redirects, and limits both time and size.
 
 use crate::tls::{InvalidProtection, TlsConnector};
 use bytes::BytesMut;
@@ -11,54 +11,54 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No head of an answer is longer.
+/// Maximum size of a response's status line and headers.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// How much is read at once.
+/// Maximum bytes per read.
 const READ_BYTES: usize = 16 * 1024;
-/// How URLs begin, whether that means TLS, and the port where none is named.
+/// URL scheme, whether it uses TLS, and its default port.
 const SCHEMES: [(&str, bool, u16); 2] = [("https://", true, 443), ("http://", false, 80)];
 
-/// What is at a URL.
+/// An HTTP or HTTPS URL that requests can be sent to.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     env: Env,
-    /// For `https://`.
+    /// Set for `https://` URLs.
     tls: Option<Arc<TlsConnector>>,
     address: Address,
-    /// The address as the URL has it.
+    /// The URL's authority, sent as the `Host` header.
     host: String,
     /// Path and query.
     target: String,
 }
 
-/// A request.
+/// An HTTP request.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// `GET`, `POST` and so on.
+    /// The HTTP method, such as `GET` or `POST`.
     pub method: &'a str,
-    /// Lines of the head, each with its end.
+    /// Additional header lines, each terminated by CRLF.
     pub head: &'a str,
-    /// The body.
+    /// The request body.
     pub body: &'a [u8],
-    /// The longest body of an answer.
+    /// Maximum size of the response body in bytes.
     pub answer_bytes_max: usize,
-    /// How long all of it may take.
+    /// Timeout for the whole exchange, including connecting.
     pub timeout: Duration,
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answer {
-    /// Such as 200.
+    /// The status code, such as 200.
     pub status: u16,
-    /// All lines before the body.
+    /// The status line and headers.
     pub head: String,
-    /// The body.
+    /// The response body.
     pub body: Vec<u8>,
 }
 
 impl Answer {
-    /// A field of the head.
+    /// Returns the value of the header `name`, ignoring case.
     pub fn field(&self, name: &str) -> Option<&str> {
         let mut fields = self.head.lines().filter_map(|line| line.split_once(':'));
         fields.find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
@@ -66,16 +66,16 @@ impl Answer {
 }
 
 impl Endpoint {
-    /// At a URL that begins with `https://` or `http://`; reads certificates, blocks.
+    /// Creates an endpoint for an `https://` or `http://` URL. Blocks while reading certificates.
     pub fn new(env: &Env, url: &str, options: &SslOptions) -> Result<Self, InvalidProtection> {
         let parsed = parse(url);
-        let (is_safe, address, host, target) =
+        let (is_tls, address, host, target) =
             parsed.ok_or_else(|| InvalidProtection(format!("{url} is no URL")))?;
-        let tls = is_safe.then(|| TlsConnector::new(env, options)).transpose()?.map(Arc::new);
+        let tls = is_tls.then(|| TlsConnector::new(env, options)).transpose()?.map(Arc::new);
         Ok(Self { env: env.clone(), tls, address, host: host.to_owned(), target })
     }
 
-    /// What is at another path of the same server; reads no certificates again.
+    /// Returns an endpoint for another path on the same server, reusing the TLS configuration.
     pub fn at(&self, target: &str) -> Result<Self, InvalidProtection> {
         if !target.starts_with('/') || !is_plain(target) {
             return Err(InvalidProtection(format!("{target} is no path")));
@@ -83,7 +83,7 @@ impl Endpoint {
         Ok(Self { target: target.to_owned(), ..self.clone() })
     }
 
-    /// Asks, within a time.
+    /// Sends `request` and awaits the response within the request's timeout.
     pub async fn ask(&self, request: Request<'_>) -> io::Result<Answer> {
         let clock = &self.env.clock;
         tokio::select! {
@@ -111,19 +111,19 @@ impl Endpoint {
         stream.write_all(&[head.as_bytes(), request.body].concat()).await?;
         let (mut received, bytes_max) = (BytesMut::new(), request.answer_bytes_max);
         loop {
-            if let Some(answer) = answer_of(&received, bytes_max, false)? {
+            if let Some(answer) = parse_response(&received, bytes_max, false)? {
                 return Ok(answer);
             }
             let read = poll_fn(|context| stream.poll_read_buf(context, &mut received, READ_BYTES));
             if read.await? == 0 {
                 let cut = || invalid("the answer is cut short");
-                return answer_of(&received, bytes_max, true)?.ok_or_else(cut);
+                return parse_response(&received, bytes_max, true)?.ok_or_else(cut);
             }
         }
     }
 }
 
-/// One document, and how it is got.
+/// A JSON document that is fetched over HTTPS.
 #[derive(Debug)]
 pub struct Document {
     endpoint: Endpoint,
@@ -131,20 +131,20 @@ pub struct Document {
 }
 
 impl Document {
-    /// At a URL that begins with `https://`; reads certificates, blocks.
+    /// Creates a fetcher for an `https://` URL. Blocks while reading certificates.
     pub fn new(
         env: &Env,
         url: &str,
         options: &SslOptions,
         bytes_max: usize,
     ) -> Result<Self, InvalidProtection> {
-        if parse(url).is_none_or(|(is_safe, ..)| !is_safe) {
+        if parse(url).is_none_or(|(is_tls, ..)| !is_tls) {
             return Err(InvalidProtection(format!("{url} is no URL of a document by https")));
         }
         Ok(Self { endpoint: Endpoint::new(env, url, options)?, bytes_max })
     }
 
-    /// Gets it, within a time.
+    /// Fetches the document within `timeout`. Any status but 200 is an error.
     pub async fn get(&self, timeout: Duration) -> io::Result<Vec<u8>> {
         let head = "Accept: application/json\r\n";
         let answer_bytes_max = self.bytes_max;
@@ -161,16 +161,16 @@ fn invalid(text: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text.into())
 }
 
-/// Whether text can stand in the head of a request.
+/// Whether `text` contains only visible ASCII and is thus safe in a request line or header.
 fn is_plain(text: &str) -> bool {
     text.chars().all(|letter| letter.is_ascii_graphic())
 }
 
-/// Whether by TLS, where to connect, the same as the URL has it, and what to ask for.
+/// Splits a URL into whether it uses TLS, the address, the authority and the request target.
 fn parse(url: &str) -> Option<(bool, Address, &str, String)> {
-    let (rest, is_safe, usual_port) = SCHEMES
+    let (rest, is_tls, usual_port) = SCHEMES
         .iter()
-        .find_map(|(scheme, is_safe, port)| Some((url.strip_prefix(scheme)?, *is_safe, *port)))?;
+        .find_map(|(scheme, is_tls, port)| Some((url.strip_prefix(scheme)?, *is_tls, *port)))?;
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, target) = rest.split_at(end);
     let target = target.split('#').next().unwrap_or_default();
@@ -188,11 +188,12 @@ fn parse(url: &str) -> Option<(bool, Address, &str, String)> {
     };
     let slash = if target.starts_with('/') { "" } else { "/" };
     let address = Address { host: host.to_owned(), port };
-    (!host.is_empty()).then(|| (is_safe, address, authority, format!("{slash}{target}")))
+    (!host.is_empty()).then(|| (is_tls, address, authority, format!("{slash}{target}")))
 }
 
-/// An answer once all of it is here; `is_all` says that nothing more comes.
-fn answer_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option<Answer>> {
+/// Parses a response, or returns `None` if it is incomplete. `is_eof` means that the server has
+/// closed the connection.
+fn parse_response(answer: &[u8], bytes_max: usize, is_eof: bool) -> io::Result<Option<Answer>> {
     let Some(end) = answer.windows(4).position(|four| four == b"\r\n\r\n") else {
         if answer.len() > HEAD_BYTES_MAX {
             return Err(invalid("it is no answer of HTTP"));
@@ -205,7 +206,7 @@ fn answer_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option
     let status = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)?.parse().ok());
     let status: u16 = status.ok_or_else(|| invalid(format!("it answers {line:?}")))?;
     let found = Answer { status, head, body: Vec::new() };
-    // With room for the lengths of chunks.
+    // Allow for the overhead of chunked encoding.
     if body.len() > bytes_max.saturating_mul(2).saturating_add(HEAD_BYTES_MAX) {
         return Err(invalid(format!("it is longer than {bytes_max} bytes")));
     }
@@ -214,7 +215,7 @@ fn answer_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option
     let whole = if matches!(status, 204 | 304) {
         Some(Vec::new())
     } else if is_chunked {
-        joined(body)?
+        decode_chunked(body)?
     } else if let Some(length) = found.field("content-length") {
         let length: usize = length.parse().map_err(|_| invalid("its length is no number"))?;
         if length > bytes_max {
@@ -222,7 +223,7 @@ fn answer_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option
         }
         body.get(..length).map(<[u8]>::to_vec)
     } else {
-        is_all.then(|| body.to_vec())
+        is_eof.then(|| body.to_vec())
     };
     match whole {
         Some(whole) if whole.len() > bytes_max => {
@@ -232,8 +233,8 @@ fn answer_of(answer: &[u8], bytes_max: usize, is_all: bool) -> io::Result<Option
     }
 }
 
-/// A body that came in chunks, each behind its length in hexadecimal digits; `None` before the last.
-fn joined(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
+/// Decodes a body in chunked transfer encoding. Returns `None` until the last chunk has arrived.
+fn decode_chunked(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let mut whole = Vec::new();
     loop {
         let Some(end) = body.windows(2).position(|two| two == b"\r\n") else { return Ok(None) };
@@ -262,7 +263,7 @@ mod tests {
     #[test]
     fn urls_name_a_host_and_a_document() {
         let of = |url| {
-            parse(url).map(|(is_safe, address, _, target)| (is_safe, address.to_string(), target))
+            parse(url).map(|(is_tls, address, _, target)| (is_tls, address.to_string(), target))
         };
         let some =
             |address: &str, target: &str| Some((true, address.to_owned(), target.to_owned()));
@@ -294,12 +295,14 @@ mod tests {
         {
             for length in 0..answer.len() {
                 let is_whole = length >= whole_at;
-                let body = answer_of(&answer.as_bytes()[..length], 10, false).expect("an answer");
+                let body =
+                    parse_response(&answer.as_bytes()[..length], 10, false).expect("an answer");
                 assert_eq!(body.is_some(), is_whole, "{:?}", &answer[..length]);
             }
-            let whole = answer_of(answer.as_bytes(), 10, true).expect("an answer").expect("whole");
+            let whole =
+                parse_response(answer.as_bytes(), 10, true).expect("an answer").expect("whole");
             assert_eq!((whole.status, &whole.body[..]), (200, &b"hello"[..]));
-            assert!(answer_of(answer.as_bytes(), 4, true).is_err(), "too long");
+            assert!(parse_response(answer.as_bytes(), 4, true).is_err(), "too long");
         }
         for wrong in [
             "HTTP/1.1 Found\r\n\r\n",
@@ -308,7 +311,7 @@ mod tests {
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n",
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\n",
         ] {
-            assert!(answer_of(wrong.as_bytes(), 10, true).is_err(), "{wrong}");
+            assert!(parse_response(wrong.as_bytes(), 10, true).is_err(), "{wrong}");
         }
     }
 }

@@ -1,23 +1,21 @@
-//! What both ends of Kafka's protocol do with a stream of bytes.
+//! Kafka protocol transport: framing, outbound connections, TLS and client-side SASL.
 //!
-//! [`Receive`] cuts frames out of what was read, for whoever listens and for whoever asks.
-//! [`Connection`] is a connection that this process opened: requests out, answers in, versions agreed.
-//! [`Peer`] is another node, with a connection when one is needed.
+//! - [`Receive`] splits received bytes into frames, for both servers and clients.
+//! - [`Connection`] is an outbound connection with pipelining and API version negotiation.
+//! - [`Peer`] is a client for another node that connects on demand.
+//! - [`protected`] applies TLS and SASL to all outbound connections.
+//! - [`tls`] implements TLS for both servers and clients.
+//! - [`https`] is a minimal HTTP client.
 //!
-//! [`https`] asks others over HTTP, for small documents and with what they are to take.
-//!
-//! [`protected`] has every connection that is opened go through TLS and a login; [`tls`] is for both
-//! sides.
-//!
-//! Nothing here decides whether a request is repeated or who is asked next.
+//! Retries and the choice of node are left to the caller.
 
 mod connection;
 pub mod https;
-mod login;
+mod io_task;
 mod peer;
-mod protected;
-mod receive;
-mod task;
+mod read_buffer;
+mod sasl;
+mod secure_network;
 pub mod timer;
 pub mod tls;
 
@@ -25,5 +23,5 @@ pub use keld_wire::FrameError;
 
 pub use connection::{CallError, Connection, ConnectionSettings};
 pub use peer::{Peer, PeerError};
-pub use protected::{protected, protected_later};
-pub use receive::Receive;
+pub use read_buffer::Receive;
+pub use secure_network::{protected, protected_later};

@@ -1,11 +1,12 @@
-//! Connections to other nodes: one a [`Peer`], made when it is first needed.
+//! Inter-node clients. Each [`Peer`] has one connection, opened on first use.
 //!
-//! A [`Peer`] is cheap to clone and to keep. [`Peer::call`] connects if there is no connection, asks
-//! for the other side's versions once a connection, sends the request at the highest version both
-//! have, and waits. Many calls may be under way; the other node answers in the order it was asked.
-//! After a connection that could not be made the next try waits, twice as long each time up to a
-//! second; calls meanwhile fail at once with [`PeerError::BackingOff`]. Nothing is sent twice:
-//! whoever called decides whether to ask again.
+//! A [`Peer`] is cheap to clone and to keep. [`Peer::call`] connects if needed, negotiates API
+//! versions once per connection, and sends the request at the highest common version. Calls are
+//! pipelined and complete in order.
+//!
+//! After a failed connection attempt, reconnecting backs off exponentially up to one second. Calls
+//! during the backoff fail immediately with [`PeerError::BackingOff`]. Requests are never resent:
+//! the caller decides whether to retry.
 
 use crate::connection::{CallError, Connection, ConnectionSettings};
 use keld_env::{Address, Env, Monotonic};
@@ -15,81 +16,81 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The first pause after a connection that could not be made.
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-/// The longest.
+/// Initial reconnect backoff.
+const BACKOFF_INITIAL: Duration = Duration::from_millis(20);
+/// Maximum reconnect backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Largest answer that is taken.
+/// Maximum response size.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
-/// A call was not answered.
+/// The reason a call to another node failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PeerError {
-    /// No connection.
+    /// The connection attempt failed.
     #[error("cannot connect to {peer}: {reason}")]
     Connect {
-        /// Where.
+        /// The node's address.
         peer: Address,
-        /// Why not.
+        /// The connection error.
         reason: String,
-        /// Nobody listens there, as the machine itself says.
+        /// The OS reported "connection refused", so nothing listens at the address.
         is_refused: bool,
     },
-    /// The last try failed a moment ago.
+    /// The last connection attempt failed and the reconnect backoff has not elapsed.
     #[error("{peer} could not be reached a moment ago: {reason}")]
     BackingOff {
-        /// Where.
+        /// The node's address.
         peer: Address,
-        /// Why not then.
+        /// The error of the last attempt.
         reason: String,
     },
-    /// The connection ended; whether the request was carried out is not known.
+    /// The connection closed. The node may or may not have processed the request.
     #[error("connection to {peer} ended: {reason}")]
     Disconnected {
-        /// Where.
+        /// The node's address.
         peer: Address,
-        /// Why.
+        /// The reason the connection closed.
         reason: String,
     },
-    /// No answer in time; whether the request was carried out is not known.
+    /// The request timed out. The node may or may not have processed it.
     #[error("{api} was not answered by {peer} within {after:?}")]
     Timeout {
-        /// Where.
+        /// The node's address.
         peer: Address,
-        /// What was asked.
+        /// The API name.
         api: &'static str,
-        /// How long was waited.
+        /// The timeout that elapsed.
         after: Duration,
     },
-    /// The other node does not serve this API at a version known here.
+    /// The node supports no version of the API that this build knows.
     #[error("{peer} does not serve {api} at a version known here")]
     Unsupported {
-        /// Where.
+        /// The node's address.
         peer: Address,
-        /// Which.
+        /// The API name.
         api: &'static str,
     },
-    /// The other node refuses to say what it serves.
+    /// The node's ApiVersions response has an error code.
     #[error("{peer} answers ApiVersions with {code}")]
     Refused {
-        /// Where.
+        /// The node's address.
         peer: Address,
-        /// With what.
+        /// The error code in the response.
         code: ErrorCode,
     },
-    /// What came back is not what the protocol says.
+    /// The request could not be encoded, or the response could not be decoded.
     #[error("{api} answer of {peer}: {reason}")]
     Protocol {
-        /// Where.
+        /// The node's address.
         peer: Address,
-        /// What was asked.
+        /// The API name.
         api: &'static str,
-        /// What is wrong.
+        /// The encoding or decoding error.
         reason: String,
     },
 }
 
-/// Another node, by address.
+/// A client for another node that connects on demand.
 #[derive(Clone, Debug)]
 pub struct Peer {
     shared: Arc<Shared>,
@@ -100,7 +101,7 @@ struct Shared {
     env: Env,
     client_id: Str,
     address: Address,
-    /// Whoever holds this makes the connection; the others wait.
+    /// Held while connecting, so that concurrent callers share one attempt.
     connecting: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
@@ -119,8 +120,8 @@ struct Failed {
 }
 
 impl Peer {
-    /// A node that is reached at `address`; nothing is connected yet. `client_id` is what the
-    /// requests carry.
+    /// Creates a client for the node at `address` without connecting. `client_id` is sent in
+    /// request headers.
     pub fn new(env: &Env, client_id: &str, address: Address) -> Self {
         let shared = Shared {
             env: env.clone(),
@@ -132,12 +133,13 @@ impl Peer {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Where it is.
+    /// The node's address.
     pub fn address(&self) -> &Address {
         &self.shared.address
     }
 
-    /// Sends a request at the highest common version and waits for the answer, connecting included.
+    /// Sends a request at the highest common version and awaits the response. `timeout` includes
+    /// connecting.
     pub async fn call<R: Rpc>(
         &self,
         request: R,
@@ -146,7 +148,7 @@ impl Peer {
         self.call_with(timeout, |_| request).await
     }
 
-    /// As [`call`](Self::call), with a request that depends on the version that will be used.
+    /// Like [`call`](Self::call), but builds the request for the negotiated version.
     pub async fn call_with<R: Rpc>(
         &self,
         timeout: Duration,
@@ -163,7 +165,7 @@ impl Peer {
             biased;
             answer = exchange => answer,
             () = clock.sleep_until(deadline) => {
-                // What comes later would only hold up what is asked next.
+                // The late response would block all later requests on this connection.
                 self.disconnect();
                 Err(PeerError::Timeout {
                     peer: self.address().clone(),
@@ -174,24 +176,24 @@ impl Peer {
         }
     }
 
-    /// The versions of an API that both sides have; connects if need be.
+    /// The versions of `api` that both sides support. Connects if needed.
     pub async fn versions(&self, api: ApiKey) -> Result<VersionRange, PeerError> {
         Ok(self.connection().await?.versions(api))
     }
 
-    /// The range of a feature that the other node supports, as ApiVersions tells it.
+    /// The versions of a feature that the node supports, according to ApiVersions.
     pub async fn supported_feature(&self, name: &str) -> Result<Option<VersionRange>, PeerError> {
         Ok(self.connection().await?.supported_feature(name))
     }
 
-    /// Ends the connection, if there is one: calls under way fail, the next makes another.
+    /// Closes the current connection, if any. In-flight calls fail and the next call reconnects.
     pub fn disconnect(&self) {
         if let Some(connection) = self.state().connection.take() {
             connection.give_up();
         }
     }
 
-    /// Completes when the connection that is there now ends; never when there is none.
+    /// Completes when the current connection closes. Never completes if there is none.
     pub async fn disconnected(&self) {
         let connection = self.state().connection.clone();
         match connection {
@@ -218,7 +220,7 @@ impl Peer {
             }
             Err(error) => {
                 let longer = |failed: &Failed| (failed.pause * 2).min(BACKOFF_MAX);
-                let pause = state.failed.as_ref().map_or(BACKOFF_FIRST, longer);
+                let pause = state.failed.as_ref().map_or(BACKOFF_INITIAL, longer);
                 let until = shared.env.clock.monotonic() + pause;
                 let failed = Failed { pause, until, reason: error.to_string() };
                 *state = State { connection: None, failed: Some(failed) };
@@ -255,7 +257,7 @@ impl Peer {
         }
     }
 
-    /// The connection, if it goes on; an error while the next try has to wait.
+    /// Returns the connection if it is alive, or an error during the reconnect backoff.
     fn alive(&self) -> Result<Option<Connection>, PeerError> {
         let state = self.state();
         if let Some(connection) = state.connection.as_ref().filter(|known| known.is_alive()) {

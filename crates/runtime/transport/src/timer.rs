@@ -1,14 +1,14 @@
-//! Waiting with a bound, on the clock of the environment.
+//! Timeouts and sleeps on the environment's clock.
 
 use keld_env::{Clock, Monotonic};
 use std::future::Future;
 use std::time::Duration;
 
-/// The deadline passed first.
+/// The deadline passed before the future completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Elapsed;
 
-/// Runs `future` until it is done or `deadline` has come.
+/// Runs `future` until it completes or `deadline` passes.
 pub async fn until<F: Future>(
     clock: &dyn Clock,
     deadline: Monotonic,
@@ -21,7 +21,7 @@ pub async fn until<F: Future>(
     }
 }
 
-/// Waits `duration`.
+/// Sleeps for `duration` on `clock`.
 pub async fn sleep(clock: &dyn Clock, duration: Duration) {
     clock.sleep_until(clock.monotonic() + duration).await;
 }

@@ -1,22 +1,22 @@
-//! TLS around a stream: [`TlsAcceptor`] for those who connect, [`TlsConnector`] for connections that
-//! this process opens. What comes out is a [`Stream`](keld_env::Stream) again.
+//! TLS over a [`Stream`](keld_env::Stream): [`TlsAcceptor`] for inbound connections and
+//! [`TlsConnector`] for outbound ones.
 //!
-//! Certificates and keys are looked at again before a handshake, once a second at most: a renewed file
-//! holds from the next connection on, and one that cannot be read leaves the old ones in place.
-//! Sessions are not resumed: who shows a certificate shows it each time.
+//! Certificate and key files are checked for changes before a handshake, at most once per second. A
+//! changed file applies to new connections, and an unreadable one leaves the old certificates in
+//! use. Session resumption is disabled, so certificates are verified on every connection.
 
 mod acceptor;
 mod connector;
-mod material;
+mod error;
+mod keystore;
+mod parameters;
 mod records;
-mod refused;
-mod renewed;
+mod reload;
 mod stream;
-mod terms;
 
 pub use acceptor::TlsAcceptor;
 pub use connector::TlsConnector;
-pub use refused::{InvalidProtection, Refused};
+pub use error::{InvalidProtection, Refused};
 pub use stream::TlsStream;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Levels of 4.4.0.
+//! Feature levels of Kafka 4.4.0.
 
 use keld_metadata::{Feature, MetadataVersion};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Replay, snapshot, replay: nothing is lost.
+//! Record replay and snapshot round trips of the metadata image.
 
 use bytes::Bytes;
 use keld_metadata::snapshot::{self, Snapshot};
@@ -52,7 +52,7 @@ fn config(kind: i8, resource: &str, name: &str, value: Option<&str>) -> Metadata
     .into()
 }
 
-/// Something of everything that an image keeps.
+/// Records for every kind of state that an image holds.
 fn everything() -> Vec<MetadataRecord> {
     let quota = |key: &str, value, remove| {
         let entity_name = Some("alice".into());

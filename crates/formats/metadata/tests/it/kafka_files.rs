@@ -42,7 +42,7 @@ fn kafkas_voters_are_read() {
     assert_eq!(read.records, []);
 }
 
-/// What differs between two runs of Kafka itself: timestamps and the checksums over them.
+/// Masks the timestamps and their checksums, which differ between runs of Kafka too.
 fn without_times(file: &[u8]) -> Vec<u8> {
     let mut rest = file.to_vec();
     let mut position = 0;
@@ -74,7 +74,7 @@ fn every_cut_and_every_flipped_byte_is_an_error() {
         for position in 0..file.len() {
             let mut damaged = file.to_vec();
             damaged[position] ^= 0x40;
-            // Base offset and leader epoch of a batch lie outside of its checksum.
+            // A batch's checksum does not cover its base offset and leader epoch.
             let read = snapshot::read(&Bytes::from(damaged));
             let same =
                 read.is_ok_and(|read| read == snapshot::read(&Bytes::from_static(file)).unwrap());

@@ -1,4 +1,4 @@
-//! Images and snapshots against themselves and against files that Apache Kafka 4.3.1 wrote.
+//! Tests of images and snapshots, including files written by Apache Kafka 4.3.1.
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 

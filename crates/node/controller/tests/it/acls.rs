@@ -18,7 +18,7 @@ fn acl(name: &str, operation: AclOperation) -> Acl {
     }
 }
 
-/// The codes, and how many records it took.
+/// Creates `acls` and returns the error codes and the number of records.
 fn create(cluster: &mut Cluster, acls: &[Acl]) -> (Vec<ErrorCode>, usize) {
     let creations = acls.iter().map(Acl::to_creation).collect();
     let request = CreateAclsRequest { creations, ..Default::default() };
@@ -51,7 +51,7 @@ fn entries_are_created_once_and_deleted_by_filter() {
     assert!(cluster.image.acls.is_empty());
 }
 
-/// CVE-2024-27309: of several entries one was deleted, and the denial beside it forgotten.
+/// CVE-2024-27309: deleting one ACL of a resource also dropped a deny ACL on it.
 #[test]
 fn a_denial_stays_when_other_entries_of_its_resource_are_deleted() {
     let mut cluster = Cluster::empty(false, &[]);

@@ -1,4 +1,5 @@
-//! Registration, fencing, directories, producer ids: what becomes of leaders and in-sync replicas.
+//! Broker registration, fencing, directories and producer IDs, and their effect on leaders and
+//! ISRs.
 
 use crate::cluster::{Cluster, DIRECTORY};
 use keld_controller::{BrokerRef, Command, Reply};

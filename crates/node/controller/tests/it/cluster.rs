@@ -1,4 +1,4 @@
-//! A cluster in a test: an image, and a controller that decides on it.
+//! A test cluster: a metadata image and a controller that runs commands on it.
 
 use keld_config::{BrokerLayers, Properties};
 use keld_controller::{
@@ -23,9 +23,9 @@ pub(crate) struct Cluster {
     next_offset: i64,
     next_uuid: u64,
     incarnation: u64,
-    /// The time of day.
+    /// Wall-clock time in Unix milliseconds.
     pub(crate) wall_ms: i64,
-    /// The clock that never goes back.
+    /// Monotonic time.
     pub(crate) now: Duration,
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn bootstrap(elr: bool) -> Vec<VersionedRecord> {
 }
 
 impl Cluster {
-    /// Only the bootstrap records.
+    /// A cluster with only the bootstrap records.
     pub(crate) fn empty(elr: bool, options: &[(&str, &str)]) -> Self {
         let mut properties = Properties::default();
         for (name, value) in [
@@ -77,7 +77,7 @@ impl Cluster {
         cluster
     }
 
-    /// With one broker that is ready.
+    /// A cluster with one unfenced broker.
     pub(crate) fn ready(elr: bool, options: &[(&str, &str)]) -> Self {
         let mut cluster = Self::empty(elr, options);
         let broker = cluster.register(-1);
@@ -85,7 +85,7 @@ impl Cluster {
         cluster
     }
 
-    /// Decides and, as the driver would, applies.
+    /// Runs `command` and applies its records, as the quorum driver would.
     pub(crate) fn decide(&mut self, command: Command) -> Decision {
         let (next_offset, start) = (Offset::new(self.next_offset), self.next_uuid);
         let mut drawn = 0;

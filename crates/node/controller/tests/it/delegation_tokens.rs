@@ -1,4 +1,4 @@
-//! Delegation tokens from their making to their end.
+//! The lifecycle of delegation tokens.
 
 use crate::cluster::Cluster;
 use bytes::Bytes;

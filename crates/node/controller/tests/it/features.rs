@@ -1,4 +1,4 @@
-//! UpdateFeatures and the first decision of all.
+//! UpdateFeatures and cluster bootstrap.
 
 use crate::cluster::{Cluster, bootstrap};
 use keld_controller::{Command, Reply};

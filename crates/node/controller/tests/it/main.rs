@@ -1,4 +1,4 @@
-//! Decisions of the controller: one cluster a test, commands in, answers and records out.
+//! Controller tests. Each sends commands to its own cluster and checks the replies and records.
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 

@@ -9,7 +9,7 @@ use keld_wire::messages::alter_user_scram_credentials_request::{
 };
 use keld_wire::messages::{AlterClientQuotasRequest, AlterUserScramCredentialsRequest};
 
-/// The code and how many records it took.
+/// Alters quotas and returns the error code and the number of records.
 fn alter(
     cluster: &mut Cluster,
     entity: &[(&str, Option<&str>)],

@@ -1,9 +1,9 @@
-//! The scenarios of `scenarios/*.txt`, as [`keld_scenario`] reads them.
+//! Runs `scenarios/*.txt` with [`keld_scenario`].
 //!
-//! After each command stand the answer and everything that it changed: a broker as
-//! `broker 2 epoch=7 fenced`, a partition as `t-0 leader=2 epochs=1.3 replicas=1,2,3 isr=2,3`, where
-//! the epochs are those of leader and partition. Directories are named by broker and letter: `2b` is
-//! the second of broker 2.
+//! Each command is followed by its reply and everything it changed. A broker prints as
+//! `broker 2 epoch=7 fenced` and a partition as `t-0 leader=2 epochs=1.3 replicas=1,2,3 isr=2,3`,
+//! with the leader epoch and partition epoch. Directories are named by broker and letter: `2b` is
+//! the second directory of broker 2.
 
 mod world;
 
@@ -17,7 +17,7 @@ fn scenarios_come_out_as_written() {
     check(&folder, 40, || Controllers(World::new(&Given::parse("cluster"))));
 }
 
-/// One cluster, or one after the other.
+/// The scenario's current cluster. The `cluster` command replaces it.
 struct Controllers(World);
 
 impl Script for Controllers {

@@ -31,7 +31,7 @@ fn create(topics: Vec<CreatableTopic>) -> Command {
     Command::CreateTopics(CreateTopicsRequest { topics, ..Default::default() })
 }
 
-/// Code and message for each topic, in the order of the answer.
+/// The name, error code and message of each topic, in response order.
 fn results(decision: &Decision) -> Vec<(String, ErrorCode, String)> {
     match &decision.reply {
         Reply::CreateTopics(response) => response

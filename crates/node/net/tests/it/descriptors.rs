@@ -1,4 +1,4 @@
-//! A process that runs short of descriptors: quiet connections give way, those that are used stay.
+//! File descriptor shortage: idle connections are closed and active ones stay open.
 
 use crate::server::{Client, OTHER, World, request, world_on};
 use bytes::BytesMut;
@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Descriptors of the process; its reserve is an eighth.
+/// The process's open file limit. One eighth is reserved.
 const MAX: usize = 64;
 
-/// The numbers that are given out: always the lowest that is free.
+/// Descriptor numbers in use. The lowest free one is assigned next.
 type Numbers = Arc<Mutex<BTreeSet<usize>>>;
 
 #[derive(Debug)]
@@ -110,7 +110,7 @@ impl Stream for Numbered {
     }
 }
 
-/// A server in a process with few descriptors, and how many are in use.
+/// Starts a server with few file descriptors. Also returns the descriptors in use.
 fn world() -> (World, Numbers) {
     let numbers = Numbers::default();
     let seen = |env: &Env| {
@@ -135,7 +135,7 @@ fn connections_leave_descriptors_to_others_and_the_quietest_give_way() {
         let wait = |seconds| clock.sleep_until(clock.monotonic() + Duration::from_secs(seconds));
         let mut busy = Client::connect(&env).await;
         assert!(asks(&mut busy).await);
-        // A tool that leaks connections: all at once, so that none has been quiet for long.
+        // A client leaks connections in a burst, so none has been idle for long.
         let mut leaked = Vec::new();
         for _ in 0..2 * MAX {
             leaked.push(Client::connect(&env).await);
@@ -146,7 +146,7 @@ fn connections_leave_descriptors_to_others_and_the_quietest_give_way() {
         assert!(asks(&mut busy).await);
         wait(6).await;
         assert!(asks(&mut busy).await);
-        // Another node, or anybody who has something to say, takes a quiet one's place.
+        // An active client replaces an idle connection.
         let mut others = Vec::new();
         for _ in 0..10 {
             let mut other = Client::connect(&env).await;
@@ -155,7 +155,7 @@ fn connections_leave_descriptors_to_others_and_the_quietest_give_way() {
             assert!(numbers.lock().unwrap().len() < MAX, "there is always one to open a log with");
         }
         assert!(asks(&mut busy).await);
-        // The tool ends, and all is as before.
+        // The leaking client exits and its descriptors are freed.
         drop(leaked);
         wait(1).await;
         assert_eq!(numbers.lock().unwrap().len(), 11);

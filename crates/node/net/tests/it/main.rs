@@ -1,10 +1,10 @@
-//! The server on the simulated network: order, limits, hostile frames, the end.
+//! Server tests on the simulated network: ordering, limits, malformed frames and shutdown.
 
 #![expect(clippy::unwrap_used, reason = "a test's helper fails by panicking")]
 
-mod cold;
+mod cold_reads;
 mod descriptors;
 mod memory;
 mod server;
-mod slow;
-mod visits;
+mod slow_producers;
+mod worker_affinity;

@@ -1,4 +1,4 @@
-//! Those who hold memory and places without using them: others are served all the same.
+//! Stalled clients that hold memory or handshake slots must not starve other clients.
 
 use crate::server::{Client, OTHER, World, request, world};
 use keld_env::{BoxFuture, Clock};
@@ -16,7 +16,7 @@ fn limits() -> Limits {
     Limits { memory_bytes_max: MEMORY, request_bytes_max: MEMORY, ..Limits::default() }
 }
 
-/// A request that is answered with itself.
+/// A request that the server echoes back.
 fn echo(length: usize) -> Vec<u8> {
     let mut body = request(OTHER, b'e', 1);
     body.resize(length, 7);
@@ -33,7 +33,7 @@ fn requests_that_do_not_get_on_give_their_memory_to_those_that_do() {
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let stats = world.server.stats();
     let talk = async move {
-        // Each says that 900 KB come, and sends 50 of them: five times what there is.
+        // Each client announces 900 KB and sends 50 KB. Together they exceed the pool.
         let mut slow = Vec::new();
         for _ in 0..60 {
             let mut client = Client::connect(&env).await;
@@ -84,7 +84,7 @@ fn answers_that_nobody_takes_are_bounded_together() {
         let mut quick = Client::connect(&env).await;
         quick.send(&echo(300_000)).await;
         assert_eq!(quick.answer().await.unwrap().len(), 300_000);
-        // Whoever takes his answers gets them all.
+        // A client that reads its responses gets all of them.
         let mut reader = Client::connect(&env).await;
         for _ in 0..4 {
             reader.send(&echo(60_000)).await;
@@ -114,7 +114,7 @@ fn a_request_must_arrive_in_time_or_bring_enough() {
         rest.extend(echo(600_000));
         slow.send_raw(&rest[..8]).await.unwrap();
         let mut is_open = true;
-        // 8 KB a second are enough, a byte a second is not.
+        // 8 KB per second is fast enough. One byte per second is not.
         for piece in rest.chunks(8_000) {
             steady.send_raw(piece).await.unwrap();
             is_open &= slow.send_raw(&[7]).await.is_ok();
@@ -128,11 +128,11 @@ fn a_request_must_arrive_in_time_or_bring_enough() {
     assert_eq!(stats.late_requests.load(Ordering::Relaxed), 1);
 }
 
-/// Lets in whoever sends a byte, as the user of that number.
+/// Reads one byte and authenticates the client as the user with that number.
 #[derive(Debug)]
-struct Doorman;
+struct OneByteHandshake;
 
-impl Gate for Doorman {
+impl Gate for OneByteHandshake {
     fn enter(self: Arc<Self>, arrival: Arrival) -> BoxFuture<Option<Arrival>> {
         Box::pin(async move {
             let Arrival { mut stream, mut session, handler, mut receive, mut account } = arrival;
@@ -140,7 +140,7 @@ impl Gate for Doorman {
             if poll_fn(|context| stream.poll_read(context, &mut user)).await.ok()? == 0 {
                 return None;
             }
-            // Long before anybody knows who it is.
+            // The memory account already applies before authentication.
             let room = poll_fn(|context| {
                 let (_, room) = ready!(account.poll_room(&mut receive, context));
                 std::task::Poll::Ready(room)
@@ -154,7 +154,7 @@ impl Gate for Doorman {
 
 fn guarded(limits: Limits) -> World {
     let world = world(limits);
-    world.server.set_gate("PLAINTEXT", Arc::new(Doorman));
+    world.server.set_gate("PLAINTEXT", Arc::new(OneByteHandshake));
     world
 }
 

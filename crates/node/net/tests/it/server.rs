@@ -1,4 +1,4 @@
-//! A server whose handler is told by the request what to do.
+//! Tests against a server whose handler executes a command encoded in each request.
 
 use bytes::Bytes;
 use keld_env::sim::{Process, Simulation};
@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Request: API key (2 bytes), what to do (1 byte), a number (1 byte), anything.
+/// Request layout: API key (2 bytes), command (1 byte), number (1 byte), payload.
 struct Scripted {
     env: Env,
     file: Arc<dyn File>,
@@ -42,7 +42,7 @@ impl RequestHandler for Scripted {
                 Answer::Now(Outcome::Reply(answer))
             }
             _ => {
-                // Later: after `number` seconds.
+                // Respond after `number` seconds.
                 let clock = Arc::clone(&self.env.clock);
                 let deadline = clock.monotonic() + Duration::from_secs(u64::from(number));
                 Answer::Later(Box::pin(async move {
@@ -66,12 +66,12 @@ pub(crate) fn world(limits: Limits) -> World {
     world_in(limits, Env::clone)
 }
 
-/// A world whose node sees what `seen` makes of its environment.
+/// Like `world`, with the server's environment wrapped by `seen`.
 pub(crate) fn world_in(limits: Limits, seen: impl FnOnce(&Env) -> Env) -> World {
     world_on(limits, |_| {}, seen)
 }
 
-/// The same on a machine that was prepared.
+/// Like `world_in`, after running `prepare` on the server's process.
 pub(crate) fn world_on(
     limits: Limits,
     prepare: impl FnOnce(&Process),
@@ -132,7 +132,7 @@ impl Client {
         out
     }
 
-    /// One answer; `None` at the end of the connection.
+    /// Reads one response. Returns `None` when the connection is closed.
     pub(crate) async fn answer(&mut self) -> Option<Vec<u8>> {
         let prefix = self.read(4).await;
         let length = i32::from_be_bytes(prefix.try_into().ok()?);
@@ -175,7 +175,7 @@ fn answers_keep_the_order_and_only_produce_requests_overlap() {
     let (seen_early, answers, took) = world.simulation.run(&world.client, talk).unwrap();
     assert_eq!(seen_early, [3, 9, 1], "the other request waits for the produce requests");
     assert_eq!(answers, [3, 1, 2, 4]);
-    // Three seconds for the overlapping two, then two for the one that waited.
+    // Three seconds for the two pipelined requests, then two for the one that waited.
     assert!(took >= Duration::from_secs(5) && took < Duration::from_millis(5100), "{took:?}");
 }
 
@@ -324,7 +324,7 @@ fn accepting_waits_at_the_limit_of_all_connections() {
         second.send(&request(OTHER, b'n', 2)).await;
         drop(first);
         assert_eq!(second.answer().await.unwrap(), [2]);
-        // The limit can be raised while somebody waits at it.
+        // The limit can be raised while a client is waiting on it.
         let mut third = Client::connect(&env).await;
         third.send(&request(OTHER, b'n', 3)).await;
         env.clock.sleep_until(env.clock.monotonic() + Duration::from_secs(1)).await;
@@ -355,7 +355,7 @@ fn accepting_waits_at_the_limit_of_its_listener() {
         assert_eq!(changed.stats().open_connections.load(Ordering::SeqCst), 1);
         drop(first);
         assert_eq!(second.answer().await.unwrap(), [2]);
-        // The limit of another listener is not this one's.
+        // Another listener's limit does not apply to this one.
         changed.set_limits(of("INTERNAL", one));
         let mut third = Client::connect(&env).await;
         third.send(&request(OTHER, b'n', 3)).await;

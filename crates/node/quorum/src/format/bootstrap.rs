@@ -1,4 +1,4 @@
-//! The features a new cluster starts with, and how they are printed.
+//! The initial feature levels of a new cluster.
 
 use super::error::StorageError;
 use super::request::FormatRequest;
@@ -8,7 +8,7 @@ use keld_wire::Str;
 use keld_wire::metadata_records::FeatureLevelRecord;
 use std::collections::BTreeMap;
 
-/// What `bootstrap.checkpoint` says.
+/// The contents of `bootstrap.checkpoint`.
 #[derive(Debug)]
 pub(super) struct Bootstrap {
     pub(super) version: MetadataVersion,
@@ -43,7 +43,7 @@ impl Bootstrap {
         Ok(Self { version, kraft_version, records })
     }
 
-    /// As Kafka prints it.
+    /// Formats the bootstrap metadata as Kafka prints it.
     pub(super) fn describe(&self) -> String {
         let records: Vec<String> = self
             .records

@@ -1,11 +1,11 @@
-//! Why directories cannot be formatted.
+//! Errors from formatting log directories.
 
 use std::io;
 
-/// The directories cannot be formatted; the text is Kafka's.
+/// The log directories cannot be formatted. The messages match Kafka's.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// Refused, with the reason.
+    /// Formatting failed for the given reason.
     #[error("{0}")]
     Refused(String),
     /// The output cannot be written.
@@ -14,7 +14,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Refused, with the reason.
+    /// Creates a `Refused` error with `reason`.
     pub fn refused(reason: impl Into<String>) -> Self {
         Self::Refused(reason.into())
     }

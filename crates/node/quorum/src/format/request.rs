@@ -1,21 +1,21 @@
-//! What is asked of formatting.
+//! Options for formatting log directories.
 
 use super::voters::InitialControllers;
 use keld_metadata::{MetadataVersion, VersionedRecord};
 
-/// How to format.
+/// The options of a storage format command.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FormatRequest {
-    /// The cluster's id, a base64url UUID in practice.
+    /// The cluster ID, normally a base64url UUID.
     pub cluster_id: String,
-    /// Pass over directories that are formatted already.
+    /// Whether to skip directories that are already formatted.
     pub ignore_formatted: bool,
     /// `--release-version`.
     pub release: Option<MetadataVersion>,
-    /// `--feature`, by name.
+    /// `--feature`: feature names and levels.
     pub features: Vec<(String, i16)>,
     /// The voters of a dynamic quorum; `None` for a static one.
     pub initial_controllers: Option<InitialControllers>,
-    /// `--add-scram`: records of users that may log in.
+    /// `--add-scram`: credential records of the initial users.
     pub users: Vec<VersionedRecord>,
 }

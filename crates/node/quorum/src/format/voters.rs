@@ -1,4 +1,4 @@
-//! `--initial-controllers`: `id@host:port:directory`, separated by commas.
+//! Parses `--initial-controllers`, a comma-separated list of `id@host:port:directory`.
 
 use super::error::StorageError;
 use keld_config::NodeConfig;
@@ -17,14 +17,14 @@ pub(super) struct InitialVoter {
     pub(super) directory_id: DirectoryId,
 }
 
-/// The voters that a new dynamic quorum begins with.
+/// The initial voters of a new dynamic quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InitialControllers {
     pub(super) voters: Vec<InitialVoter>,
 }
 
 impl InitialControllers {
-    /// This node alone, in a directory with a new id.
+    /// This node as the only voter, with a new directory ID (`--standalone`).
     pub fn standalone(env: &Env, config: &NodeConfig) -> Result<Self, StorageError> {
         if !config.roles.controller {
             return Err(StorageError::refused("You can only use --standalone on a controller."));
@@ -42,7 +42,7 @@ impl InitialControllers {
         Ok(Self { voters: vec![voter] })
     }
 
-    /// Reads the flag's value.
+    /// Parses the value of `--initial-controllers`.
     pub fn parse(text: &str) -> Result<Self, StorageError> {
         let voters: Vec<InitialVoter> = text
             .trim()

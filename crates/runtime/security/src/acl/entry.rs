@@ -1,4 +1,4 @@
-//! One entry of an access control list.
+//! A single ACL and its conversions to and from protocol messages.
 
 use super::{AclOperation, CLUSTER_NAME, PatternType, Permission, ROLE, ResourceType, WILDCARD};
 use keld_types::{Principal, Uuid};
@@ -9,31 +9,31 @@ use keld_wire::messages::describe_acls_response::{AclDescription, DescribeAclsRe
 use keld_wire::metadata_records::AccessControlEntryRecord;
 use std::fmt;
 
-/// Who may, or may not, do what to which resources, from where.
+/// An ACL: allows or denies a principal an operation on matching resources from a host.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Acl {
-    /// The kind of the resources.
+    /// The resource type.
     pub resource_type: ResourceType,
-    /// How their names are read.
+    /// Whether `name` is a literal or a prefix.
     pub pattern: PatternType,
-    /// Their name, or how it begins.
+    /// The resource name or name prefix.
     pub name: String,
-    /// Whom it is about: `User:anna`, or `User:*` for all.
+    /// The principal, such as `User:anna`, or `User:*` for all users.
     pub principal: String,
-    /// From where: an address, a range of them, or `*`.
+    /// The client host: an IP address, a CIDR range or `*`.
     pub host: String,
-    /// What is done.
+    /// The operation to allow or deny.
     pub operation: AclOperation,
-    /// Whether it is allowed or denied.
+    /// Whether the ACL allows or denies the operation.
     pub permission: Permission,
 }
 
-/// An entry that cannot be, in Kafka's words.
+/// An invalid ACL. The messages match Kafka's.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidAcl(String);
 
-/// The name of a number that stands for no single word.
+/// The name of a code that is not a concrete value, for error messages.
 fn unspecific(code: i8) -> &'static str {
     match code {
         1 => "ANY",
@@ -43,8 +43,8 @@ fn unspecific(code: i8) -> &'static str {
 }
 
 impl Acl {
-    /// The entry by which somebody has a role. To Apache Kafka it is the right to make delegation
-    /// tokens for the principal `Role:name`, of which there is none.
+    /// Builds the ACL that grants `role` to `principal`. Apache Kafka reads it as permission to
+    /// create delegation tokens for `Role:name`, a principal that does not exist there.
     pub fn giving(role: &str, principal: &str) -> Self {
         Self {
             resource_type: ResourceType::User,
@@ -57,7 +57,7 @@ impl Acl {
         }
     }
 
-    /// Twelve letters by which this entry is known again, and no other.
+    /// A stable 12-character hash that identifies this ACL.
     pub fn fingerprint(&self) -> String {
         let Self { resource_type, pattern, name, principal, host, operation, permission } = self;
         let words = format!("{resource_type} {pattern} {operation} {permission}");
@@ -66,7 +66,7 @@ impl Acl {
         crate::base64::encode(digest.as_ref().get(..9).unwrap_or_default())
     }
 
-    /// The role that such an entry gives.
+    /// The role that this ACL grants, if it is a role binding.
     pub fn role(&self) -> Option<&str> {
         let Self { resource_type, pattern, operation, permission, .. } = self;
         let (kind, role) = self.name.split_once(':')?;
@@ -75,7 +75,7 @@ impl Acl {
         (is_given && kind == ROLE).then_some(role)
     }
 
-    /// What a client asks to be created.
+    /// Validates and converts an entry of a CreateAcls request.
     pub fn from_creation(asked: &AclCreation) -> Result<Self, InvalidAcl> {
         let invalid = |text: String| InvalidAcl(text);
         let resource_type = ResourceType::from_code(asked.resource_type);
@@ -107,7 +107,7 @@ impl Acl {
                 .map_err(invalid)?,
         };
         if parse_principal(&acl.principal).is_none() {
-            // Kafka takes it, and then fails on every request that it has to hold against it.
+            // Kafka accepts such a principal and then fails every request checked against it.
             return Err(invalid(format!(
                 "expected a string in format principalType:principalName but got {}",
                 acl.principal
@@ -116,29 +116,29 @@ impl Acl {
         Ok(acl)
     }
 
-    /// What the metadata log has; `None` for words that this release does not know.
+    /// Converts a metadata record. Returns `None` if it has a code unknown to this release.
     pub fn from_record(record: &AccessControlEntryRecord) -> Option<Self> {
         let words = (record.operation, record.permission_type);
         let resource = (record.resource_type, &record.resource_name, record.pattern_type);
-        Self::from_words(resource, (&record.principal, &record.host), words)
+        Self::from_fields(resource, (&record.principal, &record.host), words)
     }
 
-    /// What a broker lists; `None` for words that this release does not know.
+    /// Converts a DescribeAcls result. Returns `None` if it has a code unknown to this release.
     pub fn from_description(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Self> {
         let words = (acl.operation, acl.permission_type);
         let resource = (resource.resource_type, &resource.resource_name, resource.pattern_type);
-        Self::from_words(resource, (&acl.principal, &acl.host), words)
+        Self::from_fields(resource, (&acl.principal, &acl.host), words)
     }
 
-    /// What a broker has deleted; `None` for words that this release does not know.
+    /// Converts a DeleteAcls result. Returns `None` if it has a code unknown to this release.
     pub fn from_deleted(acl: &DeleteAclsMatchingAcl) -> Option<Self> {
         let words = (acl.operation, acl.permission_type);
         let resource = (acl.resource_type, &acl.resource_name, acl.pattern_type);
-        Self::from_words(resource, (&acl.principal, &acl.host), words)
+        Self::from_fields(resource, (&acl.principal, &acl.host), words)
     }
 
-    /// By the resource, who and from where, operation and permission.
-    fn from_words(
+    /// Builds an ACL from its protocol fields.
+    fn from_fields(
         (resource_type, name, pattern): (i8, &Str, i8),
         (principal, host): (&Str, &Str),
         (operation, permission): (i8, i8),
@@ -154,7 +154,7 @@ impl Acl {
         })
     }
 
-    /// What the metadata log gets.
+    /// Converts the ACL to a metadata record with `id`.
     pub fn to_record(&self, id: Uuid) -> AccessControlEntryRecord {
         AccessControlEntryRecord {
             id,
@@ -169,7 +169,7 @@ impl Acl {
         }
     }
 
-    /// What a client asks with.
+    /// Converts the ACL to an entry of a CreateAcls request.
     pub fn to_creation(&self) -> AclCreation {
         AclCreation {
             resource_type: self.resource_type.code(),
@@ -185,7 +185,7 @@ impl Acl {
 }
 
 impl fmt::Display for Acl {
-    /// In words: `User:anna may READ topic orders`.
+    /// Formats the ACL as a sentence: `User:anna may READ topic orders`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { principal, operation, name, host, .. } = self;
         let from = if host == WILDCARD { String::new() } else { format!(" from {host}") };
@@ -199,7 +199,7 @@ impl fmt::Display for Acl {
     }
 }
 
-/// A principal as entries and `super.users` write it: type and name.
+/// Parses a `Type:name` principal, as written in ACLs and `super.users`.
 pub(super) fn parse_principal(text: &str) -> Option<Principal> {
     let (kind, name) = text.split_once(':')?;
     Some(Principal::new(kind, name))

@@ -1,18 +1,18 @@
-//! Some entries of an access control list, chosen by what they say.
+//! Filters that select ACLs for DescribeAcls and DeleteAcls.
 
 use super::{Acl, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
 use keld_wire::Str;
 use keld_wire::messages::DescribeAclsRequest;
 use keld_wire::messages::delete_acls_request::DeleteAclsFilter;
 
-/// How a filter's name is held against that of an entry.
+/// How a filter's resource name is compared with an ACL's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum PatternFilter {
-    /// It is the entry's, however that is read.
+    /// The names are equal, with any pattern type.
     Any,
-    /// The entry is about a resource of this name.
+    /// The ACL applies to the named resource, by literal, wildcard or prefix.
     Match,
-    /// It is the entry's, which is read so.
+    /// The names are equal and the ACL has this pattern type.
     Is(PatternType),
 }
 
@@ -20,7 +20,7 @@ impl PatternFilter {
     const ANY: i8 = 1;
     const MATCH: i8 = 2;
 
-    /// The protocol's number.
+    /// The protocol code.
     pub const fn code(self) -> i8 {
         match self {
             Self::Any => Self::ANY,
@@ -29,7 +29,7 @@ impl PatternFilter {
         }
     }
 
-    /// The filter of a number.
+    /// Converts a protocol code.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             Self::ANY => Some(Self::Any),
@@ -39,29 +39,29 @@ impl PatternFilter {
     }
 }
 
-/// Chooses entries; what is `None` may be anything.
+/// Selects ACLs. A field that is `None` matches anything.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AclFilter {
-    /// The kind of the resources.
+    /// The resource type to match.
     pub resource_type: Option<ResourceType>,
-    /// How the name is compared.
+    /// How `name` is compared.
     pub pattern: PatternFilter,
-    /// The name.
+    /// The resource name to match.
     pub name: Option<String>,
-    /// Whom it is about.
+    /// The principal to match.
     pub principal: Option<String>,
-    /// From where.
+    /// The host to match.
     pub host: Option<String>,
-    /// What is done.
+    /// The operation to match.
     pub operation: Option<AclOperation>,
-    /// Whether it is allowed or denied.
+    /// The permission type to match.
     pub permission: Option<Permission>,
 }
 
-/// "Any", where a word is asked for.
+/// The protocol code for `ANY` in a filter.
 const ANY: i8 = 1;
 
-/// A word or any; the error is a number without a meaning.
+/// Decodes a filter field: `Some(None)` for `ANY`, `None` for an unknown code.
 fn word<T>(code: i8, from_code: impl FnOnce(i8) -> Option<T>) -> Option<Option<T>> {
     if code == ANY { Some(None) } else { from_code(code).map(Some) }
 }
@@ -75,7 +75,7 @@ fn wire(value: Option<&String>) -> Option<Str> {
 }
 
 impl AclFilter {
-    /// Every entry.
+    /// Matches every ACL.
     pub const ALL: Self = Self {
         resource_type: None,
         pattern: PatternFilter::Any,
@@ -86,7 +86,7 @@ impl AclFilter {
         permission: None,
     };
 
-    /// Just this entry.
+    /// Matches exactly `acl`.
     pub fn just(acl: &Acl) -> Self {
         Self {
             resource_type: Some(acl.resource_type),
@@ -99,7 +99,7 @@ impl AclFilter {
         }
     }
 
-    /// What a client asks for; `None` where it uses a number without a meaning.
+    /// Converts a DescribeAcls request. Returns `None` if it has an unknown code.
     pub fn from_request(asked: &DescribeAclsRequest) -> Option<Self> {
         Some(Self {
             resource_type: word(asked.resource_type_filter, ResourceType::from_code)?,
@@ -112,7 +112,7 @@ impl AclFilter {
         })
     }
 
-    /// What a client asks to be deleted; `None` where it uses a number without a meaning.
+    /// Converts a DeleteAcls filter. Returns `None` if it has an unknown code.
     pub fn from_deletion(asked: &DeleteAclsFilter) -> Option<Self> {
         Some(Self {
             resource_type: word(asked.resource_type_filter, ResourceType::from_code)?,
@@ -125,7 +125,7 @@ impl AclFilter {
         })
     }
 
-    /// The request for these entries.
+    /// Builds the DescribeAcls request for this filter.
     pub fn to_request(&self) -> DescribeAclsRequest {
         DescribeAclsRequest {
             resource_type_filter: self.resource_type.map_or(ANY, ResourceType::code),
@@ -139,7 +139,7 @@ impl AclFilter {
         }
     }
 
-    /// The same as a part of the request to delete them.
+    /// Builds the DeleteAcls filter for this filter.
     pub fn to_deletion(&self) -> DeleteAclsFilter {
         let DescribeAclsRequest {
             resource_type_filter,
@@ -163,7 +163,7 @@ impl AclFilter {
         }
     }
 
-    /// Whether an entry is chosen.
+    /// Whether the filter selects `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
         fn is<T: PartialEq>(wanted: Option<&T>, value: &T) -> bool {
             wanted.is_none_or(|wanted| wanted == value)

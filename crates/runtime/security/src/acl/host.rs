@@ -1,13 +1,13 @@
-//! Where a request comes from, and which addresses an entry is about.
+//! Matches client addresses against the host of an ACL.
 
 use super::WILDCARD;
 use std::net::IpAddr;
 
-/// An address, those of IPv4 as they are written in IPv6.
+/// An IP address. IPv4 addresses are stored IPv4-mapped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Address(u128);
 
-/// Bits before an address of IPv4 that is written in IPv6.
+/// Length in bits of the prefix of an IPv4-mapped IPv6 address.
 const BEFORE_IPV4: u32 = 96;
 
 impl From<IpAddr> for Address {
@@ -19,16 +19,16 @@ impl From<IpAddr> for Address {
     }
 }
 
-/// The addresses that begin with the same bits: all, one, or a range.
+/// A CIDR range, which may cover a single address or all of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Hosts {
+pub(super) struct HostRange {
     network: u128,
     mask: u128,
 }
 
-impl Hosts {
-    /// Reads `*`, an address, or a range such as `10.0.0.0/8`; `None` for what no address can be, as
-    /// the name of a host: names are not looked up.
+impl HostRange {
+    /// Parses `*`, an address or a range such as `10.0.0.0/8`. Returns `None` for anything else,
+    /// including host names, which are not resolved.
     pub(super) fn parse(text: &str) -> Option<Self> {
         if text == WILDCARD {
             return Some(Self { network: 0, mask: 0 });
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn hosts_are_all_one_or_a_range() {
         let has = |hosts: &str, address: &str| {
-            Hosts::parse(hosts).unwrap().has(address.parse::<IpAddr>().unwrap().into())
+            HostRange::parse(hosts).unwrap().has(address.parse::<IpAddr>().unwrap().into())
         };
         for (hosts, within, without) in [
             ("10.1.2.3", "10.1.2.3", "10.1.2.4"),
@@ -85,7 +85,7 @@ mod tests {
     fn what_no_address_can_be_is_told() {
         for text in ["", "localhost", "10.0.0", "10.0.0.0/33", "::/129", "10.0.0.0/", "10.0.0.0/-1"]
         {
-            assert_eq!(Hosts::parse(text), None, "{text}");
+            assert_eq!(HostRange::parse(text), None, "{text}");
         }
     }
 }

@@ -1,24 +1,24 @@
-//! What a set of entries amounts to, made to be asked often.
+//! ACLs compiled for fast authorization checks. The first matching row decides:
 //!
-//! | who asks | answer |
+//! | case | decision |
 //! |---|---|
-//! | a super user | yes |
-//! | anybody, before the entries are known | no |
-//! | whom an entry denies it | no |
-//! | whom an entry allows it, or something that implies it | yes |
-//! | anybody, where no entry is about the resource | `allow.everyone.if.no.acl.found` |
-//! | anybody else | no |
+//! | the principal is a super user | allow |
+//! | the ACLs are not loaded yet | deny |
+//! | an ACL denies the operation | deny |
+//! | an ACL allows the operation, or one that implies it | allow |
+//! | no ACL covers the resource | `allow.everyone.if.no.acl.found` |
+//! | otherwise | deny |
 //!
-//! An entry is about somebody when it names him, everybody, a group of his token (`Group:name`), or a
-//! role that he has (`Role:name`). Who has a role says an entry, too: it gives everything to the user
-//! `Role:name` ([`Acl::giving`]). A role has no roles.
+//! An ACL applies to a user if it names the user, `User:*`, a group in the user's token
+//! (`Group:name`) or one of the user's roles (`Role:name`). Roles are granted by ACLs too: one that
+//! allows `ALL` on the user resource `Role:name` ([`Acl::giving`]). Roles do not nest.
 //!
-//! An entry is about a resource when its name is the resource's, or `*`, or when the resource's name
-//! begins so. Prefixes are found by binary search: the last one that is not behind the name, and from
-//! it the shorter ones that it begins with itself.
+//! An ACL covers a resource if its name is the resource's name, `*`, or a prefix of the name. A
+//! binary search finds the last prefix that sorts at or before the name, and links lead from there
+//! to its own shorter prefixes.
 
 use super::entry::parse_principal;
-use super::host::{Address, Hosts};
+use super::host::{Address, HostRange};
 use super::{Acl, AclOperation, GROUP, PatternType, Permission, ROLE, ResourceType, WILDCARD};
 use keld_types::Principal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,114 +27,114 @@ use std::iter::successors;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What the operator decides beside the entries.
+/// Authorizer options that apply in addition to the ACLs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RulesConfig {
-    /// `super.users`: they may do everything.
+    /// `super.users`: principals that are allowed every operation.
     pub super_users: BTreeSet<Principal>,
     /// `allow.everyone.if.no.acl.found`.
     pub allows_without_acl: bool,
 }
 
-/// A principal as [`Rules`] know it: found once a request, then compared as numbers.
+/// A principal resolved to the numeric IDs of one [`Rules`]. Resolved once per request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Asker {
-    own: Number,
-    /// Those of its groups and roles that entries name.
-    also: Option<Arc<[Number]>>,
+    own: PrincipalId,
+    /// IDs of the principal's groups and roles that appear in ACLs.
+    also: Option<Arc<[PrincipalId]>>,
 }
 
-/// Whom an entry is about.
+/// The numeric ID of a principal within one [`Rules`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Number(u32);
+struct PrincipalId(u32);
 
-impl Number {
-    /// Whom entries for everybody are about.
-    const EVERYBODY: Self = Self(0);
-    /// Somebody whom no entry names.
-    const STRANGER: Self = Self(u32::MAX - 1);
+impl PrincipalId {
+    /// The wildcard principal `User:*`.
+    const WILDCARD_USER: Self = Self(0);
+    /// A principal that appears in no ACL.
+    const UNLISTED: Self = Self(u32::MAX - 1);
     const SUPER_USER: Self = Self(u32::MAX);
 }
 
-/// Whom an entry gives a role: the role's name as a resource, and its own number.
+/// Grants a role to a member. `name` is the role's resource name and `role` its principal ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Given {
-    member: Number,
+struct RoleBinding {
+    member: PrincipalId,
     name: Box<str>,
-    role: Number,
+    role: PrincipalId,
 }
 
-/// What is to be done to which resource.
+/// An operation on a resource, to be authorized.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Action<'a> {
-    /// What.
+    /// The requested operation.
     pub operation: AclOperation,
-    /// To what kind of resource.
+    /// The resource type.
     pub resource_type: ResourceType,
-    /// To which one.
+    /// The resource name.
     pub name: &'a str,
 }
 
-/// Compiled entries.
+/// A set of ACLs compiled for authorization checks.
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
     is_loaded: bool,
     allows_without_acl: bool,
-    /// Those whom something is known of, in order.
-    askers: Vec<(Principal, Number)>,
-    /// In the order of the members.
-    given: Vec<Given>,
-    /// By resource type.
-    resources: [Resources; ResourceType::WORDS.len()],
+    /// All principals named in ACLs or `super.users`, sorted, with their IDs.
+    principals: Vec<(Principal, PrincipalId)>,
+    /// Role bindings, sorted by member.
+    bindings: Vec<RoleBinding>,
+    /// ACLs indexed by resource type.
+    resources: [ResourceAcls; ResourceType::WORDS.len()],
 }
 
-/// The entries about resources of one type.
+/// The ACLs for one resource type.
 #[derive(Clone, Debug, Default)]
-struct Resources {
-    /// By the resource's name, in order.
+struct ResourceAcls {
+    /// Literal ACLs, sorted by resource name.
     literal: Vec<(Box<str>, Grants)>,
-    /// By how names begin, in order.
+    /// Prefixed ACLs, sorted by prefix.
     prefixed: Vec<Prefix>,
-    /// Those about every name.
+    /// ACLs on the wildcard resource `*`.
     every: Option<Grants>,
 }
 
 #[derive(Clone, Debug)]
 struct Prefix {
     begins: Box<str>,
-    /// The next shorter one that this one begins with.
+    /// Index of the longest other prefix that this one starts with.
     shorter: Option<u32>,
     grants: Grants,
 }
 
-/// What the entries about one name give and take, in the order of the askers.
+/// The ACLs on one resource pattern, sorted by principal ID.
 #[derive(Clone, Debug, Default)]
 struct Grants(Vec<Grant>);
 
 #[derive(Clone, Debug)]
 struct Grant {
-    asker: Number,
-    hosts: Hosts,
-    /// Operations as bits.
+    asker: PrincipalId,
+    hosts: HostRange,
+    /// Bit set of allowed operations.
     allowed: u32,
     denied: u32,
 }
 
-/// What grants say about some operations.
+/// Whether the matching ACLs allow or deny an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Said {
+struct Verdict {
     allowed: bool,
     denied: bool,
 }
 
-/// Why somebody may not do something.
+/// The reason an operation is not authorized.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// The entries are not known yet: the node has just started.
+    /// The node has just started and has not loaded the ACLs yet.
     NotLoaded,
-    /// An entry says so: how it reads its name, and the name.
+    /// An ACL with this pattern type and resource name denies the operation.
     Denied(PatternType, String),
-    /// No entry allows it.
+    /// No ACL allows the operation.
     NotAllowed,
 }
 
@@ -151,64 +151,69 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Entries in the making: by name, then by asker and host.
-type ByName = BTreeMap<Box<str>, BTreeMap<(Number, Hosts), (u32, u32)>>;
+/// Allowed and denied operation bits during compilation, by resource name, principal and host.
+type ByName = BTreeMap<Box<str>, BTreeMap<(PrincipalId, HostRange), (u32, u32)>>;
 
 impl Rules {
-    /// Of a node that does not know the entries yet: super users only.
+    /// Rules for a node that has not loaded the ACLs yet. Only super users are authorized.
     pub fn not_loaded(config: &RulesConfig) -> Self {
         Self { is_loaded: false, ..Self::new(config, &[]) }
     }
 
-    /// What these entries amount to.
+    /// Compiles `acls`.
     pub fn new(config: &RulesConfig, acls: &[Acl]) -> Self {
         let mut named: BTreeSet<Principal> =
             acls.iter().filter_map(|acl| parse_principal(&acl.principal)).collect();
         let everybody = Principal::new("User", WILDCARD);
         named.remove(&everybody);
         named.extend(config.super_users.iter().cloned());
-        let numbers = (1..).map(Number);
-        let mut askers: Vec<(Principal, Number)> = named
+        let numbers = (1..).map(PrincipalId);
+        let mut principals: Vec<(Principal, PrincipalId)> = named
             .into_iter()
             .zip(numbers)
             .map(|(principal, number)| {
                 let is_super = config.super_users.contains(&principal);
-                (principal, if is_super { Number::SUPER_USER } else { number })
+                (principal, if is_super { PrincipalId::SUPER_USER } else { number })
             })
             .collect();
         if !config.super_users.contains(&everybody) {
-            let place = askers.partition_point(|(known, _)| *known < everybody);
-            askers.insert(place, (everybody.clone(), Number::EVERYBODY));
+            let place = principals.partition_point(|(known, _)| *known < everybody);
+            principals.insert(place, (everybody.clone(), PrincipalId::WILDCARD_USER));
         }
         let mut rules = Self {
             is_loaded: true,
             allows_without_acl: config.allows_without_acl,
-            askers,
-            given: Vec::new(),
+            principals,
+            bindings: Vec::new(),
             resources: Default::default(),
         };
         for resource_type in ResourceType::WORDS {
-            let about = acls.iter().filter(|acl| acl.resource_type == *resource_type);
-            rules.resources[*resource_type as usize] = rules.compile(about, &everybody);
+            let matching = acls.iter().filter(|acl| acl.resource_type == *resource_type);
+            rules.resources[*resource_type as usize] = rules.compile(matching, &everybody);
         }
-        let given = acls.iter().filter_map(|acl| {
+        let bindings = acls.iter().filter_map(|acl| {
             let role = rules.number(ROLE, acl.role()?);
             let member = parse_principal(&acl.principal)?;
             let member = match member == everybody {
-                true => Number::EVERYBODY,
+                true => PrincipalId::WILDCARD_USER,
                 false => rules.number(member.kind(), member.name()),
             };
-            Some(Given { member, name: acl.name.as_str().into(), role })
+            Some(RoleBinding { member, name: acl.name.as_str().into(), role })
         });
-        // One without rights gives none.
-        let mut given: Vec<Given> = given.filter(|it| it.role != Number::STRANGER).collect();
-        given.sort();
-        given.dedup();
-        rules.given = given;
+        // Drop bindings of roles that have no permissions.
+        let mut bindings: Vec<RoleBinding> =
+            bindings.filter(|it| it.role != PrincipalId::UNLISTED).collect();
+        bindings.sort();
+        bindings.dedup();
+        rules.bindings = bindings;
         rules
     }
 
-    fn compile<'a>(&self, acls: impl Iterator<Item = &'a Acl>, everybody: &Principal) -> Resources {
+    fn compile<'a>(
+        &self,
+        acls: impl Iterator<Item = &'a Acl>,
+        everybody: &Principal,
+    ) -> ResourceAcls {
         let (mut literal, mut prefixed) = (ByName::new(), ByName::new());
         for acl in acls {
             let names = match acl.pattern {
@@ -216,16 +221,16 @@ impl Rules {
                 PatternType::Prefixed => &mut prefixed,
             };
             let grants = names.entry(acl.name.as_str().into()).or_default();
-            // An entry of nobody, or of a host that is no address, is one all the same: where it
-            // stands, nobody is let in because there is none.
+            // An ACL with an invalid principal or host still covers the resource, so
+            // `allow.everyone.if.no.acl.found` does not apply to it.
             let asker = parse_principal(&acl.principal).map(|principal| {
                 if principal == *everybody {
-                    Number::EVERYBODY
+                    PrincipalId::WILDCARD_USER
                 } else {
                     self.number(principal.kind(), principal.name())
                 }
             });
-            let Some((asker, hosts)) = asker.zip(Hosts::parse(&acl.host)) else { continue };
+            let Some((asker, hosts)) = asker.zip(HostRange::parse(&acl.host)) else { continue };
             let (allowed, denied) = grants.entry((asker, hosts)).or_default();
             match acl.permission {
                 Permission::Allow => *allowed |= acl.operation.allowed_bits(),
@@ -244,59 +249,60 @@ impl Rules {
         });
         let prefixed = prefixed.collect();
         let literal = literal.into_iter().map(|(name, grants)| (name, Grants::new(grants)));
-        Resources { literal: literal.collect(), prefixed, every }
+        ResourceAcls { literal: literal.collect(), prefixed, every }
     }
 
-    /// Who this is to these rules, and to no others, when it asks from there.
+    /// Resolves `principal` connecting from `host`. The result is valid only for these rules.
     pub fn asker(&self, principal: &Principal, host: IpAddr) -> Asker {
         let own = self.number(principal.kind(), principal.name());
-        let is_alone = self.given.is_empty() && principal.groups().is_empty();
-        if own == Number::SUPER_USER || is_alone {
+        let is_alone = self.bindings.is_empty() && principal.groups().is_empty();
+        if own == PrincipalId::SUPER_USER || is_alone {
             return Asker { own, also: None };
         }
         self.with_roles(own, principal, host)
     }
 
-    fn with_roles(&self, own: Number, principal: &Principal, host: IpAddr) -> Asker {
+    fn with_roles(&self, own: PrincipalId, principal: &Principal, host: IpAddr) -> Asker {
         let groups = principal.groups().iter().map(|group| self.number(GROUP, group));
-        let mut also: Vec<Number> = groups.filter(|group| *group != Number::STRANGER).collect();
+        let mut also: Vec<PrincipalId> =
+            groups.filter(|group| *group != PrincipalId::UNLISTED).collect();
         let member = Asker { own, also: Some(also.as_slice().into()) };
-        let given_to = |member: Number| {
-            let first = self.given.partition_point(|given| given.member < member);
-            self.given.iter().skip(first).take_while(move |given| given.member == member)
+        let bindings_of = |member: PrincipalId| {
+            let first = self.bindings.partition_point(|bindings| bindings.member < member);
+            self.bindings.iter().skip(first).take_while(move |bindings| bindings.member == member)
         };
-        // A denial wins here as well.
-        let has = |given: &&Given| {
+        // A deny ACL overrides a role binding too.
+        let has = |bindings: &&RoleBinding| {
             let (operation, resource_type) = (AclOperation::All, ResourceType::User);
-            self.allow(&member, host, Action { operation, resource_type, name: &given.name })
+            self.allow(&member, host, Action { operation, resource_type, name: &bindings.name })
         };
-        let members = [Number::EVERYBODY, own].into_iter().chain(also.iter().copied());
-        let roles: Vec<Number> =
-            members.flat_map(given_to).filter(has).map(|given| given.role).collect();
+        let members = [PrincipalId::WILDCARD_USER, own].into_iter().chain(also.iter().copied());
+        let roles: Vec<PrincipalId> =
+            members.flat_map(bindings_of).filter(has).map(|bindings| bindings.role).collect();
         also.extend(roles);
-        if also.contains(&Number::SUPER_USER) {
-            return Asker { own: Number::SUPER_USER, also: None };
+        if also.contains(&PrincipalId::SUPER_USER) {
+            return Asker { own: PrincipalId::SUPER_USER, also: None };
         }
         also.sort();
         also.dedup();
         Asker { own, also: (!also.is_empty()).then(|| also.into()) }
     }
 
-    fn number(&self, kind: &str, name: &str) -> Number {
+    fn number(&self, kind: &str, name: &str) -> PrincipalId {
         let known = |known: &Principal| (known.kind(), known.name()).cmp(&(kind, name));
-        let place = self.askers.binary_search_by(|(principal, _)| known(principal));
-        let found = place.ok().and_then(|place| self.askers.get(place));
-        found.map_or(Number::STRANGER, |(_, number)| *number)
+        let place = self.principals.binary_search_by(|(principal, _)| known(principal));
+        let found = place.ok().and_then(|place| self.principals.get(place));
+        found.map_or(PrincipalId::UNLISTED, |(_, number)| *number)
     }
 
-    fn resources(&self, resource_type: ResourceType) -> &Resources {
-        // In the order of the words.
+    fn resources(&self, resource_type: ResourceType) -> &ResourceAcls {
+        // The array follows the declaration order of `ResourceType`.
         &self.resources[resource_type as usize]
     }
 
-    /// Whether somebody may do something to a resource.
+    /// Whether the principal is authorized for `action`.
     pub fn allow(&self, asker: &Asker, host: IpAddr, action: Action<'_>) -> bool {
-        if asker.own == Number::SUPER_USER {
+        if asker.own == PrincipalId::SUPER_USER {
             return true;
         }
         if !self.is_loaded {
@@ -304,18 +310,18 @@ impl Rules {
         }
         let host = Address::from(host);
         let (mut is_known, mut is_allowed) = (false, false);
-        for (_, _, grants) in self.resources(action.resource_type).about(action.name) {
+        for (_, _, grants) in self.resources(action.resource_type).matching(action.name) {
             is_known = true;
-            let said = grants.say(asker, host, action.operation);
-            if said.denied {
+            let verdict = grants.evaluate(asker, host, action.operation);
+            if verdict.denied {
                 return false;
             }
-            is_allowed |= said.allowed;
+            is_allowed |= verdict.allowed;
         }
         is_allowed || (!is_known && self.allows_without_acl)
     }
 
-    /// Whether somebody may do something to some resource of a type, whichever that is.
+    /// Whether the principal is authorized for `operation` on at least one resource of the type.
     pub fn allow_any(
         &self,
         asker: &Asker,
@@ -323,7 +329,7 @@ impl Rules {
         operation: AclOperation,
         resource_type: ResourceType,
     ) -> bool {
-        // As in Kafka: a name like any other, for super users and for the default.
+        // As in Kafka, check an arbitrary name first to cover super users and the default.
         if self.allow(asker, host, Action { operation, resource_type, name: "hardcode" }) {
             return true;
         }
@@ -332,28 +338,28 @@ impl Rules {
         }
         let host = Address::from(host);
         let resources = self.resources(resource_type);
-        let every = resources.every.as_ref().map(|grants| grants.say(asker, host, operation));
+        let every = resources.every.as_ref().map(|grants| grants.evaluate(asker, host, operation));
         match every.unwrap_or_default() {
-            Said { denied: true, .. } => return false,
-            Said { allowed: true, .. } => return true,
-            Said { .. } => {}
+            Verdict { denied: true, .. } => return false,
+            Verdict { allowed: true, .. } => return true,
+            Verdict { .. } => {}
         }
         let is_denied = |name: &str| {
-            let mut beginnings = resources.beginnings(name);
-            beginnings.any(|prefix| prefix.grants.say(asker, host, operation).denied)
+            let mut prefixes_of = resources.prefixes_of(name);
+            prefixes_of.any(|prefix| prefix.grants.evaluate(asker, host, operation).denied)
         };
         let literal = resources.literal.iter().any(|(name, grants)| {
-            let said = grants.say(asker, host, operation);
-            said.allowed && !said.denied && !is_denied(name)
+            let verdict = grants.evaluate(asker, host, operation);
+            verdict.allowed && !verdict.denied && !is_denied(name)
         });
         literal
             || resources.prefixed.iter().any(|prefix| {
-                let said = prefix.grants.say(asker, host, operation);
-                said.allowed && !is_denied(&prefix.begins)
+                let verdict = prefix.grants.evaluate(asker, host, operation);
+                verdict.allowed && !is_denied(&prefix.begins)
             })
     }
 
-    /// What somebody may do to a resource, as bits by Kafka's numbers.
+    /// The principal's authorized operations on a resource, as Kafka's bit field.
     pub fn operations(
         &self,
         asker: &Asker,
@@ -368,36 +374,37 @@ impl Rules {
         allowed.fold(0, |bits, operation| bits | operation.bit()).cast_signed()
     }
 
-    /// Why [`Self::allow`] says no.
+    /// The reason [`Self::allow`] returns `false`.
     pub fn refusal(&self, asker: &Asker, host: IpAddr, action: Action<'_>) -> Refusal {
         if !self.is_loaded {
             return Refusal::NotLoaded;
         }
         let host = Address::from(host);
-        let mut about = self.resources(action.resource_type).about(action.name);
-        let denies = about.find(|(_, _, grants)| grants.say(asker, host, action.operation).denied);
+        let mut matching = self.resources(action.resource_type).matching(action.name);
+        let denies =
+            matching.find(|(_, _, grants)| grants.evaluate(asker, host, action.operation).denied);
         denies.map_or(Refusal::NotAllowed, |(pattern, name, _)| {
             Refusal::Denied(pattern, name.to_owned())
         })
     }
 }
 
-impl Resources {
-    /// All that is said about a resource: how its entries read their name, the name, and they.
-    fn about(&self, name: &str) -> impl Iterator<Item = (PatternType, &str, &Grants)> {
+impl ResourceAcls {
+    /// The pattern type, name and grants of every resource pattern that covers `name`.
+    fn matching(&self, name: &str) -> impl Iterator<Item = (PatternType, &str, &Grants)> {
         let place = self.literal.binary_search_by(|(known, _)| (**known).cmp(name));
         let literal = place.ok().and_then(|place| self.literal.get(place));
         let literal = literal.map(|(name, grants)| (PatternType::Literal, &**name, grants));
         let every = self.every.as_ref().map(|grants| (PatternType::Literal, WILDCARD, grants));
-        let prefixed = self.beginnings(name);
+        let prefixed = self.prefixes_of(name);
         literal
             .into_iter()
             .chain(every)
             .chain(prefixed.map(|prefix| (PatternType::Prefixed, &*prefix.begins, &prefix.grants)))
     }
 
-    /// The prefixes that a name begins with, the longest first.
-    fn beginnings(&self, name: &str) -> impl Iterator<Item = &Prefix> {
+    /// The prefixes that `name` starts with, longest first.
+    fn prefixes_of(&self, name: &str) -> impl Iterator<Item = &Prefix> {
         let behind = self.prefixed.partition_point(|prefix| *prefix.begins <= *name);
         let last = behind.checked_sub(1).and_then(|place| self.prefixed.get(place));
         let shorter = |prefix: &&Prefix| {
@@ -409,7 +416,7 @@ impl Resources {
 }
 
 impl Grants {
-    fn new(grants: BTreeMap<(Number, Hosts), (u32, u32)>) -> Self {
+    fn new(grants: BTreeMap<(PrincipalId, HostRange), (u32, u32)>) -> Self {
         let grants = grants.into_iter();
         let grants = grants.map(|((asker, hosts), (allowed, denied))| Grant {
             asker,
@@ -420,21 +427,21 @@ impl Grants {
         Self(grants.collect())
     }
 
-    fn say(&self, asker: &Asker, host: Address, operation: AclOperation) -> Said {
-        let mut said = Said::default();
-        let mut look = |number: Number| {
+    fn evaluate(&self, asker: &Asker, host: Address, operation: AclOperation) -> Verdict {
+        let mut verdict = Verdict::default();
+        let mut look = |number: PrincipalId| {
             let first = self.0.partition_point(|grant| grant.asker < number);
             let its = self.0.iter().skip(first).take_while(|grant| grant.asker == number);
             for grant in its.filter(|grant| grant.hosts.has(host)) {
-                said.allowed |= grant.allowed & operation.bit() != 0;
-                said.denied |= grant.denied & operation.bit() != 0;
+                verdict.allowed |= grant.allowed & operation.bit() != 0;
+                verdict.denied |= grant.denied & operation.bit() != 0;
             }
         };
-        look(Number::EVERYBODY);
-        if asker.own != Number::EVERYBODY {
+        look(PrincipalId::WILDCARD_USER);
+        if asker.own != PrincipalId::WILDCARD_USER {
             look(asker.own);
         }
         asker.also.iter().flat_map(|also| also.iter()).for_each(|number| look(*number));
-        said
+        verdict
     }
 }

@@ -1,4 +1,4 @@
-//! The compiled rules beside an oracle that reads every entry anew, on random entries.
+//! Compares the compiled rules with a naive oracle on random ACLs.
 
 use super::entry::parse_principal;
 use super::{
@@ -9,7 +9,7 @@ use keld_types::Principal;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Numbers that follow from a seed.
+/// A seeded random number generator.
 struct Draw(u64);
 
 impl Draw {
@@ -27,7 +27,7 @@ impl Draw {
 const NAMES: [&str; 9] = ["a", "ab", "abc", "abd", "b", "ba", "hardcode", "x", "abcabc"];
 const PATTERNS: [&str; 10] = ["*", "a", "ab", "abc", "abd", "b", "ba", "h", "x", "abca"];
 const PRINCIPALS: [&str; 5] = ["User:anna", "User:bob", "User:*", "Group:anna", "Role:boss"];
-/// Whom entries give the role.
+/// Principals that the random ACLs grant the role to.
 const MEMBERS: [&str; 5] = ["User:anna", "User:bob", "User:*", "Group:staff", "Role:boss"];
 const SUPER_USERS: [&[&str]; 6] =
     [&[], &["User:bob"], &["User:x", "User:y"], &["User:*"], &["Role:boss"], &["Group:staff"]];
@@ -68,7 +68,7 @@ fn principals(names: &[&str]) -> BTreeSet<Principal> {
     names.iter().map(|name| parse_principal(name).unwrap()).collect()
 }
 
-/// Somebody with his groups, and the role if he has it from there.
+/// All principals that `who` acts as from `host`: the user, its groups, and the role if granted.
 fn identities(acls: &[Acl], who: &Principal, host: &str) -> BTreeSet<String> {
     let groups = who.groups().iter().map(|group| format!("Group:{group}"));
     let mut all: BTreeSet<String> = groups.chain([who.to_string(), "User:*".to_owned()]).collect();
@@ -85,7 +85,7 @@ fn identities(acls: &[Acl], who: &Principal, host: &str) -> BTreeSet<String> {
     all
 }
 
-/// The rules as they are written down, an entry at a time.
+/// Reference implementation that evaluates the ACLs one by one.
 fn oracle(
     acls: &[Acl],
     config: &RulesConfig,
@@ -98,7 +98,7 @@ fn oracle(
         let is_he = *identity != "User:*" || who.to_string() == "User:*";
         is_he && config.super_users.contains(&parse_principal(identity).unwrap())
     };
-    // A role that no entry and no option names gives nothing.
+    // A role that appears in no ACL and no option grants nothing.
     if identities.iter().any(is_super) {
         return true;
     }

@@ -1,4 +1,4 @@
-//! Tokens signed by a key that each test draws, and everything that may be wrong with them.
+//! JWT validation tests with valid and invalid tokens, signed by a generated key.
 
 use super::*;
 use ring::rand::SystemRandom;

@@ -1,4 +1,4 @@
-//! The side of a client: what it sends, and whether it believes the answers.
+//! The client side of SASL: builds the client's messages and verifies the server's.
 
 use super::Mechanism;
 use super::scram::{ScramHash, to_sasl_name};
@@ -6,33 +6,33 @@ use crate::base64;
 use std::fmt;
 use std::num::NonZeroU32;
 
-/// A server that asks for more iterations is not believed: each costs time (CVE-2026-10143).
+/// A server that asks for more SCRAM iterations is rejected, to bound CPU time (CVE-2026-10143).
 const ITERATIONS_MAX: u32 = 200_000;
 
-/// Who a client is, and how it proves it.
+/// A client's SASL mechanism and credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub enum ClientLogin {
-    /// By PLAIN.
+    /// SASL/PLAIN credentials.
     Plain {
-        /// Its name.
+        /// The user name.
         user: String,
-        /// Its password.
+        /// The password.
         password: String,
     },
-    /// By SCRAM.
+    /// SASL/SCRAM credentials.
     Scram {
-        /// With this digest.
+        /// The SCRAM hash function.
         hash: ScramHash,
-        /// Its name.
+        /// The user name.
         user: String,
-        /// Its password.
+        /// The password.
         password: String,
-        /// The name is the id of a delegation token, the password its secret.
+        /// Whether `user` is a delegation token ID and `password` its HMAC.
         is_token: bool,
     },
-    /// By OAUTHBEARER.
+    /// SASL/OAUTHBEARER credentials.
     OAuthBearer {
-        /// The token.
+        /// The bearer token.
         token: String,
     },
 }
@@ -44,7 +44,7 @@ impl fmt::Debug for ClientLogin {
 }
 
 impl ClientLogin {
-    /// The mechanism.
+    /// The SASL mechanism of these credentials.
     pub fn mechanism(&self) -> Mechanism {
         match self {
             Self::Plain { .. } => Mechanism::Plain,
@@ -54,8 +54,8 @@ impl ClientLogin {
     }
 }
 
-/// An exchange as the client sees it: [`begin`](Self::begin), then an [`answer`](Self::answer) to each
-/// message of the server.
+/// The client side of a SASL exchange. Call [`begin`](Self::begin), then [`answer`](Self::answer)
+/// for each server message.
 #[derive(Debug)]
 pub struct ClientExchange {
     login: ClientLogin,
@@ -64,14 +64,14 @@ pub struct ClientExchange {
 
 #[derive(Debug)]
 enum State {
-    /// PLAIN and OAUTHBEARER: nothing but an empty message may come.
+    /// PLAIN and OAUTHBEARER: awaiting the empty success message.
     One,
-    /// SCRAM: the server's first message is due.
+    /// SCRAM: awaiting the server-first message.
     First {
         bare: String,
         nonce: String,
     },
-    /// SCRAM: its signature is due.
+    /// SCRAM: awaiting the server's signature.
     Last {
         signature: Vec<u8>,
     },
@@ -79,7 +79,7 @@ enum State {
 }
 
 impl ClientExchange {
-    /// The first message. `nonce` has letters that nobody can foresee.
+    /// Starts an exchange and returns the first message. `nonce` must be unpredictable.
     pub fn begin(login: ClientLogin, nonce: &str) -> (Self, Vec<u8>) {
         let (state, message) = match &login {
             ClientLogin::Plain { user, password } => (State::One, format!("\0{user}\0{password}")),
@@ -96,11 +96,11 @@ impl ClientExchange {
         (Self { login, state }, message.into_bytes())
     }
 
-    /// Takes a message of the server; the next one to send, if there is one.
+    /// Processes a server message and returns the next message to send, if any.
     pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::One if message.is_empty() => Ok(None),
-            // A token that is refused: the server waits to be told that this was read.
+            // The token was rejected, and the server waits for an acknowledgement (RFC 7628).
             State::One => {
                 self.state = State::Over;
                 Ok(Some(vec![1]))
@@ -120,7 +120,7 @@ impl ClientExchange {
         }
     }
 
-    /// Whether the server has proven all that it has to.
+    /// Whether the exchange has ended, so that no further server message is expected.
     pub fn is_satisfied(&self) -> bool {
         matches!(self.state, State::Over)
     }
@@ -146,7 +146,7 @@ impl ClientExchange {
         }
         let salted = hash.salted_password(password, &salt, iterations);
         let (client_key, stored_key) = hash.client_and_stored_key(&salted);
-        // "n,,", as nothing else was sent before the name.
+        // `biws` is the Base64 of the GS2 header `n,,`.
         let without_proof = format!("c=biws,r={nonce}");
         let signed = format!("{bare},{text},{without_proof}");
         let proof = hash.sign(&stored_key, signed.as_bytes());

@@ -1,5 +1,6 @@
-//! OAUTHBEARER (RFC 7628): a token in the first message. A token that is refused is answered with a
-//! status, which the client confirms before it is told.
+//! The server side of SASL/OAUTHBEARER (RFC 7628). The first message carries the token. For an
+//! invalid token the server sends an error status, and fails the exchange once the client
+//! acknowledges it.
 //!
 //! ```text
 //! n,[a=user],^A auth=Bearer TOKEN ^A [key=value ^A]... ^A
@@ -13,7 +14,7 @@ const REFUSED: &str = r#"{"status":"invalid_token"}"#;
 
 #[derive(Debug, Default)]
 pub(super) struct ServerExchange {
-    /// A token was refused for this reason; the client's last message is due.
+    /// The reason the token was rejected, kept while awaiting the client's acknowledgement.
     refused: Option<String>,
 }
 
@@ -44,7 +45,7 @@ impl ServerExchange {
     }
 }
 
-/// The token and the authorization id.
+/// Extracts the token and the authorization ID from the client's first message.
 fn parse(text: &str) -> Option<(&str, &str)> {
     let (header, pairs) = text.split_once(SEPARATOR)?;
     let authorization_id = header.strip_prefix("n,")?.strip_suffix(',')?;

@@ -1,4 +1,4 @@
-//! PLAIN (RFC 4616): `authorization id, NUL, user, NUL, password`.
+//! The server side of SASL/PLAIN (RFC 4616): `authorization id, NUL, user, NUL, password`.
 
 use super::{Accounts, Denied, Proven, Step};
 
@@ -19,7 +19,7 @@ pub(super) fn check(message: &[u8], accounts: &dyn Accounts) -> Result<Step, Den
     if !accounts.is_password(user, password) {
         return Err(Denied::told("Authentication failed: Invalid username or password"));
     }
-    // Nobody speaks for another (CVE-2017-12610).
+    // Reject impersonation through the authorization ID (CVE-2017-12610).
     if !authorization_id.is_empty() && authorization_id != user {
         return Err(Denied::told(super::scram::OTHER_AUTHORIZATION_ID));
     }

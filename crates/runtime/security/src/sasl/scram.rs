@@ -1,14 +1,14 @@
-//! SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677): proof of a password that is never sent.
+//! SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677): credentials and the server side.
 //!
 //! ```text
 //! client  n,[a=name],n=name,r=nonce
 //! server  r=nonce + more,s=salt,i=iterations
-//! client  c=what came before n=,r=the same nonce,p=proof
+//! client  c=GS2 header,r=the same nonce,p=proof
 //! server  v=signature
 //! ```
 //!
-//! For a user who does not exist the exchange goes on to its end with salts that are his for as long as
-//! the process runs: names cannot be found out.
+//! To prevent user enumeration, the exchange for an unknown user runs to the end with a fake salt
+//! that is stable for the life of the process.
 
 use super::{Accounts, Denied, Proven, Step, are_equal};
 use crate::base64;
@@ -17,15 +17,15 @@ use ring::{digest, hmac, pbkdf2};
 use std::fmt;
 use std::num::NonZeroU32;
 
-/// What a credential has that does not say otherwise; fewer are refused.
+/// The default and minimum number of SCRAM iterations.
 pub const ITERATIONS_MIN: u32 = 4096;
-/// More are refused where a credential is made.
+/// The maximum number of iterations for a new SCRAM credential.
 pub const ITERATIONS_MAX: u32 = 16384;
 
 pub(super) const OTHER_AUTHORIZATION_ID: &str =
     "Authentication failed: Client requested an authorization id that is different from username";
 
-/// The digest of a mechanism.
+/// The hash function of a SCRAM mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ScramHash {
     /// SCRAM-SHA-256
@@ -35,15 +35,15 @@ pub enum ScramHash {
 }
 
 impl ScramHash {
-    /// All that there are.
+    /// All supported SCRAM hash functions.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// The one of a mechanism.
+    /// Looks up the hash function by mechanism name.
     pub fn of_mechanism(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.mechanism() == name)
     }
 
-    /// The one with a number.
+    /// Looks up the hash function by its protocol ID.
     pub fn of_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.id() == id)
     }
@@ -56,7 +56,7 @@ impl ScramHash {
         }
     }
 
-    /// Its number in metadata records and requests.
+    /// The mechanism's ID in metadata records and requests.
     pub fn id(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -64,12 +64,12 @@ impl ScramHash {
         }
     }
 
-    /// How many bytes a digest has.
+    /// The digest length in bytes.
     pub fn length(self) -> usize {
         self.digest().output_len()
     }
 
-    /// A password as credentials are made of it: slow to compute, by as many iterations.
+    /// Computes `SaltedPassword` with PBKDF2. The cost grows with `iterations`.
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
@@ -95,7 +95,7 @@ impl ScramHash {
         hmac::sign(&hmac::Key::new(algorithm, key), text).as_ref().to_vec()
     }
 
-    /// The key that a client proves to have, and the digest of it that a server keeps.
+    /// Computes `ClientKey` and its hash `StoredKey`.
     pub(super) fn client_and_stored_key(self, salted_password: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let client_key = self.sign(salted_password, b"Client Key");
         let stored_key = digest::digest(self.digest(), &client_key).as_ref().to_vec();
@@ -107,16 +107,16 @@ impl ScramHash {
     }
 }
 
-/// What a server keeps of a password.
+/// The SCRAM credential that a server stores instead of the password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
-    /// Drawn for this user.
+    /// The user's random salt.
     pub salt: Vec<u8>,
-    /// Checks a client's proof.
+    /// `StoredKey`, which verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Proves to the client that the server knows him.
+    /// `ServerKey`, which authenticates the server to the client.
     pub server_key: Vec<u8>,
-    /// How often the password was hashed.
+    /// The PBKDF2 iteration count.
     pub iterations: u32,
 }
 
@@ -127,7 +127,7 @@ impl fmt::Debug for ScramCredential {
 }
 
 impl ScramCredential {
-    /// Of a password that was salted.
+    /// Derives a credential from a salted password.
     pub fn of_salted(
         hash: ScramHash,
         salted_password: &[u8],
@@ -143,17 +143,17 @@ impl ScramCredential {
 #[derive(Debug)]
 pub(super) struct ServerExchange {
     hash: ScramHash,
-    first: Option<Box<First>>,
+    first: Option<Box<AfterClientFirst>>,
 }
 
-/// What the first message left.
+/// Server state after the client-first message.
 #[derive(Debug)]
-struct First {
-    /// Who has logged in if the proof is right.
+struct AfterClientFirst {
+    /// The identity to return if the proof is valid.
     proven: Proven,
-    /// What stood before `n=`, which the client repeats.
+    /// The GS2 header, which the client repeats in its final message.
     header: String,
-    /// Both first messages, as they are signed.
+    /// The client-first and server-first messages, which start the signed `AuthMessage`.
     signed: String,
     nonce: String,
     credential: ScramCredential,
@@ -193,7 +193,7 @@ impl ServerExchange {
         };
         let is_known = known.is_some();
         let (credential, proven) = known.unwrap_or_else(|| {
-            let credential = pretended(self.hash, &user, accounts);
+            let credential = fake_credential(self.hash, &user, accounts);
             (credential, Proven { is_by_token: is_token, ..Proven::by_password(user) })
         });
         if credential.iterations < ITERATIONS_MIN {
@@ -208,12 +208,19 @@ impl ServerExchange {
         let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
         let signed = format!("{bare},{answer}");
         let header = header.to_owned();
-        self.first = Some(Box::new(First { proven, header, signed, nonce, credential, is_known }));
+        self.first = Some(Box::new(AfterClientFirst {
+            proven,
+            header,
+            signed,
+            nonce,
+            credential,
+            is_known,
+        }));
         Ok(Step::Go(answer.into_bytes()))
     }
 }
 
-fn finish(hash: ScramHash, first: First, text: &str) -> Result<Step, Denied> {
+fn finish(hash: ScramHash, first: AfterClientFirst, text: &str) -> Result<Step, Denied> {
     let invalid = || Denied::hidden("Invalid SCRAM client final message format");
     let (without_proof, proof) = text.rsplit_once(",p=").ok_or_else(invalid)?;
     let proof = base64::decode(proof).ok_or_else(invalid)?;
@@ -223,7 +230,7 @@ fn finish(hash: ScramHash, first: First, text: &str) -> Result<Step, Denied> {
     if base64::decode(binding).as_deref() != Some(first.header.as_bytes()) {
         return Err(Denied::hidden("the client's channel binding is not what it began with"));
     }
-    // All of it: an end that fits is not enough (CVE-2024-56128).
+    // Compare the whole nonce. A suffix match is not enough (CVE-2024-56128).
     if nonce != first.nonce {
         return Err(Denied::hidden("Invalid client nonce in the final client message."));
     }
@@ -243,12 +250,12 @@ fn finish(hash: ScramHash, first: First, text: &str) -> Result<Step, Denied> {
     Ok(Step::Done(answer.into_bytes(), first.proven))
 }
 
-/// What a user could have who does not exist: the same each time, and nobody's password.
-fn pretended(hash: ScramHash, user: &str, accounts: &dyn Accounts) -> ScramCredential {
+/// Builds a fake credential for an unknown user. It is deterministic and matches no password.
+fn fake_credential(hash: ScramHash, user: &str, accounts: &dyn Accounts) -> ScramCredential {
     let secret = accounts.secret();
     let drawn = |what: &str| hash.sign(&secret, format!("{what}{user}").as_bytes());
     let mut salt = drawn("salt");
-    // As long as Kafka's own.
+    // Match the length of Kafka's salts.
     salt.truncate(26);
     ScramCredential {
         salt,
@@ -264,13 +271,13 @@ struct ClientFirst<'a> {
     authorization_id: String,
     user: String,
     nonce: &'a str,
-    /// The user's name is the id of a delegation token.
+    /// Whether `user` is a delegation token ID.
     is_token: bool,
 }
 
 impl<'a> ClientFirst<'a> {
     fn parse(text: &'a str) -> Option<Self> {
-        // No channel binding: TLS ends in the same process, but clients do not use it.
+        // Channel binding is not supported. TLS ends in this process, but clients do not use it.
         let after = text.strip_prefix("n,")?;
         let (authorization_id, bare) = after.split_once(',')?;
         let authorization_id = match authorization_id {
@@ -290,7 +297,7 @@ impl<'a> ClientFirst<'a> {
     }
 }
 
-/// A name in which `=2C` stands for a comma and `=3D` for the sign itself.
+/// Decodes a `saslname`, in which `=2C` is a comma and `=3D` an equals sign.
 fn from_sasl_name(text: &str) -> Option<String> {
     let mut parts = text.split('=');
     let mut name = parts.next()?.to_owned();
@@ -306,7 +313,7 @@ fn from_sasl_name(text: &str) -> Option<String> {
     Some(name)
 }
 
-/// The other way.
+/// Encodes `name` as a `saslname`.
 pub(super) fn to_sasl_name(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }

@@ -1,5 +1,4 @@
-//! Both sides of each exchange against each other, the examples of the standards, and clients that
-//! do not play by the rules.
+//! SASL tests: client against server, the RFC examples, and misbehaving peers.
 
 use super::scram::{ITERATIONS_MIN, ScramCredential, ScramHash};
 use super::*;
@@ -43,7 +42,7 @@ fn credential(hash: ScramHash, password: &str, salt: &[u8], iterations: u32) -> 
     ScramCredential::of_salted(hash, &salted, salt.to_vec(), iterations)
 }
 
-/// Runs an exchange to its end: who was let in.
+/// Runs an exchange to completion and returns the authenticated identity.
 fn run(login: ClientLogin) -> Result<Proven, Denied> {
     let mut server = Exchange::new(login.mechanism());
     let (mut client, mut message) = ClientExchange::begin(login, "client");
@@ -174,7 +173,7 @@ fn the_example_of_the_standard_comes_out() {
     assert_eq!(last, Ok(Step::Done(signature.into(), proven)));
 }
 
-/// What a client sends last, changed: the proof alone does not help (CVE-2024-56128).
+/// A tampered client-final message is rejected despite the proof (CVE-2024-56128).
 #[test]
 fn the_last_message_must_repeat_what_the_first_ones_said() {
     let hash = ScramHash::Sha256;

@@ -1,10 +1,10 @@
-//! TLS for those who connect.
+//! Server-side TLS.
 
-use super::material::{Files, authorities, identity, warn_of_times};
-use super::refused::InvalidProtection;
-use super::renewed::Renewed;
+use super::error::InvalidProtection;
+use super::keystore::{StoreFiles, identity, log_if_expired, trusted_cas};
+use super::parameters::{WallClock, provider, versions};
+use super::reload::ReloadingConfig;
 use super::stream::{SEND_BYTES, TlsStream};
-use super::terms::{TimeOfDay, provider, versions};
 use keld_config::{ClientAuth, SslOptions};
 use keld_env::{Env, Stream};
 use rustls::server::danger::ClientCertVerifier;
@@ -12,32 +12,32 @@ use rustls::server::{NoClientAuth, NoServerSessionStorage, WebPkiClientVerifier}
 use rustls::{Connection, ServerConfig, ServerConnection};
 use std::future::poll_fn;
 use std::io;
+use std::io_task::Poll;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-/// After a handshake that failed the other side is given so long to read why.
+/// Time the client is given to read the alert after a failed handshake.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Lets others connect by TLS.
+/// Performs the server side of TLS handshakes.
 #[derive(Debug)]
 pub struct TlsAcceptor {
     env: Env,
-    config: Arc<Renewed<ServerConfig>>,
+    config: Arc<ReloadingConfig<ServerConfig>>,
 }
 
 impl TlsAcceptor {
-    /// Reads certificates and keys; blocks.
+    /// Creates an acceptor. Blocks while reading certificates and keys.
     pub fn new(env: &Env, options: &SslOptions) -> Result<Self, InvalidProtection> {
-        Ok(Self { env: env.clone(), config: Renewed::new(env, options, config)? })
+        Ok(Self { env: env.clone(), config: ReloadingConfig::new(env, options, config)? })
     }
 
-    /// The same for HTTP, of which those who connect choose the version.
+    /// Creates an acceptor that negotiates HTTP/1.1 or HTTP/2 with ALPN.
     pub fn for_http(env: &Env, options: &SslOptions) -> Result<Self, InvalidProtection> {
-        Ok(Self { env: env.clone(), config: Renewed::new(env, options, http_config)? })
+        Ok(Self { env: env.clone(), config: ReloadingConfig::new(env, options, http_config)? })
     }
 
-    /// Carries out the handshake. How long it may take is for the caller.
+    /// Performs the handshake. The caller applies the timeout.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<TlsStream> {
         let config = self.config.get().await;
         let mut tls = ServerConnection::new(config).map_err(io::Error::other)?;
@@ -54,8 +54,8 @@ impl TlsAcceptor {
         }
     }
 
-    /// Ends a connection so that the alert arrives: a socket that is closed with bytes unread in it
-    /// takes back what was sent last.
+    /// Drains the connection so that the alert reaches the client. Closing a socket with unread
+    /// data resets it and discards the last bytes sent.
     async fn linger(&self, stream: TlsStream) {
         let clock = &self.env.clock;
         let mut inner = stream.into_inner();
@@ -82,10 +82,10 @@ impl TlsAcceptor {
 fn http_config(
     env: &Env,
     options: &SslOptions,
-    files: &Files,
+    files: &StoreFiles,
 ) -> Result<Arc<ServerConfig>, InvalidProtection> {
     let mut config = config(env, options, files)?;
-    // Who knows both speaks the first.
+    // HTTP/1.1 is preferred if the client offers both.
     Arc::make_mut(&mut config).alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     Ok(config)
 }
@@ -93,7 +93,7 @@ fn http_config(
 fn config(
     env: &Env,
     options: &SslOptions,
-    files: &Files,
+    files: &StoreFiles,
 ) -> Result<Arc<ServerConfig>, InvalidProtection> {
     let provider = provider(&options.cipher_suites)?;
     let identity = identity(&provider, options, files)?.ok_or_else(|| {
@@ -103,11 +103,11 @@ fn config(
                 .to_owned(),
         )
     })?;
-    warn_of_times(&identity, env.clock.wall_ms());
+    log_if_expired(&identity, env.clock.wall_ms());
     let verifier: Arc<dyn ClientCertVerifier> = if options.client_auth == ClientAuth::None {
         Arc::new(NoClientAuth)
     } else {
-        let (roots, _) = authorities(&*env.disk, options, files)?;
+        let (roots, _) = trusted_cas(&*env.disk, options, files)?;
         if roots.is_empty() {
             return Err(InvalidProtection(
                 "ssl.truststore.location is not set: ssl.client.auth needs the authorities whose \
@@ -124,7 +124,7 @@ fn config(
         builder.build().map_err(|error| InvalidProtection(format!("ssl.truststore: {error}")))?
     };
     let invalid = |error: rustls::Error| InvalidProtection(format!("ssl.keystore: {error}"));
-    let time = Arc::new(TimeOfDay(Arc::clone(&env.clock)));
+    let time = Arc::new(WallClock(Arc::clone(&env.clock)));
     let mut config = ServerConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions(&options.protocols)?)
         .map_err(invalid)?

@@ -1,10 +1,10 @@
-//! TLS for connections that this process opens.
+//! Client-side TLS.
 
-use super::material::{Files, authorities, identity};
-use super::refused::{InvalidProtection, Refused};
-use super::renewed::Renewed;
+use super::error::{InvalidProtection, Refused};
+use super::keystore::{StoreFiles, identity, trusted_cas};
+use super::parameters::{WallClock, provider, versions};
+use super::reload::ReloadingConfig;
 use super::stream::{SEND_BYTES, TlsStream};
-use super::terms::{TimeOfDay, provider, versions};
 use keld_config::SslOptions;
 use keld_env::{Address, Env, Stream};
 use keld_security::certificate::Certificate;
@@ -21,19 +21,19 @@ use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 
-/// Connects to others by TLS.
+/// Performs the client side of TLS handshakes.
 #[derive(Debug)]
 pub struct TlsConnector {
-    config: Arc<Renewed<ClientConfig>>,
+    config: Arc<ReloadingConfig<ClientConfig>>,
 }
 
 impl TlsConnector {
-    /// Reads certificates and keys; blocks.
+    /// Creates a connector. Blocks while reading certificates and keys.
     pub fn new(env: &Env, options: &SslOptions) -> Result<Self, InvalidProtection> {
-        Ok(Self { config: Renewed::new(env, options, config)? })
+        Ok(Self { config: ReloadingConfig::new(env, options, config)? })
     }
 
-    /// Carries out the handshake with `address`. How long it may take is for the caller.
+    /// Performs the handshake with `address`. The caller applies the timeout.
     pub async fn connect(
         &self,
         stream: Box<dyn Stream>,
@@ -62,10 +62,10 @@ impl TlsConnector {
 fn config(
     env: &Env,
     options: &SslOptions,
-    files: &Files,
+    files: &StoreFiles,
 ) -> Result<Arc<ClientConfig>, InvalidProtection> {
     let provider = provider(&options.cipher_suites)?;
-    let (roots, trusted) = authorities(&*env.disk, options, files)?;
+    let (roots, trusted) = trusted_cas(&*env.disk, options, files)?;
     let webpki = if roots.is_empty() {
         None
     } else {
@@ -82,7 +82,7 @@ fn config(
     };
     let identity = identity(&provider, options, files)?;
     let invalid = |error: rustls::Error| InvalidProtection(format!("ssl.keystore: {error}"));
-    let time = Arc::new(TimeOfDay(Arc::clone(&env.clock)));
+    let time = Arc::new(WallClock(Arc::clone(&env.clock)));
     let builder = ClientConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions(&options.protocols)?)
         .map_err(invalid)?
@@ -96,11 +96,12 @@ fn config(
     Ok(Arc::new(config))
 }
 
-/// What the library checks, with the two liberties that Java's clients have: a certificate may itself
-/// be in the truststore, and names count only where `ssl.endpoint.identification.algorithm` says so.
+/// WebPKI verification with two relaxations that match Java clients: the server certificate itself
+/// may be in the truststore, and host names are checked only if
+/// `ssl.endpoint.identification.algorithm` requires it.
 #[derive(Debug)]
 struct Verifier {
-    /// None where no authority is known.
+    /// `None` if no CA is trusted.
     webpki: Option<Arc<WebPkiServerVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
     trusted: Vec<Vec<u8>>,
@@ -135,7 +136,7 @@ impl ServerCertVerifier for Verifier {
             None => Err(CertificateError::UnknownIssuer.into()),
         };
         match checked {
-            // Names are checked last: all the rest is good.
+            // The host name is checked last, so all other checks have passed.
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.checks_host_names => Ok(ServerCertVerified::assertion()),

@@ -1,19 +1,19 @@
-//! How much of a record of TLS is here while its end is not: a header of five bytes, the last two of
-//! which say how many follow.
+//! Tracks how much of an incomplete TLS record has arrived. A record has a five-byte header whose
+//! last two bytes are the payload length.
 
 const HEADER_BYTES: usize = 5;
 
-/// Follows what is received.
+/// Tracks TLS record boundaries in the received bytes.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Records {
-    /// Bytes that are here of the record that is not whole.
+pub(super) struct RecordTracker {
+    /// Bytes received of the current incomplete record.
     begun: usize,
-    /// How long it is, once its header has said so.
+    /// The record's payload length, once its header is complete.
     length: usize,
 }
 
-impl Records {
-    /// Takes note of what came.
+impl RecordTracker {
+    /// Advances over newly received bytes.
     pub(super) fn received(&mut self, mut bytes: &[u8]) {
         while let Some(byte) = bytes.first() {
             let taken = if self.begun < HEADER_BYTES {
@@ -32,7 +32,7 @@ impl Records {
         }
     }
 
-    /// Bytes that are here of a record that cannot be decrypted yet.
+    /// Bytes received of a record that cannot be decrypted yet.
     pub(super) fn begun(self) -> usize {
         self.begun
     }
@@ -52,7 +52,7 @@ mod tests {
             stream.resize(stream.len() + length, 255);
         }
         for chunk in [1, 4, 7, 1000, 20_000] {
-            let (mut records, mut received) = (Records::default(), 0);
+            let (mut records, mut received) = (RecordTracker::default(), 0);
             for piece in stream.chunks(chunk) {
                 records.received(piece);
                 received += piece.len();

@@ -1,43 +1,43 @@
-//! A stream within TLS: what is written to it is encrypted, what is read is decrypted.
+//! A TLS-encrypted stream.
 //!
-//! A write counts once all of it has left: until then the caller offers the same bytes again, as he
-//! does with a socket that takes none, and they are not encrypted twice. So at most what one write took
-//! waits here, and the peer's slowness is felt where it is felt without TLS.
+//! A write completes only when all of its ciphertext is sent. Until then the caller retries with
+//! the same bytes, as on a full socket, and they are not encrypted again. At most one write is
+//! therefore buffered, and backpressure works as it does without TLS.
 
-use super::records::Records;
-use super::refused::explained;
+use super::error::to_io_error;
+use super::records::RecordTracker;
 use bytes::{Buf as _, BytesMut};
 use keld_env::{File, Monotonic, Stream, Tuning};
 use rustls::Connection;
 use std::cell::RefCell;
 use std::fmt;
 use std::io::{self, BufRead as _, IoSlice, Write as _};
+use std::io_task::{Context, Poll, ready};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 
-/// How much is read from the socket at once.
+/// Maximum bytes per socket read.
 const RECEIVE_BYTES: usize = 32 * 1024;
-/// How much is encrypted at once.
+/// Maximum bytes encrypted per write.
 pub(super) const SEND_BYTES: usize = 128 * 1024;
-/// Where in its memory a range of a file begins: half a page in. `rustls` copies it to a few bytes
-/// behind the start of a page, and AMD's processors take twenty times as long for a copy whose target
-/// lies less than 32 bytes further into its page than its source.
+/// File data is read to this offset of the scratch buffer, half a page in. `rustls` copies it to
+/// just after a page boundary, and on AMD CPUs a copy is twenty times slower if the destination's
+/// page offset exceeds the source's by less than 32 bytes.
 const FILE_BYTES_FROM: usize = 2048;
 
 thread_local! {
-    /// Where ranges of files are read to on their way into a record.
+    /// Scratch buffer for file ranges that are about to be encrypted.
     static FILE_BYTES: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// See the module's documentation.
+/// A stream that encrypts writes and decrypts reads with TLS.
 pub struct TlsStream {
     inner: Box<dyn Stream>,
     tls: Connection,
-    /// Received, not yet decrypted.
+    /// Ciphertext that has been received but not yet decrypted.
     incoming: BytesMut,
-    /// What `rustls` has of a record that is not whole.
-    records: Records,
-    /// Bytes of the caller that are encrypted, while some of them have not left.
+    /// Tracks the incomplete record that `rustls` has buffered.
+    records: RecordTracker,
+    /// Plaintext bytes of the current write that are encrypted but not fully sent.
     taken: usize,
 }
 
@@ -47,7 +47,7 @@ impl fmt::Debug for TlsStream {
     }
 }
 
-/// The socket, as `rustls` writes to it.
+/// Adapts the socket to the `io::Write` that `rustls` needs.
 struct Outgoing<'a, 'b> {
     stream: &'a mut dyn Stream,
     context: &'a mut Context<'b>,
@@ -71,22 +71,22 @@ impl io::Write for Outgoing<'_, '_> {
 }
 
 impl TlsStream {
-    /// Before the handshake.
+    /// Wraps a stream whose handshake has not started.
     pub(super) fn new(inner: Box<dyn Stream>, tls: Connection) -> Self {
-        Self { inner, tls, incoming: BytesMut::new(), records: Records::default(), taken: 0 }
+        Self { inner, tls, incoming: BytesMut::new(), records: RecordTracker::default(), taken: 0 }
     }
 
-    /// The certificate that the other side showed, and those above it.
+    /// The peer's leaf certificate in DER, if it presented one.
     pub fn peer_certificate(&self) -> Option<&[u8]> {
         Some(self.tls.peer_certificates()?.first()?.as_ref())
     }
 
-    /// The stream below.
+    /// Returns the underlying stream.
     pub(super) fn into_inner(self) -> Box<dyn Stream> {
         self.inner
     }
 
-    /// Goes on with the handshake until both sides are done with it.
+    /// Drives the handshake to completion.
     pub(super) fn poll_handshake(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             ready!(self.poll_flush(context))?;
@@ -100,7 +100,7 @@ impl TlsStream {
         }
     }
 
-    /// Sends what is encrypted.
+    /// Sends the buffered ciphertext.
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.tls.wants_write() {
             let mut outgoing = Outgoing { stream: &mut *self.inner, context };
@@ -117,13 +117,13 @@ impl TlsStream {
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let received = self.inner.poll_read_buf(context, &mut self.incoming, RECEIVE_BYTES);
         if received.is_pending() {
-            // A connection that waits holds no memory to read into.
+            // Free the read buffer while the connection waits.
             self.incoming = BytesMut::new();
         }
         received
     }
 
-    /// Has `rustls` take some of what was received.
+    /// Feeds received ciphertext to `rustls`.
     fn decrypt(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let mut rest: &[u8] = &self.incoming;
         self.tls.read_tls(&mut rest)?;
@@ -132,16 +132,16 @@ impl TlsStream {
         self.incoming.advance(taken);
         let processed = self.tls.process_new_packets();
         if self.tls.wants_write() {
-            // An alert, or an answer of the protocol's own: with the next write at the latest.
+            // Send an alert or protocol reply now, or else with the next write.
             match self.poll_flush(context) {
                 Poll::Ready(Err(error)) if processed.is_ok() => return Err(error),
                 Poll::Ready(_) | Poll::Pending => {}
             }
         }
-        processed.map(|_| ()).map_err(|error| explained(&error))
+        processed.map(|_| ()).map_err(|error| to_io_error(&error))
     }
 
-    /// Hands out what is decrypted, and receives more when there is nothing, until `take` has no room.
+    /// Passes plaintext to `take` until it accepts no more. Reads the socket if none is available.
     fn poll_plain(
         &mut self,
         context: &mut Context<'_>,
@@ -151,7 +151,7 @@ impl TlsStream {
         loop {
             let mut reader = self.tls.reader();
             match reader.fill_buf() {
-                // The other side said that nothing more comes.
+                // The peer sent `close_notify`.
                 Ok([]) => return Poll::Ready(Ok(total)),
                 Ok(plain) => {
                     let taken = take(plain);
@@ -163,7 +163,7 @@ impl TlsStream {
                     continue;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // It ended without saying so; frames say themselves whether they are whole.
+                // EOF without `close_notify` is fine: the framing detects truncation.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     return Poll::Ready(Ok(total));
                 }
@@ -181,7 +181,7 @@ impl TlsStream {
         }
     }
 
-    /// Waits until what was taken has left.
+    /// Flushes the current write and returns its plaintext length.
     fn poll_taken(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         ready!(self.poll_flush(context))?;
         Poll::Ready(Ok(std::mem::take(&mut self.taken)))
@@ -218,7 +218,7 @@ impl Stream for TlsStream {
         })
     }
 
-    /// Encrypted they are more, and some of them may be here in a record that is not whole.
+    /// Ciphertext is longer than `bytes`, but part of it may already be in an incomplete record.
     fn await_bytes(&mut self, bytes: usize) {
         self.inner.await_bytes(bytes.saturating_sub(self.records.begun()));
     }
@@ -272,7 +272,7 @@ impl Stream for TlsStream {
         self.inner.ends_at()
     }
 
-    /// Says goodbye if there is room for it; a peer that takes nothing is not waited for.
+    /// Sends `close_notify` if the socket has room. Does not wait for a peer that is not reading.
     fn poll_shutdown(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.tls.send_close_notify();
         let _told = self.poll_flush(context);

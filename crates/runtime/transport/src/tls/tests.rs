@@ -1,4 +1,4 @@
-//! Both sides on the simulated network, with certificates that each test makes.
+//! TLS client and server tests on the simulated network, with generated certificates.
 
 use super::*;
 use keld_config::{ClientAuth, SslOptions, StoreOptions};
@@ -12,11 +12,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// In 2023, and 3000 days later.
+/// Certificate validity: 3000 days, starting in 2023.
 const FROM_MS: i64 = 1_700_000_000_000;
 const UNTIL_MS: i64 = FROM_MS + 3000 * 86_400_000;
 
-/// Who signs, with the certificate as files have it.
+/// A test CA and its certificate in PEM.
 struct Authority {
     signer: issuer::Authority<'static>,
     pem: String,
@@ -30,7 +30,7 @@ impl Authority {
         Self { signer, pem: kept.certificate }
     }
 
-    /// A key with its certificate, behind the authority's own: the wrong way round.
+    /// Issues a key and certificate in PEM. The CA certificate deliberately comes first.
     fn identity(&self, name: &str, until_ms: i64) -> String {
         let hosts = ["node".to_owned()];
         let request = Request { name, hosts: &hosts, from_ms: 0, until_ms };
@@ -77,7 +77,7 @@ async fn read(stream: &mut dyn Stream, length: usize) -> io::Result<Vec<u8>> {
     Ok(found)
 }
 
-/// A server that listens, and a client.
+/// A listening server and a client.
 struct Sides {
     env: Env,
     address: Address,
@@ -87,7 +87,7 @@ struct Sides {
 }
 
 impl Sides {
-    /// Lets them act by these options.
+    /// Runs `act` with a server and a client that use these options.
     fn act<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         server: &SslOptions,
         client: &SslOptions,
@@ -107,7 +107,7 @@ impl Sides {
         simulation.run(&other, act(sides)).expect("done")
     }
 
-    /// A connection without TLS so far: the server's end, and the client's.
+    /// Opens a plaintext connection and returns the server's and the client's end.
     async fn ends(&mut self) -> (Box<dyn Stream>, Box<dyn Stream>) {
         let (accepted, connected) = tokio::join!(
             poll_fn(|context| self.listener.poll_accept(context)),
@@ -116,7 +116,7 @@ impl Sides {
         (accepted.expect("accepted").0, connected.expect("connected"))
     }
 
-    /// Connects, and has something sent there and back after a silence.
+    /// Connects, stays idle for `silence`, then does one round trip.
     async fn meet(&mut self, silence: Duration) -> Met {
         let (accepted, connected) = self.ends().await;
         let Self { env, address, acceptor, connector, .. } = self;
@@ -141,7 +141,7 @@ impl Sides {
         (served.map_err(|error| error.to_string()), asked.map_err(|error| error.to_string()))
     }
 
-    /// What the client says when somebody between the two changes the versions that it offers.
+    /// Returns the client's error when a man in the middle rewrites the TLS versions it offers.
     async fn offer(mut self, versions: [u8; 4]) -> String {
         const OFFERED: [u8; 9] = [0, 43, 0, 5, 4, 3, 4, 3, 3];
         let (mut of_client, connected) = self.ends().await;
@@ -154,7 +154,7 @@ impl Sides {
             write(&mut *to_server, &hello).await.expect("sent on");
             let answer = record(&mut *to_server).await;
             write(&mut *of_client, &answer).await.expect("sent back");
-            // Until the client says something more, or goes.
+            // Wait until the client sends more or disconnects.
             let _last = read(&mut *of_client, 1).await;
         };
         let (served, asked, ()) = tokio::join!(
@@ -167,7 +167,7 @@ impl Sides {
     }
 }
 
-/// The first record of TLS that comes, and perhaps some more.
+/// Reads at least the first TLS record.
 async fn record(stream: &mut dyn Stream) -> Vec<u8> {
     let mut found = read(stream, 5).await.expect("a head");
     let length = 5 + usize::from(u16::from_be_bytes([found[3], found[4]]));
@@ -176,7 +176,7 @@ async fn record(stream: &mut dyn Stream) -> Vec<u8> {
     found
 }
 
-/// What both sides say of a connection: the subject that the server saw, and how the client fared.
+/// The result of a connection: the subject that the server saw, and the client's outcome.
 type Met = (Result<Option<String>, String>, Result<(), String>);
 
 fn meet(server: SslOptions, client: SslOptions) -> Met {
@@ -241,14 +241,14 @@ fn nobody_between_the_sides_talks_them_into_an_older_version() {
     let node = authority.identity("node", UNTIL_MS);
     let server = options(Some(&node), &authority.pem, ClientAuth::None);
     let client = options(None, &authority.pem, ClientAuth::None);
-    // The server's answer in 1.2 says that it knows 1.3 (RFC 8446, 4.1.3).
+    // The server's TLS 1.2 reply signals that it supports 1.3 (RFC 8446, 4.1.3).
     let told = Sides::act(&server, &client, |sides| sides.offer([3, 3, 3, 2]));
     assert!(told.contains("Downgrade"), "{told}");
     let told = Sides::act(&server, &client, |sides| sides.offer([3, 2, 3, 1]));
     assert_eq!(told, "the other side refuses: ProtocolVersion", "1.1 and 1.0");
 }
 
-/// As in Kafka: certificates count at the handshake only.
+/// As in Kafka, certificates are validated only during the handshake.
 #[test]
 fn a_connection_outlives_its_certificates_and_the_next_one_is_refused() {
     let authority = Authority::new("ours");
@@ -269,7 +269,7 @@ fn a_connection_outlives_its_certificates_and_the_next_one_is_refused() {
     }
 }
 
-/// Much in both directions, by slices and out of a file, while the other side takes little at a time.
+/// Bulk transfer in both directions, from slices and from a file, to a slow reader.
 #[test]
 fn everything_arrives_once_and_in_order() {
     let authority = Authority::new("ours");
@@ -300,7 +300,7 @@ fn everything_arrives_once_and_in_order() {
             while position < content.len() {
                 let left = content.len() - position;
                 let at = position as u64;
-                let send = |context: &mut std::task::Context<'_>| {
+                let send = |context: &mut std::io_task::Context<'_>| {
                     stream.poll_send_file(context, &file, at, left)
                 };
                 position += poll_fn(send).await?;
@@ -320,7 +320,7 @@ fn everything_arrives_once_and_in_order() {
     assert!(read == [&expected[..], &expected].concat(), "{} bytes", read.len());
 }
 
-/// As editors of Windows save it: with a mark at its start and other line ends.
+/// Windows editors add a byte order mark and CRLF line endings.
 #[test]
 fn a_key_file_may_be_saved_by_any_editor() {
     let authority = Authority::new("ours");
@@ -335,7 +335,7 @@ fn a_key_file_may_be_saved_by_any_editor() {
     TlsAcceptor::new(&env, &options).expect("a server");
 }
 
-/// As Kubernetes mounts a secret of its kind for certificates.
+/// The layout of a mounted Kubernetes TLS secret.
 #[test]
 fn a_folder_may_have_the_key_and_the_certificates() {
     let authority = Authority::new("ours");

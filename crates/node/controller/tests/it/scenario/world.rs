@@ -1,4 +1,4 @@
-//! A cluster of many brokers, its controller, and the text of what happens to it.
+//! A multi-broker test cluster that runs scenario commands and prints their effects.
 
 use crate::cluster::bootstrap;
 use keld_config::{BrokerLayers, Properties};
@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Directories of all brokers have this upper half.
+/// The upper half of every directory UUID.
 const DIRECTORIES: u64 = 77;
 
 pub(super) struct World {
@@ -30,7 +30,7 @@ pub(super) struct World {
     now: Duration,
     /// The incarnation of each broker's process.
     incarnations: BTreeMap<i32, u64>,
-    /// What each broker knows as its epoch.
+    /// The epoch that each broker believes it has.
     epochs: BTreeMap<i32, i64>,
     out: String,
 }
@@ -283,7 +283,7 @@ impl World {
             Some(other) => other.parse().unwrap(),
             None => -1,
         };
-        // `level=metadata.version:1-7`: what the broker supports of a feature.
+        // `level=metadata.version:1-7` sets the broker's supported range of a feature.
         let level = given.option("level").map(|text| {
             let (name, range) = text.split_once(':').unwrap();
             let (min, max) = range.split_once('-').unwrap();
@@ -575,8 +575,8 @@ impl World {
         }
     }
 
-    /// Lets time pass, and the controller do what is due. Brokers named by `beating` are heard of
-    /// each second.
+    /// Advances the clock and runs due ticks. Brokers listed in `beating` send a heartbeat every
+    /// second.
     fn advance(&mut self, given: &Given<'_>) {
         let text = given.words[0];
         let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap());
@@ -679,7 +679,7 @@ fn options_of(given: &Given<'_>) -> String {
     })
 }
 
-/// What holds in every state (I8, I9 and the invariants of `PartitionRegistration`).
+/// Checks the invariants that hold in every state (I8, I9 and those of `PartitionRegistration`).
 fn check(image: &ClusterImage) {
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter() {

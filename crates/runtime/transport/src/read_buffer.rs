@@ -1,35 +1,35 @@
-//! The read buffer of a connection: frames are cut out of it without being copied.
+//! A connection's read buffer, from which frames are split without copying.
 //!
-//! Invariants: all of `buffer` came from the peer. Its room grows to at most twice what is in it, to
-//! the longest frame this peer has sent in full, or to twice what one read brought, whatever length
-//! a frame announces.
+//! Invariant: `buffer` holds only bytes received from the peer. Whatever length a frame announces,
+//! the capacity grows to at most twice the buffered bytes, the largest complete frame from this
+//! peer, or twice the size of one read.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use keld_wire::{FRAME_LENGTH_BYTES, FrameError, frame_length};
 
-/// The first buffer of a connection; one that was quiet for a while has none.
+/// Initial buffer size. An idle connection has no buffer.
 const FIRST_BYTES: usize = 8 * 1024 - SPARE_BYTES;
-/// How much many short frames may be read at once.
+/// Maximum read size for a run of small frames.
 const BURST_BYTES: usize = 64 * 1024;
 /// Buffers up to this size are kept when they run empty.
 const KEPT_BYTES: usize = 1024 * 1024;
-/// Room behind a frame that is read to its end: a read that leaves room tells that the socket is
-/// empty, one that fills it would need another to learn so.
+/// Extra space after the end of a frame. A short read shows that the socket is drained, whereas a
+/// full read needs another system call to find out.
 const SPARE_BYTES: usize = 512;
 
-/// What came of a connection and is not taken yet.
+/// A read buffer that splits received bytes into length-prefixed frames.
 #[derive(Debug, Default)]
 pub struct Receive {
     buffer: BytesMut,
     longest_frame: usize,
     wanted: usize,
-    /// What one read of short frames may bring; doubles while reads are full.
+    /// Read size for small frames. Doubles while reads fill the buffer.
     burst: usize,
     limit: usize,
 }
 
 impl Receive {
-    /// Cuts the next frame out, if all of it is here.
+    /// Removes and returns the next frame if it is complete.
     #[inline]
     pub fn next_frame(&mut self, limit: usize) -> Result<Option<Bytes>, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<FRAME_LENGTH_BYTES>() else {
@@ -48,19 +48,19 @@ impl Receive {
         Ok(Some(frame))
     }
 
-    /// The API key of the frame in front, before it is complete.
+    /// The API key of the next request frame, which may still be incomplete.
     #[inline]
     pub fn next_api_key(&self) -> Option<i16> {
         let key = self.buffer.get(FRAME_LENGTH_BYTES..FRAME_LENGTH_BYTES + 2)?;
         Some(i16::from_be_bytes([key[0], key[1]]))
     }
 
-    /// How long the buffer is to be for the next read.
+    /// The buffer size wanted for the next read.
     #[inline]
     pub fn target(&self) -> usize {
         let filled = self.buffer.len();
         let target = if self.wanted > filled {
-            // A known frame: to its end if that is allowed.
+            // The frame length is known: read to its end, within the growth limit.
             let allowed = (filled * 2).max(self.longest_frame).max(FIRST_BYTES);
             self.wanted.min(allowed).max(filled + FRAME_LENGTH_BYTES)
         } else {
@@ -70,22 +70,22 @@ impl Receive {
         target + SPARE_BYTES
     }
 
-    /// Where the next bytes from the peer go, and at most how many; never none.
+    /// Returns the buffer to read into and the maximum bytes to read, which is at least one.
     #[inline]
     pub fn room(&mut self) -> (&mut BytesMut, usize) {
         self.room_up_to(self.target())
     }
 
-    /// The same in a buffer that is as long as [`target`](Self::target) said.
+    /// Like [`room`](Self::room), for a buffer size taken from [`target`](Self::target).
     #[inline]
     pub fn room_up_to(&mut self, target: usize) -> (&mut BytesMut, usize) {
         self.limit = target.saturating_sub(self.buffer.len()).max(1);
-        // This takes the old allocation back when no frame cut from it lives any more.
+        // Reuses the old allocation if no frame still references it.
         self.buffer.reserve(self.limit);
         (&mut self.buffer, self.limit)
     }
 
-    /// Learns from how much a read brought into the room.
+    /// Adapts the read size after a read of `bytes`.
     #[inline]
     pub fn received(&mut self, bytes: usize) {
         if bytes >= self.limit {
@@ -93,7 +93,7 @@ impl Receive {
         }
     }
 
-    /// Gives a large buffer back when nothing is in it.
+    /// Frees the buffer if it is empty and large.
     #[inline]
     pub fn shrink(&mut self) {
         if self.buffer.is_empty() && self.buffer.capacity() > KEPT_BYTES {
@@ -101,26 +101,26 @@ impl Receive {
         }
     }
 
-    /// Gives the buffer back when nothing is in it.
+    /// Frees the buffer if it is empty.
     pub fn release(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }
     }
 
-    /// Bytes that came and are not taken yet.
+    /// Bytes received but not yet returned as frames.
     #[inline]
     pub fn filled(&self) -> usize {
         self.buffer.len()
     }
 
-    /// How many bytes of the frame in front are still to come, where its length is known.
+    /// Bytes still missing from the next frame, or zero if its length is unknown.
     #[inline]
     pub fn missing(&self) -> usize {
         self.wanted.saturating_sub(self.buffer.len())
     }
 
-    /// How much memory it holds.
+    /// The buffer's capacity in bytes.
     pub fn held(&self) -> usize {
         self.buffer.capacity()
     }

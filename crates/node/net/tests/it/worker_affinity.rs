@@ -1,4 +1,4 @@
-//! Readers that move between the machine's workers, on real sockets.
+//! Migration of consumer connections between worker threads, on real sockets.
 
 use bytes::Bytes;
 use keld_env::os::OsRuntime;
@@ -13,10 +13,11 @@ use std::task::Poll;
 const PRODUCE: u8 = 0;
 const FETCH: u8 = 1;
 
-/// Answers with the worker that handles a request: at once, or when worker 1 has woken it.
-struct Telling(Arc<dyn Spawn>);
+/// Responds with the index of the handling worker, either immediately or after a wakeup from worker
+/// 1.
+struct WorkerReporter(Arc<dyn Spawn>);
 
-impl RequestHandler for Telling {
+impl RequestHandler for WorkerReporter {
     fn handle(&self, _session: &mut Session, frame: Bytes) -> Answer {
         let worker = u8::try_from(self.0.worker().unwrap()).unwrap();
         let reply = move || Outcome::Reply(Bytes::from(vec![worker]).into());
@@ -26,7 +27,7 @@ impl RequestHandler for Telling {
         let (wake, mut woken) = tokio::sync::oneshot::channel();
         let mut first = Some((Arc::clone(&self.0), wake));
         Answer::Later(Box::pin(std::future::poll_fn(move |context| {
-            // Polled first, so that the other worker finds somebody to wake.
+            // Poll first, so that a waker is registered before the other worker sends.
             let polled = std::pin::Pin::new(&mut woken).poll(context);
             if let Some((spawn, wake)) = first.take() {
                 spawn.spawn_on(1, "wake", Box::pin(async { wake.send(()).unwrap() }));
@@ -43,14 +44,14 @@ fn a_reader_follows_the_worker_that_wakes_it_and_loses_no_request() {
     let bind = async move {
         let address = Address { host: "127.0.0.1".to_owned(), port: 0 };
         let listeners = [ListenerSpec { name: "PLAINTEXT".into(), address }];
-        let handler = Arc::new(Telling(Arc::clone(&env.spawn)));
+        let handler = Arc::new(WorkerReporter(Arc::clone(&env.spawn)));
         let server = Server::bind(&env, &listeners, Limits::default(), handler).await.unwrap();
         server.start(|_| true);
         server
     };
     let server = runtime.block_on(bind).unwrap();
     let mut stream = TcpStream::connect(server.bound()[0].address).unwrap();
-    // The workers that handle so many requests, which are sent ten at a time.
+    // Sends `count` requests, ten at a time, and returns the workers that handled them.
     let mut workers_of = |key: u8, waits: bool, count: usize| {
         let mut workers = Vec::new();
         while workers.len() < count {
@@ -64,7 +65,7 @@ fn a_reader_follows_the_worker_that_wakes_it_and_loses_no_request() {
     };
     assert_eq!(workers_of(PRODUCE, true, 100), [0], "who writes stays");
     assert_eq!(workers_of(FETCH, false, 100), [0]);
-    // A wake-up that is late, or noted after its answer, does not count.
+    // A wakeup that is late, or recorded after its response, does not count.
     let moved = (0..1_000).find(|_| workers_of(FETCH, true, 10) == [1]);
     assert!(moved.is_some_and(|tens| tens >= 3), "{moved:?}");
     assert_eq!(workers_of(FETCH, false, 100), [1, 0], "who need not wait goes home");

@@ -1,8 +1,8 @@
-//! What a node does with answers of its leader that were damaged or cut short on the way: nothing.
+//! A follower must discard corrupt or truncated responses from its leader.
 
 use super::{DIR, create, created, formatted, layers, open, register_and_unfence, round};
 use crate::core::Core;
-use crate::event::{Answer, Asked, Event, Served};
+use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
 use bytes::{Bytes, BytesMut};
 use keld_env::Disk;
 use keld_env::sim::{Process, Simulation};
@@ -17,14 +17,14 @@ const NOW: i64 = 1_700_000_000_000;
 const LEADER: BrokerId = BrokerId::new(1);
 const OBSERVER: BrokerId = BrokerId::new(2);
 
-/// The only voter, with a topic, and a node that follows it.
+/// A sole voter with one topic, and an observer that follows it.
 struct Pair {
     simulation: Simulation,
     leader: Core,
     observer: Core,
     observers: Process,
     to_observer: Vec<Event>,
-    asked: Vec<(RequestId, oneshot::Receiver<Served>)>,
+    asked: Vec<(RequestId, oneshot::Receiver<ServedResponse>)>,
     _directories: (LogDirectory, LogDirectory),
     _leaders: Process,
 }
@@ -61,8 +61,8 @@ impl Pair {
         }
     }
 
-    /// Lets the two talk for some milliseconds; `pass` is what becomes of answers on their way.
-    fn talk(&mut self, millis: u64, pass: impl Fn(Answer) -> Answer) {
+    /// Exchanges messages for `millis` milliseconds. `pass` may tamper with each response.
+    fn talk(&mut self, millis: u64, pass: impl Fn(PeerResponse) -> PeerResponse) {
         for _ in 0..millis {
             let events = std::mem::take(&mut self.to_observer);
             let turn = self.observer.turn(events, Vec::new(), NOW).expect("the disk works");
@@ -70,7 +70,7 @@ impl Pair {
             for sent in turn.sends {
                 let (reply, answer) = oneshot::channel();
                 self.asked.push((sent.request_id, answer));
-                requests.push(Event::Asked(Asked {
+                requests.push(Event::InboundRequest(InboundRequest {
                     from: OBSERVER,
                     request: sent.request,
                     bytes_max: 1 << 20,
@@ -81,7 +81,7 @@ impl Pair {
             self.leader.turn(requests, Vec::new(), NOW).expect("the disk works");
             for (request_id, mut answer) in std::mem::take(&mut self.asked) {
                 match answer.try_recv() {
-                    Ok(served) => self.to_observer.push(Event::Answered {
+                    Ok(served) => self.to_observer.push(Event::Responded {
                         from: LEADER,
                         request_id,
                         answer: pass(answer_of(served)),
@@ -111,10 +111,10 @@ impl Pair {
     }
 }
 
-fn answer_of(served: Served) -> Answer {
+fn answer_of(served: ServedResponse) -> PeerResponse {
     match served.response {
-        Response::Fetch(answer) => Answer::Fetch(answer, served.bytes),
-        Response::FetchSnapshot(answer) => Answer::FetchSnapshot(answer, served.bytes),
+        Response::Fetch(answer) => PeerResponse::Fetch(answer, served.bytes),
+        Response::FetchSnapshot(answer) => PeerResponse::FetchSnapshot(answer, served.bytes),
         other => panic!("nobody asked for {other:?}"),
     }
 }
@@ -135,8 +135,8 @@ fn metadata_records_that_were_damaged_are_not_taken() {
     for (spoil, takes_nothing) in spoils {
         let mut pair = Pair::new(&[]);
         pair.talk(300, |answer| match answer {
-            Answer::Fetch(answer, bytes) if !bytes.is_empty() => {
-                Answer::Fetch(answer, spoil(bytes))
+            PeerResponse::Fetch(answer, bytes) if !bytes.is_empty() => {
+                PeerResponse::Fetch(answer, spoil(bytes))
             }
             other => other,
         });
@@ -159,12 +159,12 @@ fn a_snapshot_that_was_damaged_or_cut_short_is_not_taken() {
     for spoil in spoils {
         let mut pair = Pair::new(&[("metadata.log.max.record.bytes.between.snapshots", "1")]);
         pair.talk(300, |answer| match answer {
-            Answer::FetchSnapshot(mut answer, bytes) => {
+            PeerResponse::FetchSnapshot(mut answer, bytes) => {
                 let bytes = spoil(bytes);
                 answer.length = bytes.len() as u64;
-                // What is left is said to be all there is.
+                // Claim that the truncated snapshot is complete.
                 answer.size = answer.position + answer.length;
-                Answer::FetchSnapshot(answer, bytes)
+                PeerResponse::FetchSnapshot(answer, bytes)
             }
             other => other,
         });

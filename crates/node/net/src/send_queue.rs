@@ -1,8 +1,8 @@
-//! The answers of a connection on their way out.
+//! A connection's queue of unsent responses.
 //!
-//! Pieces in memory and short file ranges leave together in one `writev`; longer ranges by
-//! `sendfile`. Ranges are read only when their turn comes, so waiting answers hold no copies. What
-//! would have to come from the disk is read beside the worker first.
+//! In-memory parts and small file ranges are sent together in one `writev`, and large ranges with
+//! `sendfile`. A range is read only when it is about to be sent, so queued responses hold no
+//! copies. Data missing from the page cache is first read on a blocking thread.
 
 use crate::frame::{Frame, Part};
 use bytes::{Buf, Bytes};
@@ -15,53 +15,56 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// File ranges below this are copied, because one `writev` of head and range wakes the peer once
-/// where a head and a `sendfile` wake it twice: measured on loopback with one request at a time,
-/// 64 KiB cost the broker 16 to 18 µs and the client 8 to 9 against 14 to 17 and 14 to 16, at 18,000
-/// answers a second against 11,000; at 96 KiB the two are even, from 128 KiB up `sendfile` is cheaper.
-/// What stands before a longer range goes out by itself: held back for the range's packet
-/// (`MSG_MORE`) it wakes the peer later, and everything costs 1.5 times as much.
+/// File ranges smaller than this are copied and sent with their header in one `writev`, which wakes
+/// the client once instead of twice.
+///
+/// Measured on loopback with one request at a time, a 64 KiB response costs the broker 16-18 µs and
+/// the client 8-9 µs at 18,000 responses/s. With `sendfile` it costs 14-17 µs and 14-16 µs at
+/// 11,000 responses/s. The two are even at 96 KiB, and `sendfile` is cheaper from 128 KiB.
+///
+/// The header of a larger range is sent on its own. Holding it back with `MSG_MORE` wakes the
+/// client later and costs 1.5 times as much.
 const COPIED_BYTES_MAX: usize = 96 * 1024;
-/// How much one `writev` gathers.
+/// A `writev` stops gathering parts once it has this many bytes.
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
 const SLICES_MAX: usize = 64;
-/// How much of a range is looked at, and brought into memory, before it is sent.
+/// Bytes of a file range that are checked and loaded into the page cache ahead of sending.
 const WINDOW_BYTES: usize = 1024 * 1024;
 
 thread_local! {
-    /// Where short file ranges are read to on their way into a `writev`.
+    /// Scratch buffer for small file ranges that are sent with `writev`.
     static COPIES: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
 #[derive(Default)]
-pub(crate) struct Output {
+pub(crate) struct SendQueue {
     parts: VecDeque<Part>,
     bytes: usize,
-    /// Bytes that were sent since somebody asked.
+    /// Bytes sent since the last `take_sent`.
     sent: usize,
-    /// Without it the disk is waited for.
+    /// Reads uncached data off the worker. If `None`, disk reads block the worker.
     cold: Option<Arc<ColdReads>>,
-    /// What of the first range is known to be in memory.
+    /// The part of the first file range that is known to be in the page cache.
     warm: Range<u64>,
     warming: Option<BoxFuture<io::Result<()>>>,
 }
 
-/// What the next `writev` takes.
+/// The source of one slice of the next `writev`.
 #[derive(Clone, Copy)]
 enum Piece {
-    /// A part in memory.
+    /// An in-memory part.
     Held,
-    /// So many bytes of the copies.
+    /// This many bytes of the `COPIES` buffer.
     Copied(usize),
 }
 
-impl Output {
+impl SendQueue {
     pub(crate) fn new(cold: Arc<ColdReads>) -> Self {
         Self { cold: Some(cold), ..Self::default() }
     }
 
-    /// Queues an answer behind its length prefix. An answer longer than a frame can be is a bug of
-    /// the handler and ends the connection.
+    /// Queues a response with its length prefix. A response too large for a frame is a handler bug
+    /// and closes the connection.
     pub(crate) fn push(&mut self, frame: Frame) -> io::Result<()> {
         let length = i32::try_from(frame.length()).map_err(|_| {
             io::Error::other(format!("an answer of {} bytes fits no frame", frame.length()))
@@ -72,7 +75,7 @@ impl Output {
         Ok(())
     }
 
-    /// Bytes that the peer's window took since the last call.
+    /// Returns the bytes written to the socket since the last call.
     pub(crate) fn take_sent(&mut self) -> usize {
         std::mem::take(&mut self.sent)
     }
@@ -82,12 +85,12 @@ impl Output {
         self.bytes
     }
 
-    /// Whether it is the disk that is waited for, and not the peer.
+    /// Whether sending is blocked on a disk read rather than on the client.
     pub(crate) fn is_reading(&self) -> bool {
         self.warming.is_some()
     }
 
-    /// How many of them are in memory, not in files.
+    /// Unsent bytes held in memory, excluding file ranges.
     pub(crate) fn bytes_in_memory(&self) -> usize {
         let lengths = self.parts.iter().map(|part| match part {
             Part::Bytes(bytes) => bytes.len(),
@@ -96,7 +99,7 @@ impl Output {
         lengths.sum()
     }
 
-    /// Sends until all is sent, the peer's window is full, or the disk must be waited for.
+    /// Sends until the queue is empty, the socket is full, or a disk read is needed.
     pub(crate) fn poll_send(
         &mut self,
         stream: &mut dyn Stream,
@@ -138,8 +141,7 @@ impl Output {
         }
     }
 
-    /// How much of the first range may be sent without waiting for the disk; `None` when it is being
-    /// read.
+    /// Bytes of the first range that can be sent without a disk read. `None` if a read was started.
     fn ready_bytes(&mut self, file: &Arc<dyn File>, position: u64, length: usize) -> Option<usize> {
         if self.warm.contains(&position) {
             let ready = usize::try_from(self.warm.end - position).unwrap_or(usize::MAX);
@@ -154,7 +156,7 @@ impl Output {
         None
     }
 
-    /// Has a range read, and what a sequential reader will want next.
+    /// Starts loading a range into the page cache, followed by read-ahead for sequential consumers.
     fn warm_up(&mut self, file: &Arc<dyn File>, position: u64, length: usize) {
         let Some(cold) = self.cold.clone() else { return };
         let (read, next) = (Arc::clone(file), Arc::clone(file));
@@ -167,8 +169,8 @@ impl Output {
         }));
     }
 
-    /// Sends the pieces in memory and the short file ranges at the front by one call; `None` when
-    /// the first of them must be read from the disk.
+    /// Sends the leading in-memory parts and small file ranges in one `writev`. Returns `None` if
+    /// the first part must be read from disk.
     fn poll_gathered(
         &mut self,
         stream: &mut dyn Stream,
@@ -264,7 +266,7 @@ impl Output {
     }
 }
 
-impl std::fmt::Debug for Output {
+impl std::fmt::Debug for SendQueue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Output").field("bytes", &self.bytes).finish_non_exhaustive()
     }

@@ -1,6 +1,7 @@
-//! Certificates and keys out of files and options: PEM and PKCS12, whatever their type is said to be.
+//! Loads keystores and truststores. PEM and PKCS#12 are detected from the content, whatever type is
+//! configured.
 
-use super::refused::InvalidProtection;
+use super::error::InvalidProtection;
 use keld_config::{Secret, SslOptions, StoreOptions, Text};
 use keld_env::{Disk, FileKind};
 use keld_security::certificate::{Certificate, chain_of};
@@ -14,21 +15,21 @@ use rustls::pki_types::{
 use std::io;
 use std::path::Path;
 
-/// No certificate file is longer.
+/// Maximum size of a keystore or truststore file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Where systems keep the authorities that everybody trusts.
-const SYSTEM_AUTHORITIES: [&str; 3] =
+/// Usual locations of the system CA bundle.
+const SYSTEM_CA_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// The content of the files that the options name.
+/// The raw contents of the configured keystore and truststore files.
 #[derive(PartialEq, Eq)]
-pub(super) struct Files {
+pub(super) struct StoreFiles {
     keystore: Option<Vec<u8>>,
     truststore: Option<Vec<u8>>,
 }
 
-/// A private key with its certificate and those above it.
+/// A private key with its certificate chain.
 pub(super) struct Identity {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
@@ -37,7 +38,7 @@ pub(super) struct Identity {
 pub(super) fn read_files(
     disk: &dyn Disk,
     options: &SslOptions,
-) -> Result<Files, InvalidProtection> {
+) -> Result<StoreFiles, InvalidProtection> {
     let read = |name: &str, store: &StoreOptions, parts: &[&str]| {
         let read = |path: &Path| {
             read_store(disk, path, parts).map_err(|error| {
@@ -46,13 +47,14 @@ pub(super) fn read_files(
         };
         store.location.as_deref().map(read).transpose()
     };
-    Ok(Files {
+    Ok(StoreFiles {
         keystore: read("ssl.keystore", &options.keystore, &["tls.crt", "tls.key"])?,
         truststore: read("ssl.truststore", &options.truststore, &["ca.crt"])?,
     })
 }
 
-/// A file, or a folder with these `parts`, as Kubernetes mounts a secret with a certificate.
+/// Reads a file, or concatenates the files `parts` of a directory such as a mounted Kubernetes TLS
+/// secret.
 fn read_store(disk: &dyn Disk, path: &Path, parts: &[&str]) -> io::Result<Vec<u8>> {
     if !matches!(disk.stat(path), Ok(Some((FileKind::Directory, _)))) {
         return disk.read_file(path, FILE_BYTES_MAX);
@@ -64,18 +66,18 @@ fn read_store(disk: &dyn Disk, path: &Path, parts: &[&str]) -> io::Result<Vec<u8
     Ok(parts.iter().map(read).collect::<io::Result<Vec<_>>>()?.join(&b'\n'))
 }
 
-/// What one store holds.
+/// The parsed contents of a keystore or truststore.
 #[derive(Default)]
-struct Content {
+struct StoreContent {
     certificates: Vec<Vec<u8>>,
     key: Option<PrivateKey>,
 }
 
-/// This side's key and certificates, if the options name any.
+/// Loads the local private key and certificate chain, if configured.
 pub(super) fn identity(
     provider: &CryptoProvider,
     options: &SslOptions,
-    files: &Files,
+    files: &StoreFiles,
 ) -> Result<Option<Identity>, InvalidProtection> {
     let store = &options.keystore;
     if store.is_empty() {
@@ -99,12 +101,12 @@ pub(super) fn identity(
     Ok(Some(Identity { chain: chain.into_iter().map(CertificateDer::from).collect(), key }))
 }
 
-/// The authorities whose certificates count: those of the options, else the system's, which may have
-/// none.
-pub(super) fn authorities(
+/// Loads the trusted CAs from the configured truststore, or else from the system bundle, which may
+/// be missing.
+pub(super) fn trusted_cas(
     disk: &dyn Disk,
     options: &SslOptions,
-    files: &Files,
+    files: &StoreFiles,
 ) -> Result<(RootCertStore, Vec<Vec<u8>>), InvalidProtection> {
     let store = &options.truststore;
     let (place, certificates) = if store.is_empty() {
@@ -112,7 +114,7 @@ pub(super) fn authorities(
             let bytes = disk.read_file(Path::new(path), FILE_BYTES_MAX).ok()?;
             Some(((*path).to_owned(), pem::certificates(&String::from_utf8(bytes).ok()?).ok()?))
         };
-        SYSTEM_AUTHORITIES.iter().find_map(read).unwrap_or_default()
+        SYSTEM_CA_BUNDLES.iter().find_map(read).unwrap_or_default()
     } else {
         let (place, content) =
             content("ssl.truststore", store, files.truststore.as_deref(), false)?;
@@ -131,13 +133,13 @@ pub(super) fn authorities(
     Ok((roots, certificates))
 }
 
-/// Reads a store: where it is, by the option's name, and what it has.
+/// Parses a keystore or truststore. Also returns the option that configures it, for error messages.
 fn content(
     name: &str,
     store: &StoreOptions,
     file: Option<&[u8]>,
     wants_key: bool,
-) -> Result<(String, Content), InvalidProtection> {
+) -> Result<(String, StoreContent), InvalidProtection> {
     let password = store.password.as_ref().map(Secret::reveal);
     let key_password = store.key_password.as_ref().map(Secret::reveal).or(password);
     let Some(file) = file else {
@@ -158,13 +160,13 @@ fn content(
             }
             None => None,
         };
-        return Ok((place, Content { certificates, key }));
+        return Ok((place, StoreContent { certificates, key }));
     };
     let path = store.location.as_deref().unwrap_or(Path::new("")).display().to_string();
     let place = format!("{name}.location={path}");
     let wrong = |reason: String| InvalidProtection(format!("{place}: {reason}"));
     let content = match file {
-        // JKS and JCEKS begin so.
+        // Magic numbers of JKS and JCEKS.
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
             return Err(wrong(format!(
                 "it is a Java keystore (JKS), which only Java reads: convert it with `keytool \
@@ -175,21 +177,21 @@ fn content(
             let read = pkcs12::read(file, password.unwrap_or_default(), key_password);
             let store = read.map_err(|error| wrong(format!("its content {error}")))?;
             let key = store.keys.into_iter().next().map(PrivateKey::Pkcs8);
-            Content { certificates: store.certificates, key }
+            StoreContent { certificates: store.certificates, key }
         }
         _text => {
             let text = Text::decode(file.to_vec()).map_err(|error| wrong(error.to_string()))?.text;
             let certificates =
                 pem::certificates(&text).map_err(|error| wrong(error.to_string()))?;
             let key = wants_key.then(|| pem::private_key(&text, key_password)).transpose();
-            Content { certificates, key: key.map_err(|error| wrong(error.to_string()))? }
+            StoreContent { certificates, key: key.map_err(|error| wrong(error.to_string()))? }
         }
     };
     Ok((place, content))
 }
 
-/// Says that a certificate of this side's does not hold, which the others will notice.
-pub(super) fn warn_of_times(identity: &Identity, now_ms: i64) {
+/// Logs an error if the local certificate is expired or not yet valid, since peers will reject it.
+pub(super) fn log_if_expired(identity: &Identity, now_ms: i64) {
     let own = identity.chain.first().and_then(|der| Certificate::parse(der.as_ref()));
     if let Some(own) = own.filter(|own| !own.holds_at(now_ms)) {
         let subject = own.subject();

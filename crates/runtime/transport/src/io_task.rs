@@ -1,7 +1,7 @@
-//! The task that owns the socket of a [`Connection`](crate::Connection): it writes requests in the
-//! order they come, reads answers, and gives each to the one who has waited longest.
+//! The I/O task of a [`Connection`](crate::Connection). It writes requests in order and passes each
+//! response to the oldest waiting caller.
 
-use crate::receive::Receive;
+use crate::read_buffer::Receive;
 use crate::tls::Refused;
 use bytes::{Buf as _, Bytes};
 use keld_env::{Address, Stream};
@@ -9,42 +9,42 @@ use keld_wire::FrameError;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::io_task::{Context, Poll};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// Parts of requests written at once.
+/// Maximum buffers per vectored write.
 const WRITE_PARTS: usize = 64;
-/// After an answer up to this size, memory that larger ones needed is given back.
+/// A response up to this size releases the buffer that larger responses needed.
 const SHORT_BYTES: usize = 64 << 10;
 
 const CLOSED: &str = "the other side closed it";
 const UNASKED: &str = "an answer that nobody asked for";
 
-/// A request on its way to the task.
+/// An encoded request queued for the I/O task.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     pub(crate) parts: VecDeque<Bytes>,
-    /// The correlation id and who waits; `None` when no answer will come.
+    /// The correlation ID and the caller's channel. `None` if no response is expected.
     pub(crate) reply: Option<(i32, oneshot::Sender<Bytes>)>,
 }
 
-/// The end of a connection, as handles and task know it.
+/// Whether and why a connection closed. Shared by its handles and its I/O task.
 #[derive(Debug)]
-pub(crate) struct Fate {
+pub(crate) struct CloseState {
     pub(crate) peer: Address,
-    /// Why the task ended.
+    /// The reason the I/O task ended.
     pub(crate) ended: Mutex<Option<String>>,
-    /// One side does not accept who the other is.
+    /// TLS or SASL authentication failed.
     pub(crate) is_refused: AtomicBool,
-    /// The other side is too slow: whoever still waits is told so.
+    /// Cancelled when a caller times out, which fails all pending requests.
     pub(crate) given_up: CancellationToken,
 }
 
-impl Fate {
+impl CloseState {
     pub(crate) fn new(peer: Address) -> Self {
         Self {
             peer,
@@ -55,23 +55,23 @@ impl Fate {
     }
 }
 
-/// The owner of the socket.
+/// The I/O task that owns a connection's socket.
 pub(crate) struct Task {
     given_up: Pin<Box<WaitForCancellationFutureOwned>>,
     stream: Box<dyn Stream>,
     queue: mpsc::Receiver<Outgoing>,
-    fate: Arc<Fate>,
+    close_state: Arc<CloseState>,
     writing: VecDeque<Bytes>,
     waiting: VecDeque<(i32, oneshot::Sender<Bytes>)>,
     receive: Receive,
     response_bytes_max: usize,
-    /// How long the last answer was.
+    /// Size of the last response in bytes.
     last_answer: usize,
 }
 
-/// Why the task ends.
+/// The reason the I/O task ends.
 enum End {
-    /// Every handle was dropped and nothing is unanswered.
+    /// All handles were dropped and no request is pending.
     Unused,
     Failed(String),
 }
@@ -80,14 +80,14 @@ impl Task {
     pub(crate) fn new(
         stream: Box<dyn Stream>,
         queue: mpsc::Receiver<Outgoing>,
-        fate: Arc<Fate>,
+        close_state: Arc<CloseState>,
         response_bytes_max: usize,
     ) -> Self {
         Self {
-            given_up: Box::pin(fate.given_up.clone().cancelled_owned()),
+            given_up: Box::pin(close_state.given_up.clone().cancelled_owned()),
             stream,
             queue,
-            fate,
+            close_state,
             writing: VecDeque::new(),
             waiting: VecDeque::new(),
             receive: Receive::default(),
@@ -101,8 +101,9 @@ impl Task {
         match end {
             End::Unused => {}
             End::Failed(reason) => {
-                tracing::debug!(peer = %self.fate.peer, reason, "connection ended");
-                *self.fate.ended.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+                tracing::debug!(peer = %self.close_state.peer, reason, "connection ended");
+                *self.close_state.ended.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Some(reason);
             }
         }
         // Dropping the queue and the waiting replies fails their callers.
@@ -127,7 +128,7 @@ impl Task {
 
     fn reason(&self, error: &io::Error) -> String {
         if Refused::of(error).is_some() {
-            self.fate.is_refused.store(true, Ordering::Release);
+            self.close_state.is_refused.store(true, Ordering::Release);
         }
         error.to_string()
     }
@@ -139,7 +140,7 @@ impl Task {
             && self.waiting.is_empty()
     }
 
-    /// Takes requests and writes them until the socket is full or none is left.
+    /// Writes queued requests until the socket is full or the queue is empty.
     fn poll_write(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         loop {
             while self.writing.len() < WRITE_PARTS {
@@ -170,11 +171,12 @@ impl Task {
         }
     }
 
-    /// Reads and hands out answers until the socket is empty; ready with the reason it ended.
+    /// Reads and dispatches responses until the socket is drained. Returns `Ready` with the reason
+    /// when the connection closes.
     fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<String> {
         loop {
             if self.waiting.is_empty() {
-                return self.poll_unasked(context);
+                return self.poll_idle(context);
             }
             let (buffer, limit) = self.receive.room();
             match self.stream.poll_read_buf(context, buffer, limit) {
@@ -189,15 +191,15 @@ impl Task {
                 Poll::Ready(Ok(0)) => return Poll::Ready(CLOSED.to_owned()),
                 Poll::Ready(Ok(read)) => self.receive.received(read),
             }
-            if let Err(reason) = self.hand_out() {
+            if let Err(reason) = self.dispatch_responses() {
                 return Poll::Ready(reason);
             }
         }
     }
 
-    /// While nothing is awaited only the end of the connection may come. There is no room for it, so
-    /// that the memory of the last answer is free for the next one by the time that is asked for.
-    fn poll_unasked(&mut self, context: &mut Context<'_>) -> Poll<String> {
+    /// With no request pending, only watches for the connection closing. No read buffer is
+    /// reserved, so the last response's memory can be reused for the next one.
+    fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<String> {
         match self.stream.poll_read(context, &mut [0]) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Err(error)) => Poll::Ready(self.reason(&error)),
@@ -206,14 +208,14 @@ impl Task {
         }
     }
 
-    fn hand_out(&mut self) -> Result<(), String> {
+    fn dispatch_responses(&mut self) -> Result<(), String> {
         loop {
             let frame = match self.receive.next_frame(self.response_bytes_max) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return Ok(()),
-                // So begins an alert of TLS.
+                // These bytes are the start of a TLS alert record.
                 Err(FrameError::TooLong { length, .. }) if length >> 16 == 0x1503 => {
-                    self.fate.is_refused.store(true, Ordering::Release);
+                    self.close_state.is_refused.store(true, Ordering::Release);
                     return Err("the other side speaks TLS, this one does not".to_owned());
                 }
                 Err(error) => return Err(error.to_string()),
@@ -227,7 +229,7 @@ impl Task {
                 return Err(format!("answer {correlation} where {expected} was due"));
             }
             self.last_answer = frame.len();
-            // The caller may have given up.
+            // The caller may have timed out.
             reply.send(frame).ok();
         }
     }

@@ -1,57 +1,57 @@
-//! Connections on which nothing happens, and which of them gives way when the process runs short of
-//! descriptors: the one that was quiet for the longest time.
+//! Tracks idle connections, so that the longest idle one can be closed when file descriptors run
+//! short.
 //!
-//! A connection enters when it gives its read buffer back, and leaves with its next byte, so that a
-//! busy one never comes here. Those in their handshake stand in a list of their own.
+//! A connection is listed when it releases its read buffer and unlisted on its next byte, so busy
+//! connections never touch the list. A second list tracks connections in their handshake.
 
 use keld_env::Monotonic;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Since when, and which connection.
+/// The time the connection became idle, and its ID.
 type Key = (Monotonic, u64);
 
-/// See the module's documentation.
+/// Connections that can be evicted, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct QuietConnections(Mutex<BTreeMap<Key, Arc<AtomicBool>>>);
+pub(crate) struct IdleConnections(Mutex<BTreeMap<Key, Arc<AtomicBool>>>);
 
-/// A quiet connection's place among the others.
+/// A connection's entry in [`IdleConnections`].
 #[derive(Debug)]
-pub(crate) struct Quiet {
+pub(crate) struct IdleEntry {
     key: Key,
     must_end: Arc<AtomicBool>,
 }
 
-impl Quiet {
-    /// What becomes true when the connection is to give way.
+impl IdleEntry {
+    /// The flag that is set when the connection is evicted.
     pub(crate) fn signal(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.must_end)
     }
 
-    /// Whether the connection was asked to give way.
+    /// Whether the connection was evicted and must close.
     pub(crate) fn must_end(&self) -> bool {
         self.must_end.load(Ordering::Acquire)
     }
 }
 
-impl QuietConnections {
+impl IdleConnections {
     fn held(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<AtomicBool>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn enter(&self, since: Monotonic, connection: u64) -> Quiet {
-        let quiet = Quiet { key: (since, connection), must_end: Arc::default() };
+    pub(crate) fn enter(&self, since: Monotonic, connection: u64) -> IdleEntry {
+        let quiet = IdleEntry { key: (since, connection), must_end: Arc::default() };
         self.held().insert(quiet.key, Arc::clone(&quiet.must_end));
         quiet
     }
 
-    pub(crate) fn leave(&self, quiet: &Quiet) {
+    pub(crate) fn leave(&self, quiet: &IdleEntry) {
         self.held().remove(&quiet.key);
     }
 
-    /// Makes room for another where there are `max`: the first ends, if it came before `until`. Gives
-    /// the one that ends; an error where there is no room.
+    /// If the list has `max` entries, evicts the oldest and returns its connection ID. Fails if
+    /// that entry is not older than `until`.
     pub(crate) fn make_room(&self, max: usize, until: Monotonic) -> Result<Option<u64>, ()> {
         let mut held = self.held();
         if held.len() < max {
@@ -63,8 +63,8 @@ impl QuietConnections {
         Ok(Some(connection))
     }
 
-    /// Asks the connection that was quiet for the longest time to end; which one that is.
-    pub(crate) fn end_longest(&self) -> Option<u64> {
+    /// Evicts the longest idle connection and returns its ID.
+    pub(crate) fn evict_oldest(&self) -> Option<u64> {
         let ((_, connection), must_end) = self.held().pop_first()?;
         must_end.store(true, Ordering::Release);
         Some(connection)

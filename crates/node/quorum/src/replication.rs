@@ -1,8 +1,9 @@
-//! What a node of many does: serves the log to the others, and takes what the leader sends.
+//! Replication of the metadata log: serving fetches, and applying the leader's records and
+//! snapshots.
 
 use crate::core::Core;
 use crate::error::QuorumError;
-use crate::event::{Answer, Asked, Event, Served};
+use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
 use crate::pending::{Incoming, read_incoming};
 use crate::rpc::NO_BYTES;
 use crate::voters::KnownVoters;
@@ -17,36 +18,38 @@ use keld_raft::{
 use keld_record::batches;
 use keld_types::Offset;
 
-/// Largest snapshot that is fetched.
+/// Maximum size of a fetched snapshot.
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 
 impl Core {
-    /// Takes something from another node.
+    /// Processes one event.
     pub(crate) fn take(&mut self, event: Event, now_ms: i64) -> Result<(), QuorumError> {
         match event {
-            Event::Asked(asked) => self.take_asked(asked, now_ms),
-            Event::Answered { from, request_id, answer, located } => {
+            Event::InboundRequest(asked) => self.handle_request(asked, now_ms),
+            Event::Responded { from, request_id, answer, located } => {
                 for (id, address) in located {
                     self.addresses.learn(id, address);
                     self.step(Input::Located(id), now_ms)?;
                 }
-                if let Answer::Fetch(_, bytes) | Answer::FetchSnapshot(_, bytes) = &answer {
+                if let PeerResponse::Fetch(_, bytes) | PeerResponse::FetchSnapshot(_, bytes) =
+                    &answer
+                {
                     self.tally.fetched_bytes += bytes.len() as u64;
                 }
                 let response = match answer {
-                    Answer::Vote(answer) => Response::Vote(answer),
-                    Answer::BeginQuorumEpoch(answer) => Response::BeginQuorumEpoch(answer),
-                    Answer::EndQuorumEpoch(answer) => Response::EndQuorumEpoch(answer),
-                    Answer::Fetch(answer, bytes) => match self.read_fetched(answer, bytes) {
+                    PeerResponse::Vote(answer) => Response::Vote(answer),
+                    PeerResponse::BeginQuorumEpoch(answer) => Response::BeginQuorumEpoch(answer),
+                    PeerResponse::EndQuorumEpoch(answer) => Response::EndQuorumEpoch(answer),
+                    PeerResponse::Fetch(answer, bytes) => match self.read_fetched(answer, bytes) {
                         Some(answer) => Response::Fetch(answer),
                         None => return self.step(Input::Failed { to: from, request_id }, now_ms),
                     },
-                    Answer::FetchSnapshot(answer, bytes) => {
+                    PeerResponse::FetchSnapshot(answer, bytes) => {
                         if answer.size > SNAPSHOT_BYTES_MAX {
                             tracing::error!(size = answer.size, "snapshot is too large");
                             return self.step(Input::Failed { to: from, request_id }, now_ms);
                         }
-                        self.incoming.piece = bytes;
+                        self.incoming.chunk = bytes;
                         Response::FetchSnapshot(answer)
                     }
                 };
@@ -65,19 +68,19 @@ impl Core {
         }
     }
 
-    fn take_asked(&mut self, asked: Asked, now_ms: i64) -> Result<(), QuorumError> {
+    fn handle_request(&mut self, asked: InboundRequest, now_ms: i64) -> Result<(), QuorumError> {
         if let Some((id, address)) = asked.located {
             self.addresses.learn(id, address);
             self.step(Input::Located(id), now_ms)?;
         }
-        let request_id = RequestId::new(self.next_asked);
-        self.next_asked += 1;
+        let request_id = RequestId::new(self.next_request_id);
+        self.next_request_id += 1;
         self.asked.insert(request_id, (asked.reply, asked.bytes_max));
         self.step(Input::Request { from: asked.from, request_id, request: asked.request }, now_ms)
     }
 
-    /// Reads the batches of a response. What is damaged, and all after it, is not there; an answer
-    /// that begins with damage is none.
+    /// Parses the batches of a fetch response, up to the first corrupt one. Returns `None` if the
+    /// first batch is corrupt.
     fn read_fetched(&mut self, mut answer: FetchAnswer, bytes: Bytes) -> Option<FetchAnswer> {
         self.incoming = Incoming::default();
         if !matches!(answer.outcome, FetchOutcome::Records(_)) || bytes.is_empty() {
@@ -104,7 +107,7 @@ impl Core {
         Some(answer)
     }
 
-    /// Appends the first of the batches that were just read, and makes them durable.
+    /// Appends and syncs the first `summaries.len()` fetched batches.
     pub(crate) fn append_incoming(
         &mut self,
         summaries: &[BatchSummary],
@@ -137,12 +140,12 @@ impl Core {
         Ok(())
     }
 
-    /// Hands an answer to whoever asked.
+    /// Sends the response to an inbound Raft request.
     pub(crate) fn serve(&mut self, request_id: RequestId, response: Response, bytes: Bytes) {
         let Some((reply, _)) = self.asked.remove(&request_id) else { return };
         let leader_address = self.leader_address();
         let log_start = self.log.log_start_offset();
-        if reply.send(Served { response, bytes, leader_address, log_start }).is_err() {
+        if reply.send(ServedResponse { response, bytes, leader_address, log_start }).is_err() {
             tracing::debug!("the node that asked the quorum is gone");
         }
     }
@@ -179,7 +182,7 @@ impl Core {
     ) -> Result<(), QuorumError> {
         let bytes_max = self.asked.get(&request_id).map_or(0, |(_, bytes_max)| *bytes_max);
         let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
-        let (code, size, bytes) = match self.files.piece(id, position, bytes_max)? {
+        let (code, size, bytes) = match self.files.chunk(id, position, bytes_max)? {
             None => (RaftCode::SnapshotNotFound, 0, NO_BYTES),
             Some((size, _)) if position >= size => (RaftCode::PositionOutOfRange, size, NO_BYTES),
             Some((size, bytes)) => (RaftCode::None, size, bytes),
@@ -195,24 +198,24 @@ impl Core {
         Ok(())
     }
 
-    pub(crate) fn write_piece(
+    pub(crate) fn write_chunk(
         &mut self,
         snapshot: OffsetAndEpoch,
         position: u64,
     ) -> Result<(), QuorumError> {
         let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
-        let piece = std::mem::take(&mut self.incoming.piece);
+        let chunk = std::mem::take(&mut self.incoming.chunk);
         if position == 0 {
             tracing::info!(snapshot = %id, "fetching a metadata snapshot from the leader");
             self.partial = Some(self.files.begin(id)?);
         }
         match &self.partial {
-            Some(partial) => partial.write(&piece, position),
+            Some(partial) => partial.write(&chunk, position),
             None => Ok(()),
         }
     }
 
-    /// All pieces are there: the snapshot takes the place of the log and the image.
+    /// Installs a fully fetched snapshot, replacing the log and the image.
     pub(crate) fn install(
         &mut self,
         snapshot: OffsetAndEpoch,
@@ -255,6 +258,6 @@ impl Core {
         let voters = is_dynamic.then(|| known.voter_set(&self.config));
         self.voters = crate::voters::VoterHistory::new(known);
         self.step(Input::SnapshotInstalled { snapshot, voters }, now_ms)?;
-        self.tell_snapshots(now_ms)
+        self.report_snapshots(now_ms)
     }
 }

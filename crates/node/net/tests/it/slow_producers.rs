@@ -1,4 +1,4 @@
-//! Producers that take their time.
+//! Slow producers.
 
 use crate::server::{Client, OTHER, PRODUCE, request, world};
 use keld_env::Clock;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[test]
 fn producers_that_send_a_byte_a_second_are_answered_at_last_and_hold_up_nobody() {
-    // Silence of ten seconds ends a connection; a byte a second is no silence.
+    // The idle timeout is ten seconds. One byte per second keeps the connection alive.
     let (idle, receive) = (Duration::from_secs(10), Duration::from_secs(120));
     let world = world(Limits { idle, receive, ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());

@@ -1,33 +1,32 @@
-//! Why a protected connection does not come about.
+//! TLS and SASL errors.
 
 use keld_types::ErrorCode;
 use rustls::{AlertDescription, CertificateError};
 use std::io;
 
-/// Options of which no protected connection can be made; the text names the option and the cause.
+/// Invalid TLS or SASL options. The message names the option and the cause.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidProtection(pub String);
 
-/// One side does not accept who the other is: trying again does not help. The cause within an
-/// [`io::Error`].
+/// A non-retriable TLS or SASL failure, carried inside an [`io::Error`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
-    /// Certificates, keys or versions do not fit.
+    /// The TLS handshake failed because of certificates, keys or protocol versions.
     #[error("{0}")]
     Tls(String),
-    /// The login failed.
+    /// SASL authentication failed.
     #[error("{message}")]
     Login {
-        /// The protocol's code.
+        /// The Kafka error code.
         code: ErrorCode,
-        /// The broker's words, or ours.
+        /// The broker's error message, or a local one.
         message: String,
     },
 }
 
 impl Refused {
-    /// The refusal that an error stands for.
+    /// Extracts the authentication failure from `error`, if it is one.
     pub fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
@@ -37,12 +36,12 @@ impl Refused {
     }
 }
 
-/// An error of the protocol with what it means.
-pub(super) fn explained(error: &rustls::Error) -> io::Error {
+/// Converts a `rustls` error into an I/O error with a message for operators.
+pub(super) fn to_io_error(error: &rustls::Error) -> io::Error {
     let text = match error {
         rustls::Error::InvalidMessage(_) => "the other side does not speak TLS".to_owned(),
         rustls::Error::InvalidCertificate(reason) => match reason {
-            // One of the same name has signed it.
+            // `BadSignature`: the issuer is a different CA with the same name.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
                 "the other side's certificate is of an authority that the truststore does not have"
                     .to_owned()

@@ -1,4 +1,4 @@
-//! Where this node stands in the quorum, and who decides.
+//! Builds the quorum's status and identifies the leader and the active controller.
 
 use crate::active_controller::ActiveController;
 use crate::core::{Core, millis};
@@ -54,7 +54,7 @@ impl Core {
         }
     }
 
-    /// A static quorum does not know directories.
+    /// The directory ID to report for this node. A static quorum does not track directory IDs.
     fn directory_of(&self, replica: ReplicaKey) -> DirectoryId {
         if self.voters.latest().kraft_version > 0 {
             self.local.directory_id
@@ -63,7 +63,7 @@ impl Core {
         }
     }
 
-    /// Who decides, as far as this node knows.
+    /// The active controller, as far as this node knows.
     pub(crate) fn active_controller(&mut self) -> ActiveController {
         if let Some(epoch) = self.active {
             return ActiveController::Local(epoch);
@@ -75,7 +75,7 @@ impl Core {
         }
     }
 
-    /// Where the leader is, for those who ask this node instead.
+    /// The leader's address, for redirecting requests that reach this node.
     pub(crate) fn leader_address(&self) -> Option<Address> {
         let leader = self.raft.leader()?;
         if leader == self.local.id {

@@ -1,4 +1,4 @@
-//! Answers whose files are not in memory, and peers that do not take theirs.
+//! Responses that need disk reads, and clients that do not read their responses.
 
 use crate::server::{Client, OTHER, request, world, world_in};
 use keld_env::Clock;
@@ -6,7 +6,7 @@ use keld_env::sim::SlowReads;
 use keld_net::Limits;
 use std::time::Duration;
 
-/// What `f` answers, as the script of the server has it.
+/// The scripted server's response to command `f`.
 fn expected() -> Vec<u8> {
     let content: Vec<u8> = (0..200_000u32).map(|i| (i % 251) as u8).collect();
     let mut expected = Vec::new();
@@ -52,7 +52,7 @@ fn peers_that_take_nothing_cost_no_copies_and_others_are_served() {
     let env = world.client.env().clone();
     let stats = world.server.stats();
     let talk = async move {
-        // Each asks for 100 KB a hundred times and reads none of it.
+        // Each client requests 100 KB a hundred times and reads nothing.
         let mut deaf = Vec::new();
         for _ in 0..20 {
             let mut client = Client::connect(&env).await;
@@ -69,7 +69,7 @@ fn peers_that_take_nothing_cost_no_copies_and_others_are_served() {
         }
         assert_eq!(answers, (0..10).collect::<Vec<u8>>());
         let requests = stats.requests.load(std::sync::atomic::Ordering::Relaxed);
-        // They still get what they asked for, once they read.
+        // The clients still get every response once they read.
         let mut first = deaf.swap_remove(0);
         for _ in 0..100 {
             assert_eq!(first.answer().await.unwrap(), expected());
@@ -77,7 +77,7 @@ fn peers_that_take_nothing_cost_no_copies_and_others_are_served() {
         requests
     };
     let requests = world.simulation.run(&world.client, talk).unwrap();
-    // A connection whose answers are not taken is not asked on: at most a dozen of 100 KB wait.
+    // Backpressure stops further requests: at most a dozen 100 KB responses are queued.
     assert!(requests < 20 * 20 + 10, "{requests} requests were taken");
 }
 
@@ -118,7 +118,7 @@ fn a_peer_that_takes_an_answer_slowly_is_not_silent() {
         for _ in 0..8 {
             slow.send(&request(OTHER, b'f', 1)).await;
         }
-        // All of them wait in the connection from the start.
+        // All responses are queued in the connection from the start.
         let start = clock.monotonic();
         for _ in 0..8 {
             clock.sleep_until(clock.monotonic() + Duration::from_secs(8)).await;

@@ -1,21 +1,21 @@
-//! How fast connections may come.
+//! Rate limiting of new connections (`max.connection.creation.rate`).
 
 use keld_env::Monotonic;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// A second's worth may come at once; beyond that each waits for its place.
+/// One second's worth of connections is accepted as a burst. Further ones wait.
 const BURST: Duration = Duration::from_secs(1);
 
-/// The places given out so far.
+/// A token bucket for new connections.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
-    /// When the places are used up that were given out.
+pub(crate) struct ConnectionRateLimiter {
+    /// The time at which the bucket is full again.
     used_up: Mutex<Monotonic>,
 }
 
-impl Pace {
-    /// Takes a place of `per_second` a second, or says how long until there is one.
+impl ConnectionRateLimiter {
+    /// Takes a token at a rate of `per_second`, or returns how long to wait for one.
     pub(crate) fn take(&self, per_second: u32, now: Monotonic) -> Result<(), Duration> {
         if per_second == 0 {
             return Err(BURST);
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn a_second_s_worth_comes_at_once_and_the_rest_evenly() {
-        let pace = Pace::default();
+        let pace = ConnectionRateLimiter::default();
         let at = Duration::from_millis;
         for _ in 0..4 {
             assert_eq!(pace.take(4, at(1000)), Ok(()));
@@ -47,7 +47,7 @@ mod tests {
         assert_eq!(pace.take(4, at(1000)), Err(at(250)));
         assert_eq!(pace.take(4, at(1250)), Ok(()));
         assert_eq!(pace.take(4, at(1250)), Err(at(250)));
-        // After a pause again a second's worth, not more.
+        // After an idle period the burst is again one second's worth, not more.
         for _ in 0..4 {
             assert_eq!(pace.take(4, at(60_000)), Ok(()));
         }

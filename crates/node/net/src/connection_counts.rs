@@ -1,20 +1,20 @@
-//! How many connections each of many has.
+//! Connection counts per key, such as an IP address or a principal.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Who has none is not in it.
+/// Open connections per key. Keys with no connections are removed.
 #[derive(Debug)]
-pub(crate) struct Counts<K>(Mutex<BTreeMap<K, usize>>);
+pub(crate) struct ConnectionCounts<K>(Mutex<BTreeMap<K, usize>>);
 
-impl<K> Default for Counts<K> {
+impl<K> Default for ConnectionCounts<K> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<K: Ord + Clone> Counts<K> {
-    /// Counts one more, unless there are as many as there may be. Returns whether it did.
+impl<K: Ord + Clone> ConnectionCounts<K> {
+    /// Increments the count of `key` unless it has reached `limit`. Returns whether it did.
     pub(crate) fn add(&self, key: &K, limit: usize) -> bool {
         let mut counts = self.lock();
         let count = counts.get(key).copied().unwrap_or(0);
@@ -25,7 +25,7 @@ impl<K: Ord + Clone> Counts<K> {
         has_room
     }
 
-    /// Counts one less.
+    /// Decrements the count of `key`.
     pub(crate) fn remove(&self, key: &K) {
         let mut counts = self.lock();
         if let Some(count) = counts.get_mut(key) {

@@ -1,4 +1,4 @@
-//! The words of access control lists, with Kafka's numbers and names.
+//! The ACL enums, with Kafka's protocol codes and names.
 
 use std::fmt;
 
@@ -14,17 +14,17 @@ macro_rules! words {
         }
 
         impl $name {
-            /// Every word, in the order of the numbers.
+            /// All variants, in order of their codes.
             pub const WORDS: &'static [Self] = &[$(Self::$word,)*];
 
-            /// The protocol's number.
+            /// The protocol code.
             pub const fn code(self) -> i8 {
                 match self {
                     $(Self::$word => $code,)*
                 }
             }
 
-            /// The word of a number.
+            /// Converts a protocol code.
             pub const fn from_code(code: i8) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$word),)*
@@ -32,21 +32,21 @@ macro_rules! words {
                 }
             }
 
-            /// As Kafka's tools take it: `DescribeConfigs`.
+            /// The name that Kafka's tools accept, such as `DescribeConfigs`.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$word => stringify!($word),)*
                 }
             }
 
-            /// The word of such a name, in any case.
+            /// Looks up a variant by that name, ignoring case.
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::WORDS.iter().copied().find(|word| word.name().eq_ignore_ascii_case(name))
             }
         }
 
         impl fmt::Display for $name {
-            /// As Kafka prints it: `DESCRIBE_CONFIGS`.
+            /// Formats the name as Kafka prints it, such as `DESCRIBE_CONFIGS`.
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.pad(match self {
                     $(Self::$word => $upper,)*
@@ -57,17 +57,17 @@ macro_rules! words {
 }
 
 words! {
-    /// What an entry is about.
+    /// The type of resource that an ACL applies to.
     ResourceType {
         /// Topics.
         Topic = 2, "TOPIC";
-        /// Groups of any kind.
+        /// Groups of any type, such as consumer groups.
         Group = 3, "GROUP";
-        /// The cluster, whose one name is [`CLUSTER_NAME`](super::CLUSTER_NAME).
+        /// The cluster, always named [`CLUSTER_NAME`](super::CLUSTER_NAME).
         Cluster = 4, "CLUSTER";
-        /// Transactional ids.
+        /// Transactional IDs.
         TransactionalId = 5, "TRANSACTIONAL_ID";
-        /// Delegation tokens by their ids.
+        /// Delegation tokens, named by token ID.
         DelegationToken = 6, "DELEGATION_TOKEN";
         /// Users, as owners of delegation tokens.
         User = 7, "USER";
@@ -75,53 +75,53 @@ words! {
 }
 
 words! {
-    /// How an entry's name is read.
+    /// How an ACL's resource name is matched.
     PatternType {
-        /// The name itself; `*` is every name.
+        /// Matches the exact name. `*` matches every name.
         Literal = 3, "LITERAL";
-        /// Every name that begins so.
+        /// Matches every name with this prefix.
         Prefixed = 4, "PREFIXED";
     }
 }
 
 words! {
-    /// Whether an entry gives or takes.
+    /// Whether an ACL allows or denies access.
     Permission {
-        /// It takes, whatever others give.
+        /// Denies access, overriding any ACL that allows it.
         Deny = 2, "DENY";
-        /// It gives.
+        /// Allows access.
         Allow = 3, "ALLOW";
     }
 }
 
 words! {
-    /// What is done to a resource.
+    /// An operation that an ACL allows or denies.
     AclOperation {
-        /// Everything.
+        /// Every operation.
         All = 2, "ALL";
-        /// Read records, belong to a group.
+        /// Consume records or join a group.
         Read = 3, "READ";
-        /// Write records.
+        /// Produce records.
         Write = 4, "WRITE";
-        /// Create it.
+        /// Create the resource.
         Create = 5, "CREATE";
-        /// Delete it, or records of it.
+        /// Delete the resource or its records.
         Delete = 6, "DELETE";
-        /// Change it.
+        /// Alter the resource.
         Alter = 7, "ALTER";
-        /// Know of it.
+        /// Read the resource's metadata.
         Describe = 8, "DESCRIBE";
-        /// What nodes do among themselves.
+        /// Send inter-node requests.
         ClusterAction = 9, "CLUSTER_ACTION";
-        /// See its configuration.
+        /// Read the resource's configuration.
         DescribeConfigs = 10, "DESCRIBE_CONFIGS";
-        /// Change its configuration.
+        /// Change the resource's configuration.
         AlterConfigs = 11, "ALTER_CONFIGS";
-        /// Get a producer id without the right to write anywhere.
+        /// Obtain a producer ID without write access to any topic.
         IdempotentWrite = 12, "IDEMPOTENT_WRITE";
-        /// Make delegation tokens for a user.
+        /// Create delegation tokens for a user.
         CreateTokens = 13, "CREATE_TOKENS";
-        /// See the delegation tokens of a user.
+        /// List a user's delegation tokens.
         DescribeTokens = 14, "DESCRIBE_TOKENS";
         /// Take part in a two-phase commit.
         TwoPhaseCommit = 15, "TWO_PHASE_COMMIT";
@@ -129,7 +129,7 @@ words! {
 }
 
 impl ResourceType {
-    /// What can be done to such a resource, beside everything.
+    /// The operations that apply to this resource type, excluding `All`.
     pub const fn operations(self) -> &'static [AclOperation] {
         use AclOperation as Op;
         match self {
@@ -163,12 +163,12 @@ impl ResourceType {
 }
 
 impl AclOperation {
-    /// The operation as a bit by its number, as answers have it.
+    /// The operation's bit in the authorized operations field of responses.
     pub const fn bit(self) -> u32 {
         1 << self.code()
     }
 
-    /// What an entry that allows this allows, as bits.
+    /// The bits of all operations that allowing this one implies.
     pub(super) const fn allowed_bits(self) -> u32 {
         match self {
             Self::All => u32::MAX,
@@ -180,7 +180,7 @@ impl AclOperation {
         }
     }
 
-    /// What an entry that denies this denies, as bits: nothing that others imply.
+    /// The bits of the operations that denying this one denies. A denial has no implied operations.
     pub(super) const fn denied_bits(self) -> u32 {
         match self {
             Self::All => u32::MAX,

@@ -1,10 +1,10 @@
-//! Logging in at a broker, on a stream that nobody else uses yet: SaslHandshake, then SaslAuthenticate
-//! until both sides have what they want.
+//! Client-side SASL authentication on a new stream: SaslHandshake, then SaslAuthenticate until the
+//! exchange completes.
 //!
-//! A login that has an end is not renewed on its connection: shortly before, the connection takes no
-//! more requests, and the next one logs in anew.
+//! Sessions are not reauthenticated. Shortly before a session expires the connection stops taking
+//! requests, and the next connection authenticates again.
 
-use crate::receive::Receive;
+use crate::read_buffer::Receive;
 use crate::tls::{InvalidProtection, Refused};
 use bytes::Bytes;
 use keld_config::{ConnectionProtection, Secret};
@@ -17,24 +17,24 @@ use keld_wire::{Decode as _, Decoder, EncodedPart, ResponseHeader, Rpc, Str, enc
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::io_task::{Context, Poll};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Versions that every broker with SASL has had for years: no question is needed before.
+/// Every broker with SASL has supported these versions for years, so ApiVersions is skipped.
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 1;
-/// No answer during a login is longer.
+/// Maximum size of a response during authentication.
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
-/// No token is longer.
+/// Maximum size of a token file.
 const TOKEN_BYTES_MAX: u64 = 64 * 1024;
-/// An exchange has two rounds at most.
+/// Limit on SaslAuthenticate round trips. The supported mechanisms need at most two.
 const ROUNDS_MAX: usize = 4;
 
-/// Who this process is towards others.
+/// Authenticates outbound connections with this process's SASL credentials.
 #[derive(Debug)]
-pub(crate) struct Logins {
+pub(crate) struct SaslClient {
     env: Env,
     source: Source,
 }
@@ -42,12 +42,12 @@ pub(crate) struct Logins {
 #[derive(Debug)]
 enum Source {
     Known(ClientLogin),
-    /// A token, read for each connection.
+    /// An OAuth token file, read again for each connection.
     TokenFile(PathBuf),
 }
 
-impl Logins {
-    /// By `sasl.mechanism` and `sasl.jaas.config`.
+impl SaslClient {
+    /// Builds the client from `sasl.mechanism` and `sasl.jaas.config`.
     pub(crate) fn new(
         env: &Env,
         options: &ConnectionProtection,
@@ -113,11 +113,11 @@ impl Logins {
         Ok(ClientLogin::OAuthBearer { token })
     }
 
-    /// Logs in; when the login ends, if it does.
+    /// Authenticates `stream`. Returns when to stop using it, if the session expires.
     pub(crate) async fn log_in(&self, stream: &mut dyn Stream) -> io::Result<Option<Monotonic>> {
         let login = self.login().await?;
         let mechanism = login.mechanism();
-        let mut line = Line { stream, receive: Receive::default(), correlation: 0 };
+        let mut line = RawClient { stream, receive: Receive::default(), correlation: 0 };
         let hello = SaslHandshakeRequest {
             mechanism: Str::from_static(mechanism.name()),
             ..SaslHandshakeRequest::default()
@@ -149,7 +149,8 @@ impl Logins {
                 Some(next) => message = next,
                 None => {
                     let lifetime = u64::try_from(answer.session_lifetime_ms).unwrap_or(0);
-                    // A part is left for what is under way, and for clocks.
+                    // Use 85% of the lifetime, leaving a margin for in-flight requests and clock
+                    // drift.
                     let lifetime = Duration::from_millis(lifetime) / 20 * 17;
                     let now = self.env.clock.monotonic();
                     return Ok((!lifetime.is_zero()).then(|| now + lifetime));
@@ -160,14 +161,14 @@ impl Logins {
     }
 }
 
-/// One request after the other.
-struct Line<'a> {
+/// Sends requests one at a time on a raw stream.
+struct RawClient<'a> {
     stream: &'a mut dyn Stream,
     receive: Receive,
     correlation: i32,
 }
 
-impl Line<'_> {
+impl RawClient<'_> {
     async fn ask<R: Rpc>(&mut self, request: R, version: i16) -> io::Result<R::Response> {
         let invalid = |error: String| io::Error::new(io::ErrorKind::InvalidData, error);
         self.correlation += 1;
@@ -213,25 +214,25 @@ impl Line<'_> {
     }
 }
 
-/// A stream whose login has an end.
-pub(crate) struct LoggedIn {
+/// An authenticated stream whose SASL session expires.
+pub(crate) struct ExpiringStream {
     stream: Box<dyn Stream>,
     ends_at: Monotonic,
 }
 
-impl LoggedIn {
+impl ExpiringStream {
     pub(crate) fn new(stream: Box<dyn Stream>, ends_at: Monotonic) -> Self {
         Self { stream, ends_at }
     }
 }
 
-impl fmt::Debug for LoggedIn {
+impl fmt::Debug for ExpiringStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("LoggedIn").field(&self.stream).finish()
     }
 }
 
-impl Stream for LoggedIn {
+impl Stream for ExpiringStream {
     fn poll_read(
         &mut self,
         context: &mut Context<'_>,

@@ -1,6 +1,6 @@
-//! Text in the address of a request.
+//! Percent-decoding of URL paths and query strings.
 
-/// Text as it was before it was put into an address; in a query a plus stands for a space.
+/// Percent-decodes `text`. Set `plus_is_space` for query strings, where `+` encodes a space.
 pub fn unescaped(text: &str, plus_is_space: bool) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -19,7 +19,7 @@ pub fn unescaped(text: &str, plus_is_space: bool) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The names and values behind the path, as they were, in their order.
+/// Parses a query string into decoded name-value pairs, in order.
 pub fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     pairs.map(|pair| {

@@ -1,8 +1,9 @@
-//! From commands to records in the metadata log: each is decided on the state after the ones before.
+//! Runs controller commands and appends their records. Each command sees the effects of the earlier
+//! ones.
 
 use crate::core::Core;
 use crate::error::QuorumError;
-use crate::pending::Pending;
+use crate::pending::PendingBatch;
 use crate::voters::{KnownVoters, voters_record};
 use bytes::{Bytes, BytesMut};
 use keld_controller::{ApiError, Command, DecideContext, Reply};
@@ -17,18 +18,18 @@ use keld_wire::Str;
 use keld_wire::metadata_records::FeatureLevelRecord;
 use tokio::sync::oneshot;
 
-/// Largest `bootstrap.checkpoint` that is read.
+/// Maximum size of `bootstrap.checkpoint`.
 const BOOTSTRAP_BYTES_MAX: u64 = 64 << 20;
 
-/// A batch on its way into the log.
+/// An encoded batch that is about to be appended.
 struct EncodedBatch {
     bytes: Bytes,
     summary: BatchSummary,
-    pending: Pending,
+    pending: PendingBatch,
 }
 
 impl Core {
-    /// Decides each command on the state after the ones before, and appends the records.
+    /// Runs `commands` in order against the uncommitted state and appends the resulting records.
     pub(crate) fn decide_all(
         &mut self,
         commands: Vec<(Command, Option<oneshot::Sender<Reply>>)>,
@@ -42,7 +43,7 @@ impl Core {
         let mut bytes = BytesMut::new();
         let mut summaries = Vec::new();
         let mut next = self.log.log_end_offset();
-        // Within a transaction the image does not show what the log already has.
+        // Replay the pending records, which are in the log but not yet in the image.
         let mut speculative = ClusterDelta::new(self.loader.image());
         for record in self.pending.iter().flat_map(|batch| &batch.records) {
             speculative.replay(&record.record)?;
@@ -86,7 +87,7 @@ impl Core {
             self.appended_at_ms = now_ms;
             match self.append(bytes.freeze(), &summaries, now_ms) {
                 Ok(()) => {
-                    self.tell_voters(&before.1, now_ms)?;
+                    self.report_voters(&before.1, now_ms)?;
                     self.flush(now_ms)?;
                 }
                 Err(error) if error.is_no_space() => {
@@ -148,13 +149,14 @@ impl Core {
                 epoch: place.epoch,
                 timestamp_ms: place.timestamp_ms,
             };
-            let pending = Pending { records: own.to_vec(), last };
+            let pending = PendingBatch { records: own.to_vec(), last };
             Ok(EncodedBatch { bytes, summary, pending })
         });
         batches.collect()
     }
 
-    /// The control batch by which a static quorum becomes one whose voters stand in its log.
+    /// Builds the control batch that turns a static quorum into a dynamic one, whose voters are in
+    /// the log.
     fn raise_kraft_version(
         &mut self,
         version: i16,
@@ -176,10 +178,11 @@ impl Core {
         let known = KnownVoters { kraft_version: version, record: Some(record), in_log: true };
         self.voters.note(place.base_offset, known);
         tracing::info!(version, "the quorum's voters are in its log now");
-        Ok(EncodedBatch { bytes, summary, pending: Pending { records: Vec::new(), last } })
+        Ok(EncodedBatch { bytes, summary, pending: PendingBatch { records: Vec::new(), last } })
     }
 
-    /// The records of `bootstrap.checkpoint`, or what stands for it when there is none.
+    /// The records of `bootstrap.checkpoint`, or the defaults if it is missing. Empty once the
+    /// cluster is bootstrapped.
     pub(crate) fn bootstrap_records(&self) -> Result<Vec<VersionedRecord>, QuorumError> {
         if self.image().features.metadata_version.is_some() {
             return Ok(Vec::new());

@@ -1,6 +1,6 @@
-//! Under which terms both sides speak: versions, cipher suites, the time.
+//! TLS parameters: protocol versions, cipher suites and the time source.
 
-use super::refused::InvalidProtection;
+use super::error::InvalidProtection;
 use keld_env::Clock;
 use rustls::SupportedProtocolVersion;
 use rustls::crypto::CryptoProvider;
@@ -8,18 +8,18 @@ use rustls::pki_types::UnixTime;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time of day, for certificates.
+/// Supplies the environment's wall clock for certificate validation.
 #[derive(Debug)]
-pub(super) struct TimeOfDay(pub(super) Arc<dyn Clock>);
+pub(super) struct WallClock(pub(super) Arc<dyn Clock>);
 
-impl rustls::time_provider::TimeProvider for TimeOfDay {
+impl rustls::time_provider::TimeProvider for WallClock {
     fn current_time(&self) -> Option<UnixTime> {
         let now_ms = u64::try_from(self.0.wall_ms()).ok()?;
         Some(UnixTime::since_unix_epoch(Duration::from_millis(now_ms)))
     }
 }
 
-/// Cryptography with the suites that `ssl.cipher.suites` names.
+/// The crypto provider, restricted to the suites in `ssl.cipher.suites`.
 #[expect(deprecated, reason = "key exchange against quantum computers is in aws-lc-rs only")]
 pub(super) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, InvalidProtection> {
     let mut provider = rustls::crypto::ring::default_provider();
@@ -41,7 +41,7 @@ pub(super) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, Invalid
     Ok(Arc::new(provider))
 }
 
-/// The versions that `ssl.enabled.protocols` names.
+/// The TLS versions listed in `ssl.enabled.protocols`.
 pub(super) fn versions(
     names: &[String],
 ) -> Result<Vec<&'static SupportedProtocolVersion>, InvalidProtection> {

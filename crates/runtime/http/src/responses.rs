@@ -1,12 +1,12 @@
-//! Answers that everything has that is served.
+//! Responses shared by all HTTP services.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
-/// OpenMetrics text, which Prometheus asks for by this type.
+/// The content type of OpenMetrics text, which Prometheus scrapes.
 pub const OPEN_METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Whether requests can be served: what there is to say of it, or why not.
+/// Builds a readiness probe response: 200 with the `Ok` text, or 503 with the `Err` reason.
 pub fn readiness(state: Result<String, String>) -> Response {
     match state {
         Ok(text) => text.into_response(),

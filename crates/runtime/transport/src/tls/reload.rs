@@ -1,53 +1,54 @@
-//! What was made of key files, made anew when the files change.
+//! Reloads the TLS configuration when its key or certificate files change.
 
-use super::material::{Files, read_files};
-use super::refused::InvalidProtection;
+use super::error::InvalidProtection;
+use super::keystore::{StoreFiles, read_files};
 use keld_config::SslOptions;
 use keld_env::{Env, Monotonic};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The files are not looked at more often.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Minimum interval between checks of the files.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) type Make<C> = fn(&Env, &SslOptions, &Files) -> Result<Arc<C>, InvalidProtection>;
+pub(super) type BuildConfig<C> =
+    fn(&Env, &SslOptions, &StoreFiles) -> Result<Arc<C>, InvalidProtection>;
 
-/// See the module's documentation.
-pub(super) struct Renewed<C> {
+/// A TLS configuration that is rebuilt when its files change.
+pub(super) struct ReloadingConfig<C> {
     env: Env,
     options: SslOptions,
-    make: Make<C>,
+    make: BuildConfig<C>,
     current: Mutex<Current<C>>,
 }
 
 struct Current<C> {
-    files: Files,
+    files: StoreFiles,
     made: Arc<C>,
-    looked_at: Monotonic,
+    checked_at: Monotonic,
 }
 
-impl<C: Send + Sync + 'static> Renewed<C> {
-    /// Reads the files; blocks.
+impl<C: Send + Sync + 'static> ReloadingConfig<C> {
+    /// Builds the initial configuration. Blocks while reading the files.
     pub(super) fn new(
         env: &Env,
         options: &SslOptions,
-        make: Make<C>,
+        make: BuildConfig<C>,
     ) -> Result<Arc<Self>, InvalidProtection> {
         let files = read_files(&*env.disk, options)?;
         let made = make(env, options, &files)?;
-        let current = Mutex::new(Current { files, made, looked_at: env.clock.monotonic() });
+        let current = Mutex::new(Current { files, made, checked_at: env.clock.monotonic() });
         Ok(Arc::new(Self { env: env.clone(), options: options.clone(), make, current }))
     }
 
-    /// What holds now.
+    /// Returns the current configuration, after checking the files if a check is due.
     pub(super) async fn get(self: &Arc<Self>) -> Arc<C> {
         let now = self.env.clock.monotonic();
         {
             let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-            if now.saturating_sub(current.looked_at) < PAUSE {
+            if now.saturating_sub(current.checked_at) < CHECK_INTERVAL {
                 return Arc::clone(&current.made);
             }
-            current.looked_at = now;
+            current.checked_at = now;
         }
         let this = Arc::clone(self);
         self.env.block("read certificates", move || this.look()).await;
@@ -73,7 +74,7 @@ impl<C: Send + Sync + 'static> Renewed<C> {
     }
 }
 
-impl<C> std::fmt::Debug for Renewed<C> {
+impl<C> std::fmt::Debug for ReloadingConfig<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Renewed").field("options", &self.options).finish_non_exhaustive()
     }

@@ -1,32 +1,32 @@
-//! Whether a server serves, stops or aborts, and waking the connections when that changes.
+//! The server's shutdown phase, and waking connections when it changes.
 //!
-//! A connection looks at one atomic a turn and registers its waker once, instead of polling a
-//! shared notification on every wake-up: connections of different workers share no lock.
+//! A connection registers its waker once and loads one atomic per turn. It does not poll a shared
+//! notification, so connections on different workers share no lock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// `Serving -> Stopping -> Aborting`, never back.
+/// Shutdown phase of the server. Only advances: `Serving -> Stopping -> Aborting`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
-    /// Requests are read and answered.
+    /// Requests are read and handled.
     Serving,
-    /// Nothing more is read; what is in flight is answered.
+    /// No more requests are read. In-flight requests complete.
     Stopping,
-    /// Connections end at once.
+    /// Connections close immediately.
     Aborting,
 }
 
-/// The phase of a server, and who wants to know when it changes.
+/// The current shutdown phase and the wakers of all connections.
 #[derive(Debug, Default)]
-pub(crate) struct Phases {
+pub(crate) struct ShutdownState {
     phase: AtomicU8,
     wakers: Mutex<BTreeMap<u64, Waker>>,
 }
 
-impl Phases {
+impl ShutdownState {
     fn wakers(&self) -> MutexGuard<'_, BTreeMap<u64, Waker>> {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -39,9 +39,9 @@ impl Phases {
         }
     }
 
-    /// Enters a later phase and wakes all; an earlier one changes nothing.
+    /// Advances to `phase` and wakes all connections. The phase never moves back.
     pub(crate) fn enter(&self, phase: Phase) {
-        // Under the lock, so that nobody registers between the change and the waking unseen.
+        // Update under the lock, so that a concurrent registration cannot miss the change.
         let wakers = {
             let held = self.wakers();
             self.phase.fetch_max(phase as u8, Ordering::AcqRel);
@@ -50,13 +50,13 @@ impl Phases {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Wakes one connection: something is to be looked at.
+    /// Wakes one connection's task.
     pub(crate) fn wake(&self, connection: u64) {
         let waker = self.wakers().get(&connection).cloned();
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Wakes this from now on; look at the phase again afterwards.
+    /// Registers a connection's waker. The caller must check the phase again afterwards.
     pub(crate) fn register(&self, connection: u64, waker: Waker) {
         self.wakers().insert(connection, waker);
     }
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn phases_only_go_on() {
-        let phases = Phases::default();
+        let phases = ShutdownState::default();
         phases.register(7, noop_waker());
         assert_eq!(phases.now(), Phase::Serving);
         phases.enter(Phase::Aborting);

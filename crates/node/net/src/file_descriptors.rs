@@ -1,0 +1,84 @@
+//! Reserves file descriptors so that logs and inter-node connections can be opened however many
+//! clients connect.
+//!
+//! The OS assigns the lowest free descriptor, so a new connection's descriptor number shows how
+//! many the whole process has in use.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// One eighth of all file descriptors is reserved.
+const RESERVE_PART: usize = 8;
+/// Upper limit on the number of reserved file descriptors.
+const RESERVE_MAX: usize = 4096;
+
+/// Decides whether enough file descriptors are left for a new connection.
+#[derive(Debug)]
+pub(crate) struct DescriptorReserve {
+    max: usize,
+    is_short: AtomicBool,
+}
+
+/// Whether a file descriptor is available for a new connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Availability {
+    /// The connection can be accepted.
+    Enough,
+    /// The connection can be accepted if an idle one is closed.
+    AfterEviction,
+    /// The connection must be rejected.
+    Exhausted,
+}
+
+impl DescriptorReserve {
+    /// `max` is the process's open file limit.
+    pub(crate) fn new(max: usize) -> Self {
+        Self { max, is_short: AtomicBool::new(false) }
+    }
+
+    /// Checks availability given the new connection's descriptor number. Logs when a shortage
+    /// begins and ends.
+    pub(crate) fn room(&self, descriptor: Option<usize>) -> Availability {
+        let reserve = (self.max / RESERVE_PART).min(RESERVE_MAX);
+        let Some(used) = descriptor else { return Availability::Enough };
+        if used < self.max - reserve {
+            if self.is_short.load(Ordering::Relaxed) && self.is_short.swap(false, Ordering::Relaxed)
+            {
+                tracing::info!(used, max = self.max, "there are descriptors for connections again");
+            }
+            return Availability::Enough;
+        }
+        self.note_short();
+        if used < self.max - reserve / 2 {
+            Availability::AfterEviction
+        } else {
+            Availability::Exhausted
+        }
+    }
+
+    /// Logs the descriptor shortage, once per shortage.
+    pub(crate) fn note_short(&self) {
+        if !self.is_short.swap(true, Ordering::Relaxed) {
+            tracing::error!(
+                max = self.max,
+                "nearly all descriptors are in use: quiet connections are closed and new ones \
+                 refused; raise the limit of open files (ulimit -n, LimitNOFILE) or look who connects"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_eighth_is_for_others() {
+        let descriptors = DescriptorReserve::new(1000);
+        let of = |used| descriptors.room(Some(used));
+        assert_eq!([of(3), of(874)], [Availability::Enough; 2]);
+        assert_eq!([of(875), of(937)], [Availability::AfterEviction; 2]);
+        assert_eq!(of(938), Availability::Exhausted);
+        assert_eq!(descriptors.room(None), Availability::Enough);
+        assert_eq!(DescriptorReserve::new(usize::MAX).room(Some(1 << 20)), Availability::Enough);
+    }
+}

@@ -1,0 +1,64 @@
+//! A network wrapper that applies the configured TLS and SASL to outbound connections.
+
+use crate::sasl::{ExpiringStream, SaslClient};
+use crate::tls::{InvalidProtection, Refused, TlsConnector};
+use keld_config::ConnectionProtection;
+use keld_env::{Address, BoxFuture, Env, Listener, Network, Stream};
+use std::io;
+use std::sync::Arc;
+
+/// A network that secures outbound connections. Listeners are passed through unchanged.
+#[derive(Debug)]
+struct SecureNetwork {
+    env: Env,
+    layers: Result<Arc<SecurityLayers>, InvalidProtection>,
+}
+
+#[derive(Debug)]
+struct SecurityLayers {
+    tls: Option<TlsConnector>,
+    sasl_client: Option<SaslClient>,
+}
+
+/// Returns `env` with a network that applies TLS and SASL to every outbound connection. Blocks
+/// while reading certificates and keys.
+pub fn protected(env: &Env, options: &ConnectionProtection) -> Result<Env, InvalidProtection> {
+    let tls = options.protocol.has_tls().then(|| TlsConnector::new(env, &options.ssl));
+    let sasl_client = options.protocol.has_login().then(|| SaslClient::new(env, options));
+    let (tls, sasl_client) = (tls.transpose()?, sasl_client.transpose()?);
+    if tls.is_none() && sasl_client.is_none() {
+        return Ok(env.clone());
+    }
+    Ok(over(env, Ok(Arc::new(SecurityLayers { tls, sasl_client }))))
+}
+
+/// Like [`protected`], but invalid options are reported by each connection attempt.
+pub fn protected_later(env: &Env, options: &ConnectionProtection) -> Env {
+    protected(env, options).unwrap_or_else(|error| over(env, Err(error)))
+}
+
+fn over(env: &Env, layers: Result<Arc<SecurityLayers>, InvalidProtection>) -> Env {
+    Env { network: Arc::new(SecureNetwork { env: env.clone(), layers }), ..env.clone() }
+}
+
+impl Network for SecureNetwork {
+    fn listen(&self, address: Address, backlog: u32) -> BoxFuture<io::Result<Box<dyn Listener>>> {
+        self.env.network.listen(address, backlog)
+    }
+
+    fn connect(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Stream>>> {
+        let (env, layers) = (self.env.clone(), self.layers.clone());
+        Box::pin(async move {
+            let layers = layers.map_err(|error| Refused::Tls(error.0).into_error())?;
+            let mut stream = env.network.connect(address.clone()).await?;
+            if let Some(tls) = &layers.tls {
+                stream = Box::new(tls.connect(stream, &address).await?);
+            }
+            let Some(sasl_client) = &layers.sasl_client else { return Ok(stream) };
+            match sasl_client.log_in(&mut *stream).await? {
+                Some(ends_at) => Ok(Box::new(ExpiringStream::new(stream, ends_at))),
+                None => Ok(stream),
+            }
+        })
+    }
+}
