@@ -1,7 +1,6 @@
-//! The assignors of consumer groups (KIP-848) and share groups (KIP-932): who is to read which
-//! partitions.
+//! Server-side partition assignors for consumer groups (KIP-848) and share groups (KIP-932).
 //!
-//! An assignor is a function of what the members read and what they had: every node comes to the same.
+//! Assignors are deterministic functions of the subscriptions and the previous assignment.
 
 mod range;
 mod simple;
@@ -16,38 +15,39 @@ use keld_types::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Members of a group that waits the whole of its interval between two assignments.
-const LARGE: i64 = 1_000;
+/// The group size at which the full assignment interval applies.
+const FULL_INTERVAL_MEMBERS: i64 = 1_000;
 
-/// Whether a group may be assigned to again, `members` of which had something to expect of the
-/// assignment before. The interval is there for what an assignment costs, which grows with the
-/// members: two that begin one after the other need not wait for it.
+/// Whether the assignment interval has elapsed, for a previous assignment that covered `members`.
+/// The interval limits assignment cost, so it shrinks with the group size and small groups barely
+/// wait.
 pub(crate) fn is_due_again(now: Now, made_at_ms: i64, interval_ms: i32, members: usize) -> bool {
-    let members = i64::try_from(members).unwrap_or(LARGE).min(LARGE);
+    let members =
+        i64::try_from(members).unwrap_or(FULL_INTERVAL_MEMBERS).min(FULL_INTERVAL_MEMBERS);
     let passed_ms = now.wall_ms.saturating_sub(made_at_ms);
-    // Another node's clock may have been ahead.
-    passed_ms < 0 || passed_ms >= i64::from(interval_ms) * members / LARGE
+    // The previous coordinator's clock may have been ahead.
+    passed_ms < 0 || passed_ms >= i64::from(interval_ms) * members / FULL_INTERVAL_MEMBERS
 }
 
-/// Partitions by topic; no topic without one.
+/// Assigned partitions by topic. No topic has an empty set.
 pub(crate) type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
-/// An assignor that the members of a group can ask for.
+/// A server-side assignor that a consumer group's members can select.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Assignor {
-    /// Spreads all partitions evenly, and moves as few as that allows.
+    /// Spreads all partitions evenly and moves as few as possible.
     Uniform,
-    /// Gives each member a range of every topic, the same range in topics of the same size.
+    /// Gives each member a range of every topic. Topics of equal size get the same ranges.
     Range,
 }
 
 impl Assignor {
-    /// The assignor of a name.
+    /// Looks up an assignor by name.
     pub fn named(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// The name that members ask for.
+    /// The name by which members select the assignor.
     pub fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -55,11 +55,11 @@ impl Assignor {
         }
     }
 
-    /// What each reader is to have, in their order. `sizes` has every topic that somebody reads, with
-    /// the number of its partitions.
+    /// Computes one assignment per subscriber, in order. `sizes` has the partition count of every
+    /// subscribed topic.
     pub(crate) fn assign(
         self,
-        readers: &[Reader<'_>],
+        readers: &[Subscriber<'_>],
         sizes: &BTreeMap<TopicId, i32>,
     ) -> Vec<Assignment> {
         match self {
@@ -69,11 +69,11 @@ impl Assignor {
     }
 }
 
-/// A member as an assignor sees it.
+/// A group member as input to an assignor.
 #[derive(Debug)]
-pub(crate) struct Reader<'a> {
-    /// What it reads.
+pub(crate) struct Subscriber<'a> {
+    /// The subscribed topics.
     pub(crate) topics: Arc<BTreeSet<TopicId>>,
-    /// What it was to have until now.
+    /// The member's previous target assignment.
     pub(crate) before: &'a Assignment,
 }

@@ -1,8 +1,8 @@
-//! One classic group: members, their parked requests, and the rules of its rebalances.
+//! Classic groups: membership, parked JoinGroup and SyncGroup requests, and rebalancing.
 //!
-//! The membership of a group in rebalance lives only in memory; a record is written when the
-//! leader's assignment arrives, when the last member is gone, and when a static member comes back
-//! under a new id. A group loaded from its record is Stable, or Empty without members.
+//! Membership during a rebalance is kept only in memory. A record is written when the leader's
+//! assignment arrives, when the last member leaves, and when a static member rejoins with a new ID.
+//! A group loaded from its record is `Stable`, or `Empty` if it has no members.
 
 mod commit;
 mod describe;
@@ -16,7 +16,7 @@ mod static_member;
 mod sync;
 
 pub(crate) use commit::{Committer, ExpiryBase};
-pub(crate) use join::{Joining, join_error, needs_member_id};
+pub(crate) use join::{JoinCall, join_error, needs_member_id};
 pub(crate) use member::Member;
 pub(crate) use state::State;
 pub(crate) use sync::sync_error;
@@ -31,7 +31,7 @@ use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The protocol type whose subscriptions can be read.
+/// The only protocol type whose subscriptions the coordinator can parse.
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// A classic group.
@@ -46,34 +46,34 @@ pub(crate) struct ClassicGroup {
     id: GroupId,
     state: State,
     previous_state: State,
-    /// When it came into its state; `None` in records older than that field.
+    /// When the group entered its state. `None` in records that predate this field.
     state_timestamp_ms: Option<i64>,
-    /// `None` for a simple group: offsets without members ever.
+    /// `None` for a simple group, which has offsets but never had members.
     protocol_type: Option<Arc<str>>,
     protocol: Option<Arc<str>>,
     generation: Generation,
     leader: Option<MemberId>,
     members: BTreeMap<MemberId, Member>,
     static_members: BTreeMap<Arc<str>, MemberId>,
-    /// Members that were given an id (MEMBER_ID_REQUIRED) and have not joined with it yet.
+    /// Members that were given an ID (`MEMBER_ID_REQUIRED`) and have not joined with it yet.
     pending_joins: BTreeSet<MemberId>,
-    /// Members of the generation whose SyncGroup has not come yet.
+    /// Members of the current generation that have not sent SyncGroup yet.
     pending_syncs: BTreeSet<MemberId>,
     awaiting_joins: usize,
     protocols: BTreeMap<Arc<str>, usize>,
-    /// `None` when the subscriptions cannot be read.
+    /// `None` if the subscriptions cannot be parsed.
     subscribed_topics: Option<BTreeSet<TopicName>>,
     new_member_added: bool,
-    /// The leader's assignment of this generation is in the log, but not committed yet.
+    /// The leader's assignment for this generation is appended but not yet committed.
     is_assigning: bool,
-    /// Whether there is a record of the group itself.
+    /// Whether the log has a group metadata record for this group.
     pub(crate) is_persisted: bool,
-    /// It has lost its last member, and the log has refused to take that.
+    /// The group became empty, but appending the record that says so failed.
     pub(crate) is_unwritten: bool,
 }
 
 impl ClassicGroup {
-    /// A group without members and without a record.
+    /// Creates an empty group that has no record yet.
     pub(crate) fn new(id: GroupId, state_timestamp_ms: Option<i64>) -> Self {
         Self {
             id,
@@ -98,7 +98,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as its record has it.
+    /// Restores a group from its metadata record.
     pub(crate) fn load(id: GroupId, value: &GroupMetadataValue) -> Self {
         let timestamp = Some(value.current_state_timestamp).filter(|timestamp| *timestamp != -1);
         let mut group = Self::new(id, timestamp);
@@ -119,7 +119,7 @@ impl ClassicGroup {
         group
     }
 
-    /// The record of the group as it is, with these assignments.
+    /// Builds the group's metadata record with `assignments`.
     fn to_record(&self, assignments: &BTreeMap<MemberId, Bytes>) -> CoordinatorRecord {
         let members = self.members.values().map(|member| MemberMetadata {
             member_id: Str::from(member.id.as_str()),
@@ -144,7 +144,7 @@ impl ClassicGroup {
         record::group_metadata(&self.id, &value)
     }
 
-    /// The record that makes a new group durable: without members, in generation 0.
+    /// Builds the record that persists a new group: no members, generation 0.
     pub(crate) fn to_empty_record(&self) -> CoordinatorRecord {
         let value = GroupMetadataValue {
             protocol: None,
@@ -163,7 +163,7 @@ impl ClassicGroup {
         self.generation
     }
 
-    /// The protocol of the generation; before the first one that which it would have.
+    /// The generation's protocol or, before the first generation, the one that would be selected.
     pub(crate) fn common_protocol(&self) -> Option<Arc<str>> {
         self.protocol.clone().or_else(|| self.select_protocol())
     }
@@ -180,7 +180,7 @@ impl ClassicGroup {
         self.leader.as_ref() == Some(member)
     }
 
-    /// Adds a member; its protocols must have been checked.
+    /// Adds a member. Its protocols must have been validated.
     fn insert(&mut self, member: Member) {
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(instance_id.clone(), member.id.clone());
@@ -199,7 +199,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Removes a member, pending or not. Its parked requests must have been answered.
+    /// Removes a member, pending or not. Its parked requests must already have been completed.
     fn remove(&mut self, id: &MemberId) {
         if let Some(member) = self.members.remove(id) {
             self.count_protocols(&member, false);
@@ -251,7 +251,7 @@ impl ClassicGroup {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
 
-    /// Whether this is the member it says it is.
+    /// Checks that the member exists and that `instance_id`, if any, belongs to it.
     fn validate_member(&self, id: &MemberId, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
@@ -267,7 +267,8 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// Whether some member reads the topic; yes when that cannot be told.
+    /// Whether any member subscribes to `topic`. True for a consumer group whose subscriptions are
+    /// unknown.
     pub(crate) fn is_subscribed_to(&self, topic: &TopicName) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -286,7 +287,7 @@ impl ClassicGroup {
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
             let (_, body) = record::value_version(&member.metadata(protocol)).ok()?;
-            // Version 0 is the prefix of every version, also of those still to come.
+            // Version 0 is a prefix of every version, including future ones.
             let subscription: ConsumerProtocolSubscription =
                 record::decode(body, 0, "subscription").ok()?;
             topics.extend(subscription.topics.iter().map(|topic| TopicName::new(&**topic)));
@@ -297,8 +298,8 @@ impl ClassicGroup {
 
 #[cfg(test)]
 impl ClassicGroup {
-    /// What its record would say, as text. When it came into its state counts only while it is
-    /// Empty, where expiry goes by it; a Stable group's record is a little older than the state.
+    /// The group's persisted state as text. The state timestamp is included only for an `Empty`
+    /// group, where offset expiry uses it. A `Stable` group's record slightly predates the state.
     pub(crate) fn digest(&self) -> String {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members: Vec<_> = self

@@ -1,28 +1,29 @@
-//! What the metadata of the cluster says that groups go by: topics, and options of groups.
+//! The cluster metadata that the group coordinator needs: topics and group configs.
 
 use keld_types::{PartitionIndex, TopicId, TopicName};
 use std::fmt::Debug;
 use twox_hash::XxHash3_64;
 
-/// A topic as a group has to know it.
+/// A topic's metadata as the group coordinator needs it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topic {
-    /// Its id.
+    /// The topic ID.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// How many partitions it has, counted from 0.
+    /// The number of partitions.
     pub partitions: i32,
 }
 
-/// The options of one group, its own and those of the broker; a share group's begin with `share`.
+/// The effective configs of a consumer or share group. A share group's option names begin with
+/// `share`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupSettings {
-    /// `consumer.session.timeout.ms`: a member that is silent for longer is removed.
+    /// `consumer.session.timeout.ms`: a member without a heartbeat for this long is removed.
     pub session_timeout_ms: i32,
-    /// `consumer.heartbeat.interval.ms`: how often members are told to report.
+    /// `consumer.heartbeat.interval.ms`: the heartbeat interval given to members.
     pub heartbeat_interval_ms: i32,
-    /// `consumer.assignment.interval.ms`: the shortest time between two assignments.
+    /// `consumer.assignment.interval.ms`: the minimum time between two assignments.
     pub assignment_interval_ms: i32,
 }
 
@@ -36,26 +37,27 @@ impl Default for GroupSettings {
     }
 }
 
-/// The options of one streams group, its own and those of the broker.
+/// The effective configs of a streams group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsSettings {
-    /// `streams.session.timeout.ms`: a member that is silent for longer is removed.
+    /// `streams.session.timeout.ms`: a member without a heartbeat for this long is removed.
     pub session_timeout_ms: i32,
-    /// `streams.heartbeat.interval.ms`: how often members are told to report.
+    /// `streams.heartbeat.interval.ms`: the heartbeat interval given to members.
     pub heartbeat_interval_ms: i32,
-    /// `streams.assignment.interval.ms`: the shortest time between two assignments.
+    /// `streams.assignment.interval.ms`: the minimum time between two assignments.
     pub assignment_interval_ms: i32,
     /// `streams.initial.rebalance.delay.ms`: how long the first assignment waits for more members.
     pub initial_delay_ms: i32,
-    /// `streams.num.standby.replicas`: spare copies of each task's state.
+    /// `streams.num.standby.replicas`: standby replicas per task.
     pub standby_replicas: usize,
-    /// `streams.task.offset.interval.ms`: how often members are to tell how far their copies are.
+    /// `streams.task.offset.interval.ms`: how often members report their task offsets.
     pub task_offset_interval_ms: i32,
-    /// `streams.acceptable.recovery.lag`: records that a copy may be behind to be as good as the state.
+    /// `streams.acceptable.recovery.lag`: the lag in records up to which a standby counts as caught
+    /// up.
     pub acceptable_recovery_lag: i64,
-    /// `group.streams.max.size`: members of one group.
+    /// `group.streams.max.size`: maximum members per group.
     pub size_max: usize,
-    /// `streams.rack.aware.assignment.tags`: members are to have these.
+    /// `streams.rack.aware.assignment.tags`: client tags that members are expected to set.
     pub tags: Vec<String>,
 }
 
@@ -75,34 +77,35 @@ impl Default for StreamsSettings {
     }
 }
 
-/// One state of the cluster's metadata.
+/// A read-only view of one version of the cluster metadata.
 pub trait Cluster: Debug + Send + Sync {
-    /// The offset of the metadata as of which topics last came, went, grew, or moved to other racks.
+    /// The metadata offset at which a topic was last created, deleted, expanded or moved to other
+    /// racks.
     fn topics_version(&self) -> i64;
 
-    /// A topic by name.
+    /// Looks up a topic by name.
     fn topic(&self, name: &str) -> Option<Topic>;
 
-    /// A topic by id.
+    /// Looks up a topic by ID.
     fn topic_by_id(&self, id: TopicId) -> Option<Topic>;
 
     /// The [`topic_hash`] of a topic.
     fn topic_hash(&self, name: &str) -> Option<i64>;
 
-    /// Shows the name of every topic.
+    /// Calls `see` with the name of every topic.
     fn see_topics(&self, see: &mut dyn FnMut(&TopicName));
 
-    /// The options of a consumer group.
+    /// The effective configs of a consumer group.
     fn settings(&self, group: &str) -> GroupSettings;
 
-    /// The options of a share group.
+    /// The effective configs of a share group.
     fn share_settings(&self, group: &str) -> GroupSettings;
 
-    /// The options of a streams group.
+    /// The effective configs of a streams group.
     fn streams_settings(&self, group: &str) -> StreamsSettings;
 }
 
-/// Before anything is known.
+/// Empty cluster metadata, used until the first update arrives.
 #[derive(Debug)]
 pub(crate) struct NoCluster;
 
@@ -138,15 +141,15 @@ impl Cluster for NoCluster {
     }
 }
 
-/// Kafka's hash of what an assignment goes by: the topic, its partitions, and the racks of each
-/// partition's replicas.
+/// Kafka's hash of the topic metadata that affects assignment: ID, name, partitions and the racks
+/// of each partition's replicas.
 ///
 /// ```text
 /// 0: int8, topic id: 2 × int64, name: text, partitions: int32,
 /// for each partition: index: int32, for each rack in order: length: int32, rack: text
 /// ```
 ///
-/// Numbers are little-endian; a text is its UTF-16 units, then how many they are.
+/// Numbers are little-endian. A text is its UTF-16 code units followed by their count.
 pub fn topic_hash<'a>(topic: &Topic, racks: impl Fn(PartitionIndex) -> Vec<&'a str>) -> i64 {
     let id = topic.id.uuid();
     let mut bytes = vec![0];
@@ -157,7 +160,7 @@ pub fn topic_hash<'a>(topic: &Topic, racks: impl Fn(PartitionIndex) -> Vec<&'a s
     for index in 0..topic.partitions {
         bytes.extend(index.to_le_bytes());
         let mut racks = racks(PartitionIndex::new(index));
-        // As Java orders strings.
+        // Sort like Java strings, by UTF-16 code units.
         racks.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
         for rack in racks {
             bytes.extend(utf16_length(rack).to_le_bytes());
@@ -167,7 +170,7 @@ pub fn topic_hash<'a>(topic: &Topic, racks: impl Fn(PartitionIndex) -> Vec<&'a s
     XxHash3_64::oneshot(&bytes).cast_signed()
 }
 
-/// Kafka's hash of several topics, from those of each in the order of their names; 0 for none.
+/// Kafka's combined hash of topic hashes, which must be in topic name order. 0 if there are none.
 pub(crate) fn topics_hash(hashes: impl Iterator<Item = i64>) -> i64 {
     let bytes: Vec<u8> = hashes.flat_map(i64::to_le_bytes).collect();
     if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes).cast_signed() }

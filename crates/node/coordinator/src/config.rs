@@ -1,11 +1,11 @@
-//! The options of the group coordinator, already parsed and bounded.
+//! The group coordinator's parsed and validated configuration.
 //!
-//! All of them are read-only while a broker runs, as in Kafka.
+//! As in Kafka, none of it can change while the broker runs.
 
 use crate::assignor::Assignor;
 use std::time::Duration;
 
-/// What a [`crate::GroupShard`] needs to know of the broker's configuration.
+/// The broker configuration that a [`crate::GroupShard`] uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatorConfig {
     /// `group.min.session.timeout.ms`.
@@ -14,37 +14,39 @@ pub struct CoordinatorConfig {
     pub session_timeout_max_ms: i32,
     /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits.
     pub initial_rebalance_delay_ms: i32,
-    /// `group.max.size`: members of one classic group.
+    /// `group.max.size`: maximum members of a classic group.
     pub group_size_max: usize,
-    /// `offset.metadata.max.bytes`: characters of the metadata committed with one offset.
+    /// `offset.metadata.max.bytes`: maximum characters of an offset's metadata.
     pub offset_metadata_length_max: usize,
-    /// `offsets.commit.timeout.ms`: how long a request waits until what it wrote is committed.
+    /// `offsets.commit.timeout.ms`: how long a request waits for its records to be committed.
     pub write_timeout: Duration,
     /// `offsets.retention.minutes`.
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`.
     pub retention_check_interval: Duration,
-    /// `group.consumer.max.size`: members of one consumer group.
+    /// `group.consumer.max.size`: maximum members of a consumer group.
     pub consumer_group_size_max: usize,
-    /// `group.consumer.assignors`: the first is taken where members ask for none.
+    /// `group.consumer.assignors`. The first is the default.
     pub consumer_assignors: Vec<Assignor>,
-    /// `group.consumer.migration.policy`: a classic group with members can become a consumer group.
+    /// `group.consumer.migration.policy`: whether a non-empty classic group can become a consumer
+    /// group.
     pub allows_upgrade: bool,
-    /// `group.consumer.migration.policy`: a consumer group with members can become a classic group.
+    /// `group.consumer.migration.policy`: whether a non-empty consumer group can become a classic
+    /// group.
     pub allows_downgrade: bool,
-    /// `group.consumer.regex.refresh.interval.ms`: patterns are matched again after so long, though no
-    /// topic has changed.
+    /// `group.consumer.regex.refresh.interval.ms`: how often regex subscriptions are resolved again
+    /// even if no topic has changed.
     pub pattern_refresh_interval_ms: i64,
-    /// `group.share.max.size`: members of one share group.
+    /// `group.share.max.size`: maximum members of a share group.
     pub share_group_size_max: usize,
-    /// `group.share.initialize.retry.interval.ms`: how long the share coordinator may take to begin with a
-    /// partition before it is asked again.
+    /// `group.share.initialize.retry.interval.ms`: how long to wait for the share coordinator to
+    /// initialize a partition before retrying.
     pub share_initialize_retry_ms: i64,
 }
 
 impl CoordinatorConfig {
-    /// How long a new member may stay parked in JoinGroup; it knows no member id yet, so it cannot
-    /// heartbeat, and a client that gave up would otherwise count as a member for ever.
+    /// How long a new member's JoinGroup may stay parked. The member does not know its ID yet and
+    /// cannot heartbeat, so without this a client that gave up would stay a member forever.
     pub const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 }
 

@@ -1,91 +1,96 @@
-//! Consumer groups (KIP-848): members say what they read and what they hold, the coordinator assigns.
+//! Consumer groups (KIP-848): members report their subscriptions and owned partitions, and the
+//! coordinator assigns.
 //!
-//! A group is what its records add up to, each key apart from the others. The live group, the
-//! replayed one, and that of a log compacted at any place are therefore the same. A request is decided
-//! on the group as it is ([`Ground`]) and gives records; they change the group when they are in the log.
+//! A group's state is derived only from its records, and each key is applied independently. The
+//! live state, a replay and a replay of a compacted log are therefore identical. A request is
+//! evaluated against the current state ([`GroupContext`]) and yields records, which change the
+//! group once they are appended.
 //!
-//! Three epochs stand on one scale. The group's counts its changes; the assignment's is the group
-//! epoch that the target assignment was made for; a member's is the target that it has come to.
+//! There are three comparable epochs. The group epoch counts changes to the group. The assignment
+//! epoch is the group epoch that the target assignment was computed for. A member epoch is the
+//! assignment epoch that the member has reached.
 
 mod classic_member;
 mod commit;
-mod convert;
+mod context;
 mod describe;
 mod fence;
-mod ground;
 mod heartbeat;
 mod index;
 mod member;
-mod outlook;
-mod pattern;
+mod migration;
+mod projected_members;
 mod protocol;
 mod reconcile;
 mod record;
-mod settle;
+mod regex_subscription;
 mod target;
+mod update;
 mod validate;
 
-pub(crate) use commit::Committing;
-pub(crate) use convert::upgraded;
-pub(crate) use ground::{Ground, Refusal};
+pub(crate) use commit::CommitIdentity;
+pub(crate) use context::{GroupContext, GroupError};
+pub(crate) use migration::upgraded;
 pub(crate) use record::{AssignmentEpoch, ConsumerRecord, GroupEpoch};
-pub(crate) use settle::{Outcome, Revocation};
+pub(crate) use update::{Outcome, Revocation};
 pub(crate) use validate::validate;
 
 use crate::assignor::{Assignment, Assignor};
 use index::Index;
 use keld_types::{MemberId, Offset, PartitionIndex, TopicId, TopicName};
 use member::{Member, MemberState};
-pub use pattern::Expression;
-use pattern::Pattern;
+pub use regex_subscription::Expression;
+use regex_subscription::Pattern;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a member's epoch is when it has left for a while: a static one, whose place is kept.
-const AWAY: i32 = -2;
+/// The member epoch of a static member that has left temporarily and keeps its assignment.
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// What the epochs of a group begin with; members that join are in epoch 0.
+/// The initial group and assignment epoch. Joining members have epoch 0.
 const FIRST_EPOCH: i32 = 1;
 
 /// A consumer group.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerGroup {
     epoch: Option<GroupEpoch>,
-    /// A record that Kafka 4.0 wrote, and newer versions remove.
+    /// Whether the log has the partition metadata record that Kafka 4.0 wrote and later versions
+    /// delete.
     has_partition_metadata: bool,
     assignment: Option<AssignmentEpoch>,
     members: BTreeMap<MemberId, Member>,
     targets: BTreeMap<MemberId, Assignment>,
     patterns: BTreeMap<Arc<str>, Pattern>,
-    /// Follows from the above.
+    /// Derived from the fields above.
     index: Index,
-    pub(crate) seen: Seen,
+    pub(crate) seen: CheckedVersions,
     last_offset: Option<Offset>,
 }
 
-/// What was last found unchanged. Not in the log: a coordinator that does not know looks again.
+/// The metadata versions last checked for this group. In memory only: a new coordinator checks
+/// again.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Seen {
-    /// The version of the topics that the group's epoch is right for.
+pub(crate) struct CheckedVersions {
+    /// The topics version that the group epoch is up to date with.
     pub(crate) topics: Option<i64>,
-    /// The version that the patterns were matched against, and when.
+    /// The topics version that the regexes were last resolved against, and the time.
     pub(crate) patterns: Option<(i64, i64)>,
 }
 
 impl ConsumerGroup {
-    /// Applies a record that stands at `offset`.
+    /// Applies the record at log offset `offset`.
     pub(crate) fn apply(&mut self, record: ConsumerRecord, offset: Offset) {
         match record {
             ConsumerRecord::Group(epoch) => self.epoch = epoch,
             ConsumerRecord::PartitionMetadata(is_there) => self.has_partition_metadata = is_there,
             ConsumerRecord::Assignment(epoch) => self.assignment = epoch,
-            ConsumerRecord::Member(id, about) => {
+            ConsumerRecord::Member(id, info) => {
                 let member = self.members.entry(id.clone()).or_default();
-                let before = std::mem::replace(&mut member.about, about);
-                self.index.replace_about(&id, before.as_ref(), member.about.as_ref());
+                let before = std::mem::replace(&mut member.info, info);
+                self.index.replace_info(&id, before.as_ref(), member.info.as_ref());
                 self.forget_if_gone(&id);
             }
-            ConsumerRecord::Current(id, current) => {
+            ConsumerRecord::CurrentAssignment(id, current) => {
                 let member = self.members.entry(id.clone()).or_default();
                 let before = std::mem::replace(&mut member.current, current);
                 self.index.replace_current(before.as_ref(), member.current.as_ref());
@@ -113,7 +118,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether no record of the group is left.
+    /// Whether all of the group's records have been deleted.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && !self.has_partition_metadata
@@ -123,7 +128,7 @@ impl ConsumerGroup {
             && self.patterns.is_empty()
     }
 
-    /// Where its latest record stands.
+    /// The log offset of the group's latest record.
     pub(crate) fn last_offset(&self) -> Option<Offset> {
         self.last_offset
     }
@@ -140,19 +145,19 @@ impl ConsumerGroup {
         self.members.keys()
     }
 
-    /// How long a member that speaks the classic protocol may be silent, as it asked.
+    /// The session timeout that a classic-protocol member requested.
     pub(crate) fn classic_session_ms(&self, id: &MemberId) -> Option<i32> {
-        let about = self.members.get(id)?.about.as_ref()?;
-        about.classic.as_ref().map(|classic| classic.session_timeout_ms)
+        let info = self.members.get(id)?.info.as_ref()?;
+        info.classic.as_ref().map(|classic| classic.session_timeout_ms)
     }
 
-    /// The epoch of a member that has partitions to give up, and how long it may take.
+    /// The epoch and rebalance timeout of a member that must revoke partitions.
     pub(crate) fn revocation(&self, id: &MemberId) -> Option<Revocation> {
         let member = self.members.get(id)?;
         let current = member.current.as_ref()?;
-        let about = member.about.as_ref()?;
-        let revokes = current.state == MemberState::UnrevokedPartitions && about.classic.is_none();
-        let (epoch, timeout_ms) = (current.epoch, about.rebalance_timeout_ms);
+        let info = member.info.as_ref()?;
+        let revokes = current.state == MemberState::UnrevokedPartitions && info.classic.is_none();
+        let (epoch, timeout_ms) = (current.epoch, info.rebalance_timeout_ms);
         revokes.then_some(Revocation::Begins { epoch, timeout_ms })
     }
 
@@ -168,18 +173,18 @@ impl ConsumerGroup {
         self.assignment.map_or(FIRST_EPOCH, |known| known.epoch)
     }
 
-    /// The member that holds an instance id.
+    /// Looks up a static member by instance ID.
     fn static_member(&self, instance_id: &str) -> Option<(&MemberId, &Member)> {
         let id = self.index.instances.get(instance_id)?;
         self.members.get_key_value(id)
     }
 
-    /// Whether a member has the partition, or has not given it up yet.
+    /// Whether any member owns the partition or has yet to revoke it.
     fn is_held(&self, topic: TopicId, partition: PartitionIndex) -> bool {
         self.index.held.contains_key(&(topic, partition))
     }
 
-    /// Whether some member reads the topic.
+    /// Whether any member subscribes to `topic`.
     pub(crate) fn is_subscribed_to(&self, topic: &TopicName) -> bool {
         self.index.topics.contains_key(topic)
             || self.index.patterns.keys().any(|pattern| {
@@ -187,16 +192,16 @@ impl ConsumerGroup {
             })
     }
 
-    /// The assignor that most members ask for, else the first that the broker offers.
+    /// The assignor that most members request, or else the broker's default.
     fn assignor(&self, offered: &[Assignor]) -> Assignor {
-        let about = self.members.values().filter_map(|member| member.about.as_ref());
-        target::preferred(offered, &about.collect::<Vec<_>>())
+        let info = self.members.values().filter_map(|member| member.info.as_ref());
+        target::preferred(offered, &info.collect::<Vec<_>>())
     }
 }
 
 #[cfg(test)]
 impl ConsumerGroup {
-    /// All that its records say, as text.
+    /// The group's persisted state as text.
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, has_partition_metadata, assignment, members, targets, .. } = self;
         let Self { patterns, index, .. } = self;
@@ -206,7 +211,7 @@ impl ConsumerGroup {
         )
     }
 
-    /// Partitions that two members hold at once; there are none.
+    /// Partitions that several members own at once. Must be empty.
     pub(crate) fn shared_partitions(&self) -> Vec<(TopicId, PartitionIndex)> {
         let held = self.index.held.iter();
         held.filter(|(_, holders)| **holders > 1).map(|(partition, _)| *partition).collect()

@@ -1,20 +1,19 @@
-//! The coordinators of groups, of transactions and of share groups' state, without any I/O.
+//! The group, transaction and share coordinators, without I/O.
 //!
-//! A [`GroupShard`] is the state of one partition of `__consumer_offsets`. Requests, timers and
-//! changes of the metadata go in with the time; a [`Step`] comes out: replies to send and records
-//! to append. The driver tells the shard where the records stand, and later that they are
-//! committed; only then are the replies that depend on them released.
+//! A [`GroupShard`] is the state of one partition of `__consumer_offsets`. It takes requests,
+//! timers and metadata changes with the current time, and returns a [`Step`] of replies to send and
+//! records to append. The broker's driver reports where the records were appended and later that
+//! they are committed. Only then are the replies that depend on them released.
 //!
-//! The driver knows the shard as a [`Machine`], which other coordinators can be as well.
+//! The driver uses a shard through the [`Machine`] trait, which all three coordinators implement.
 //!
-//! What the records say is changed by records alone, so that a restart comes to the same state.
+//! Persistent state changes only by applying records, so a restart reaches the same state.
 
 mod assignor;
 mod classic;
 mod cluster;
 mod config;
 mod consumer;
-mod machine;
 mod now;
 mod offsets;
 mod record;
@@ -22,6 +21,7 @@ mod request;
 mod shard;
 mod share;
 mod share_state;
+mod state_machine;
 mod step;
 mod streams;
 #[cfg(test)]
@@ -33,7 +33,6 @@ pub use assignor::Assignor;
 pub use cluster::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 pub use config::CoordinatorConfig;
 pub use consumer::Expression;
-pub use machine::Machine;
 pub use now::Now;
 pub use record::CoordinatorRecord;
 pub use request::RequestContext;
@@ -42,6 +41,7 @@ pub use share_state::{
     SharePartition, ShareStateConfig, ShareStateReply, ShareStateShard, ShareStateStep,
     StateAnswer, StateBatch, StateCall,
 };
+pub use state_machine::Machine;
 pub use step::{Reply, ReplyToken, Step};
 pub use transactions::{
     AddPartitions, EndTransaction, EndedTransaction, Errands, Initialize, NEVER_MS,
@@ -49,8 +49,8 @@ pub use transactions::{
     TransactionShard, TransactionStatus, TransactionStep, TransactionVersion,
 };
 
-/// The partition of `__consumer_offsets` that keeps a group: Java's hash of its name, in the way
-/// Kafka makes it positive.
+/// The `__consumer_offsets` partition of a group: Java's hash code of its name, made non-negative
+/// as Kafka does, modulo `partitions`.
 pub fn partition_for(group: &str, partitions: i32) -> keld_types::PartitionIndex {
     let hash = group
         .encode_utf16()

@@ -1,12 +1,12 @@
-//! The time as it comes in with every call.
+//! The current time, passed into every coordinator call.
 
 use std::time::Duration;
 
-/// Both clocks, read once per call: the wall for what is written down, the monotonic for timers.
+/// One reading of both clocks: wall time for records, monotonic time for timers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Now {
     /// Milliseconds since 1970-01-01 UTC.
     pub wall_ms: i64,
-    /// Time since an arbitrary start; never goes back.
+    /// Monotonic time since an arbitrary origin.
     pub monotonic: Duration,
 }

@@ -1,10 +1,10 @@
-//! Committed offsets, and those of transactions that are still open.
+//! Committed offsets and the pending offsets of open transactions.
 //!
-//! Changed only by records, in the order of the log; the same records give the same state whether
-//! they were applied one by one while serving or replayed from a compacted log.
+//! The state changes only by applying records in log order, so live updates and a replay of the
+//! compacted log give the same result.
 //!
-//! Of a plain commit and one that a transaction brought, the one whose record stands later wins
-//! (not the one whose marker does): compaction keeps the later record only.
+//! Between a plain and a transactional commit, the later record wins, regardless of when the
+//! transaction marker arrives. Compaction keeps only the later record.
 
 use keld_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,15 +13,15 @@ use std::sync::Arc;
 /// One committed offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CommittedOffset {
-    /// Where its record stands.
+    /// The log offset of the commit record.
     pub(crate) record_offset: Offset,
     pub(crate) offset: Offset,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) metadata: Arc<str>,
     pub(crate) commit_timestamp_ms: i64,
-    /// Only from clients old enough to say how long an offset shall live.
+    /// Set only by old clients that send a retention time.
     pub(crate) expire_timestamp_ms: Option<i64>,
-    /// Zero in records that are older than topic ids.
+    /// Zero in records that predate topic IDs.
     pub(crate) topic_id: TopicId,
 }
 
@@ -60,7 +60,7 @@ impl OffsetMap {
     }
 }
 
-/// Which producers have an open transaction that commits an offset of this partition.
+/// The producers with a pending transactional commit, by group and partition.
 type OpenTransactions =
     BTreeMap<GroupId, BTreeMap<(TopicName, PartitionIndex), BTreeSet<ProducerId>>>;
 
@@ -97,7 +97,7 @@ impl Offsets {
         self.committed.get(group, topic, partition).is_some()
     }
 
-    /// Whether an open transaction commits an offset of this partition.
+    /// Whether an open transaction has a pending commit for this partition.
     pub(crate) fn is_unstable(
         &self,
         group: &str,
@@ -113,12 +113,12 @@ impl Offsets {
         self.open.contains_key(group)
     }
 
-    /// Whether there is anything of the group.
+    /// Whether the group has any committed or pending offset.
     pub(crate) fn knows(&self, group: &str) -> bool {
         self.committed.0.contains_key(group) || self.open.contains_key(group)
     }
 
-    /// The partitions of a group that open transactions commit.
+    /// The group's partitions with a pending transactional commit.
     pub(crate) fn unstable_of_group(
         &self,
         group: &str,
@@ -148,7 +148,7 @@ impl Offsets {
         self.pending.entry(producer).or_default().put(group, topic, partition, offset);
     }
 
-    /// Applies a tombstone: what open transactions staged before it goes too.
+    /// Applies a tombstone, which also drops earlier pending transactional commits.
     pub(crate) fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
         self.committed.remove(group.as_str(), topic.as_str(), partition);
         let Some(partitions) = self.open.get_mut(group) else { return };
@@ -166,7 +166,7 @@ impl Offsets {
         }
     }
 
-    /// Applies the end of a producer's transaction.
+    /// Applies a producer's transaction marker.
     pub(crate) fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         let Some(staged) = self.pending.remove(&producer) else { return };
         for (group, topics) in staged.0 {

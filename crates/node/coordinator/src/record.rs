@@ -1,7 +1,7 @@
-//! The records of `__consumer_offsets`: bytes as Kafka writes them, and what they mean.
+//! Encodes and parses `__consumer_offsets` records in Kafka's format.
 //!
-//! Reading never fails: what cannot be understood becomes [`Parsed::Skipped`], is counted, and
-//! stays in the log untouched.
+//! Parsing never fails. An unrecognized record becomes [`Parsed::Skipped`], is counted, and stays
+//! in the log.
 //!
 //! ```text
 //! key   = type: int16, key message of that type at version 0
@@ -17,23 +17,23 @@ use keld_wire::coordinator_records::{
 use keld_wire::{Decode, Decoder, Encode, Encoder, Str};
 use std::sync::Arc;
 
-/// A key and a value for `__consumer_offsets`.
+/// A key and value for a coordinator's internal topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatorRecord {
-    /// Never empty.
+    /// The record key, never empty.
     pub key: Bytes,
-    /// Absent for a tombstone.
+    /// The record value, or `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
 impl CoordinatorRecord {
-    /// Bytes of key and value together.
+    /// The combined size of the key and value in bytes.
     pub fn length(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 }
 
-/// Record types of Kafka 4.4 that are understood by number.
+/// The Kafka 4.4 record type IDs that the coordinator understands.
 pub(crate) mod kind {
     pub(crate) const LEGACY_OFFSET_COMMIT: i16 = 0;
     pub(crate) const OFFSET_COMMIT: i16 = 1;
@@ -61,12 +61,12 @@ pub(crate) mod kind {
 
 /// The value version of GroupMetadata that Kafka 4.4 writes.
 const GROUP_METADATA_VALUE_VERSION: i16 = 3;
-/// The value version of OffsetCommit with an expiry of its own; it can carry nothing newer.
+/// The OffsetCommit value version for commits with an explicit expiry. It lacks the newer fields.
 const OFFSET_COMMIT_VALUE_VERSION_EXPIRING: i16 = 1;
 /// The value version of every other OffsetCommit.
 const OFFSET_COMMIT_VALUE_VERSION: i16 = 4;
 
-/// What a record says.
+/// A parsed `__consumer_offsets` record.
 #[derive(Debug)]
 pub(crate) enum Parsed {
     /// A committed offset, or its removal.
@@ -84,11 +84,11 @@ pub(crate) enum Parsed {
     Share { group: GroupId },
     /// A record of a streams group.
     Streams { group: GroupId },
-    /// Not understood; why.
+    /// An unrecognized record, with the reason.
     Skipped(String),
 }
 
-/// Reads a record that stands at `offset`.
+/// Parses the record at log offset `offset`.
 pub(crate) fn parse(record: &CoordinatorRecord, offset: Offset) -> Parsed {
     match try_parse(record, offset) {
         Ok(parsed) => parsed,
@@ -154,13 +154,13 @@ fn parse_offset(value: &Bytes, offset: Offset) -> Result<CommittedOffset, String
         },
         metadata: Arc::from(&*value.metadata),
         commit_timestamp_ms: value.commit_timestamp,
-        // −1 is "none", never a moment in the past (KAFKA-8069).
+        // -1 means no expiry, not a time in the past (KAFKA-8069).
         expire_timestamp_ms: Some(value.expire_timestamp).filter(|expiry| *expiry >= 0),
         topic_id: TopicId::new(value.topic_id),
     })
 }
 
-/// All keys of the newer groups begin with the group's name.
+/// Reads the group ID that starts every consumer, share and streams group key.
 pub(crate) fn first_string(input: &mut Bytes) -> Result<Arc<str>, String> {
     let length = input.try_get_i16().map_err(|_| "key too short".to_owned())?;
     let length = usize::try_from(length).map_err(|_| "negative length in key".to_owned())?;
@@ -171,7 +171,7 @@ pub(crate) fn first_string(input: &mut Bytes) -> Result<Arc<str>, String> {
     std::str::from_utf8(&text).map(Arc::from).map_err(|_| "key is not UTF-8".to_owned())
 }
 
-/// The version a value begins with, and the rest.
+/// Splits a value into its version prefix and body.
 pub(crate) fn value_version(value: &Bytes) -> Result<(i16, Bytes), String> {
     let mut body = value.clone();
     let version = body.try_get_i16().map_err(|_| "value too short".to_owned())?;
@@ -182,7 +182,7 @@ pub(crate) fn decode<T: Decode>(body: Bytes, version: i16, what: &str) -> Result
     T::decode(&mut Decoder::new(body), version).map_err(|error| format!("{what}: {error}"))
 }
 
-/// A key or a value: its number, then the message.
+/// Encodes a key or value: its type or version `number`, then the message.
 pub(crate) fn encode<T: Encode>(number: i16, message: &T, version: i16) -> Bytes {
     let mut out = Encoder::new();
     out.i16(number);
@@ -202,7 +202,7 @@ fn offset_key(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> 
     encode(kind::OFFSET_COMMIT, &key, 0)
 }
 
-/// Commits an offset. Its `record_offset` is not written: it is where the record will stand.
+/// Builds an offset commit record. `record_offset` is not encoded, since the append determines it.
 pub(crate) fn offset_commit(
     group: &GroupId,
     topic: &TopicName,
@@ -232,7 +232,7 @@ pub(crate) fn offset_commit(
     }
 }
 
-/// Removes a committed offset.
+/// Builds the tombstone of a committed offset.
 pub(crate) fn offset_tombstone(
     group: &GroupId,
     topic: &TopicName,
@@ -246,7 +246,7 @@ fn group_key(group: &GroupId) -> Bytes {
     encode(kind::GROUP_METADATA, &key, 0)
 }
 
-/// A classic group's state.
+/// Builds a classic group's metadata record.
 pub(crate) fn group_metadata(group: &GroupId, value: &GroupMetadataValue) -> CoordinatorRecord {
     CoordinatorRecord {
         key: group_key(group),
@@ -254,7 +254,7 @@ pub(crate) fn group_metadata(group: &GroupId, value: &GroupMetadataValue) -> Coo
     }
 }
 
-/// Removes a classic group.
+/// Builds the tombstone of a classic group.
 pub(crate) fn group_tombstone(group: &GroupId) -> CoordinatorRecord {
     CoordinatorRecord { key: group_key(group), value: None }
 }

@@ -1,38 +1,38 @@
-//! What comes with a request beside its message.
+//! Request metadata beyond the request body.
 
 use std::sync::Arc;
 
-/// Who asks, and how.
+/// The API version and client identity of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestContext {
-    /// The version of the API the request came with.
+    /// The request's API version.
     pub api_version: i16,
-    /// The client id of the request's header; empty if it had none.
+    /// The client ID from the request header, or empty.
     pub client_id: Arc<str>,
-    /// The peer as Kafka prints it: `/` and the address.
+    /// The client's address as Kafka prints it, with a leading `/`.
     pub client_host: Arc<str>,
-    /// Random bits for the id of a new member.
+    /// Random bits for generating a new member ID.
     pub random: [u8; 16],
 }
 
-/// The longest string that the records of `__consumer_offsets` can carry.
+/// Maximum string length in a `__consumer_offsets` record.
 pub(crate) const STRING_LENGTH_MAX: usize = 32_767;
 
-/// The most of a client's own name that goes into a member id: leaves room for a dash and a UUID.
+/// Maximum length of a member ID's prefix, leaving room for a dash and a UUID.
 const MEMBER_ID_PREFIX_MAX: usize = STRING_LENGTH_MAX - 37;
 
 impl RequestContext {
-    /// The id of a new member that brings none and needs none that people read.
+    /// Generates a plain UUID as the ID of a member that supplied none.
     pub(crate) fn short_id(&self) -> String {
         let mut bits = self.random;
         if keld_types::Uuid::from_random(bits).is_none() {
-            // Another first character, as this one reads as a flag.
+            // Change the first character, because a leading dash looks like a command-line flag.
             bits[0] ^= 0x80;
         }
         keld_types::Uuid::version_4(bits).to_string()
     }
 
-    /// A new member's id: its name, a dash, a random UUID.
+    /// Generates a classic member ID: the instance or client ID, a dash and a random UUID.
     pub(crate) fn member_id(&self, instance_id: Option<&str>) -> String {
         let name = instance_id.unwrap_or(&self.client_id);
         let mut end = name.len().min(MEMBER_ID_PREFIX_MAX);

@@ -1,9 +1,9 @@
-//! One partition of `__consumer_offsets`: its groups, its offsets, and the order of things.
+//! The group coordinator for one partition of `__consumer_offsets`.
 //!
-//! The order: a call makes a [`Step`]; its records are appended, and applied at once
-//! ([`GroupShard::appended`]), so that the next call decides on what is in the log; its replies
-//! wait until the records are committed ([`GroupShard::committed`]). A read waits for whatever was
-//! appended before it, so that nobody is told what may yet be lost.
+//! Each call produces a [`Step`]. Its records are applied as soon as they are appended
+//! ([`GroupShard::appended`]), so the next call sees what is in the log. Its replies wait until the
+//! records are committed ([`GroupShard::committed`]). Reads wait for all earlier appends, so
+//! clients never see state that could still be lost.
 
 mod apply;
 mod consumers;
@@ -23,12 +23,12 @@ use crate::classic::ClassicGroup;
 use crate::cluster::{Cluster, NoCluster};
 use crate::config::CoordinatorConfig;
 use crate::consumer::ConsumerGroup;
-use crate::machine::Machine;
 use crate::now::Now;
 use crate::offsets::Offsets;
 use crate::record::CoordinatorRecord;
 use crate::share::ShareGroup;
-use crate::step::{Action, Outbox, Pending, Reach, Reply, Step, coordinator_error};
+use crate::state_machine::Machine;
+use crate::step::{Action, Outbox, Pending, Reply, ShardContext, Step, coordinator_error};
 use crate::streams::StreamsGroup;
 use crate::timers::{TimerAction, TimerKey, Timers};
 use keld_types::{ErrorCode, GroupId, Offset, ProducerId, TopicId, TopicName};
@@ -37,19 +37,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a failed removal of deleted topics' offsets waits before it is tried again.
+/// Backoff before retrying a failed deletion of the offsets of deleted topics.
 const TOPIC_DELETION_RETRY: Duration = Duration::from_secs(10);
 
-/// The state of one partition of `__consumer_offsets`.
+/// The groups and offsets of one partition of `__consumer_offsets`.
 ///
 /// ```text
 /// loading --finish_loading--> serving --give_up--> (drop it)
 /// ```
 ///
 /// Invariants:
-/// - every group that has an offset, committed or in an open transaction, is in `classic`, `consumer`
-///   or `streams` (once loaded), and no name is in two of these and `share`;
-/// - between a step with records and `appended` or `append_failed` there is no other call.
+/// - Once loaded, every group with a committed or pending offset is in `classic`, `consumer` or
+///   `streams`. No group ID is in more than one of these and `share`.
+/// - After a step with records, the next call is `appended` or `append_failed`.
 #[derive(Debug)]
 pub struct GroupShard {
     config: CoordinatorConfig,
@@ -58,19 +58,19 @@ pub struct GroupShard {
     classic: BTreeMap<GroupId, ClassicGroup>,
     consumer: BTreeMap<GroupId, ConsumerGroup>,
     share: BTreeMap<GroupId, ShareGroup>,
-    /// When the share coordinator was last asked to begin with topics of a group, if it has not answered.
-    share_asked: BTreeMap<GroupId, BTreeMap<TopicId, i64>>,
+    /// When each outstanding share state initialization was requested, by group and topic.
+    share_init_requested: BTreeMap<GroupId, BTreeMap<TopicId, i64>>,
     streams: BTreeMap<GroupId, StreamsGroup>,
-    /// Consumer groups that a record has just made classic ones.
+    /// Consumer groups that were just downgraded to classic groups.
     downgraded: Vec<GroupId>,
-    /// While loading: the latest record of each classic group, and where it stands.
+    /// While loading: the latest record of each classic group, with its offset.
     loading: Option<BTreeMap<GroupId, (Offset, GroupMetadataValue)>>,
     timers: Timers,
     out: Outbox,
     appending: Option<Appending>,
-    /// In the order of the log.
+    /// Appends that await commit, in log order.
     uncommitted: VecDeque<Uncommitted>,
-    /// Topics whose offsets have not all been removed yet.
+    /// Deleted topics whose offsets have not all been removed yet.
     deleted_topics: Vec<(TopicName, TopicId)>,
     skipped_records: u64,
 }
@@ -81,12 +81,12 @@ struct Appending {
     pending: Pending,
 }
 
-/// What waits until the log is committed up to an offset.
+/// Replies and actions that wait until the log is committed through `last_offset`.
 #[derive(Debug)]
 struct Uncommitted {
     last_offset: Offset,
     pending: Pending,
-    /// Nobody waits longer.
+    /// When the wait times out.
     deadline: Duration,
 }
 
@@ -104,7 +104,7 @@ impl Machine for GroupShard {
     fn finish_loading(&mut self, now: Now) -> Step {
         let Some(loading) = self.loading.take() else { return Step::default() };
         for (id, (offset, value)) in loading {
-            // A name can have changed protocols; compaction may have kept records of both.
+            // A group may have changed type, and compaction may have kept records of both.
             if self.consumer.get(&id).and_then(ConsumerGroup::last_offset) > Some(offset)
                 || self.share.get(&id).and_then(ShareGroup::last_offset) > Some(offset)
                 || self.streams.get(&id).and_then(StreamsGroup::last_offset) > Some(offset)
@@ -127,16 +127,16 @@ impl Machine for GroupShard {
         }
         let classic: Vec<GroupId> = self.classic.keys().cloned().collect();
         for id in classic {
-            self.with_group(&id, now, |group, reach| {
-                group.refresh_sessions(reach);
-                if group.members().count() > reach.config.group_size_max {
-                    group.prepare_rebalance(reach);
+            self.with_group(&id, now, |group, ctx| {
+                group.refresh_sessions(ctx);
+                if group.members().count() > ctx.config.group_size_max {
+                    group.prepare_rebalance(ctx);
                 }
             });
         }
-        self.expect_loaded(now);
-        self.expect_loaded_shares(now);
-        self.expect_loaded_streams(now);
+        self.start_loaded_timers(now);
+        self.start_loaded_share_timers(now);
+        self.start_loaded_streams_timers(now);
         self.schedule(TimerKey::Sweep, self.config.retention_check_interval, now);
         self.step(now)
     }
@@ -154,22 +154,22 @@ impl Machine for GroupShard {
         let (key, action) = self.timers.pop(now.monotonic)?;
         match (key, action) {
             (TimerKey::Heartbeat(group, member), _) => {
-                self.with_group(&group, now, |group, reach| group.expire_session(reach, &member));
+                self.with_group(&group, now, |group, ctx| group.expire_session(ctx, &member));
             }
             (TimerKey::Join(group), TimerAction::InitialJoin { delay_ms, remaining_ms }) => {
-                self.with_group(&group, now, |group, reach| {
-                    group.initial_join_passed(reach, delay_ms, remaining_ms);
+                self.with_group(&group, now, |group, ctx| {
+                    group.initial_join_passed(ctx, delay_ms, remaining_ms);
                 });
             }
             (TimerKey::Join(group), _) => {
-                self.with_group(&group, now, |group, reach| group.complete_join(reach));
+                self.with_group(&group, now, |group, ctx| group.complete_join(ctx));
             }
             (TimerKey::Sync(group), TimerAction::Generation(generation)) => {
-                self.with_group(&group, now, |group, reach| group.expire_sync(reach, generation));
+                self.with_group(&group, now, |group, ctx| group.expire_sync(ctx, generation));
             }
             (TimerKey::Sync(_), _) => {}
             (TimerKey::EmptyGroup(group), _) => {
-                self.with_group(&group, now, |group, reach| group.rewrite_empty(reach));
+                self.with_group(&group, now, |group, ctx| group.rewrite_empty(ctx));
             }
             (TimerKey::StreamsDelay(group), _) => self.assign_delayed_streams(&group, now),
             (TimerKey::Consumer(group, member, _), action) if self.streams.contains_key(&group) => {
@@ -179,7 +179,7 @@ impl Machine for GroupShard {
                 self.expire_member(group, member, &action, now);
             }
             (TimerKey::Share(group, member), _) => self.expire_share_member(group, member, now),
-            (TimerKey::Commit, _) => self.refuse_late(now),
+            (TimerKey::Commit, _) => self.fail_timed_out(now),
             (TimerKey::Sweep, _) => self.sweep(now),
             (TimerKey::TopicDeletion, _) => self.remove_deleted_topics(now),
         }
@@ -199,7 +199,7 @@ impl Machine for GroupShard {
         }
         self.wait_for(last_offset, pending, now);
         for id in std::mem::take(&mut self.downgraded) {
-            self.with_group(&id, now, |group, reach| group.rebalance_loaded(reach));
+            self.with_group(&id, now, |group, ctx| group.rebalance_loaded(ctx));
         }
         self.step(now)
     }
@@ -211,18 +211,18 @@ impl Machine for GroupShard {
         for action in pending.actions {
             match action {
                 Action::Assignment { group, generation, .. } => {
-                    self.with_group(&group, now, |group, reach| {
-                        group.undo_assignment(reach, generation, error);
+                    self.with_group(&group, now, |group, ctx| {
+                        group.undo_assignment(ctx, generation, error);
                     });
                 }
                 Action::StaticMember(change) => {
                     let id = change.group.clone();
-                    self.with_group(&id, now, |group, reach| {
-                        group.undo_static_member(reach, change, error);
+                    self.with_group(&id, now, |group, ctx| {
+                        group.undo_static_member(ctx, change, error);
                     });
                 }
                 Action::EmptyGroup(id) => {
-                    self.with_group(&id, now, |group, reach| group.retry_empty(reach));
+                    self.with_group(&id, now, |group, ctx| group.retry_empty(ctx));
                 }
                 Action::NewGroup(id) => self.abandon_new_group(&id, error, now),
                 Action::RemovedMember(id, member) => self.retry_removal(id, member, now),
@@ -234,7 +234,7 @@ impl Machine for GroupShard {
         for (token, _) in pending.held {
             self.out.replies.push((token, Reply::Error(coordinator_error(error))));
         }
-        // Work that goes on by itself must not spin on a log that refuses.
+        // Back off background work, so that it does not spin while appends fail.
         if self.timers.is_due(&TimerKey::Sweep, now.monotonic) {
             self.schedule(TimerKey::Sweep, self.config.retention_check_interval, now);
         }
@@ -253,13 +253,13 @@ impl Machine for GroupShard {
             for action in pending.actions {
                 match action {
                     Action::Assignment { group, generation, assignments } => {
-                        self.with_group(&group, now, |group, reach| {
-                            group.finish_assignment(reach, generation, assignments);
+                        self.with_group(&group, now, |group, ctx| {
+                            group.finish_assignment(ctx, generation, assignments);
                         });
                     }
                     Action::StaticMember(change) => {
-                        self.with_group(&change.group, now, |group, reach| {
-                            group.finish_static_member(reach, &change);
+                        self.with_group(&change.group, now, |group, ctx| {
+                            group.finish_static_member(ctx, &change);
                         });
                     }
                     Action::EmptyGroup(_)
@@ -287,7 +287,7 @@ impl Machine for GroupShard {
     fn give_up(&mut self, now: Now) -> Step {
         let ids: Vec<GroupId> = self.classic.keys().cloned().collect();
         for id in ids {
-            self.with_group(&id, now, |group, reach| group.give_up(reach));
+            self.with_group(&id, now, |group, ctx| group.give_up(ctx));
         }
         let appending = self.appending.take().map(|appending| appending.pending);
         let waiting = std::mem::take(&mut self.uncommitted).into_iter().map(|it| it.pending);
@@ -302,7 +302,7 @@ impl Machine for GroupShard {
 }
 
 impl GroupShard {
-    /// An empty shard, ready to replay its log.
+    /// Creates an empty shard, ready to replay its log.
     pub fn new(config: CoordinatorConfig) -> Self {
         Self {
             config,
@@ -311,7 +311,7 @@ impl GroupShard {
             classic: BTreeMap::new(),
             consumer: BTreeMap::new(),
             share: BTreeMap::new(),
-            share_asked: BTreeMap::new(),
+            share_init_requested: BTreeMap::new(),
             streams: BTreeMap::new(),
             downgraded: Vec::new(),
             loading: Some(BTreeMap::new()),
@@ -324,35 +324,35 @@ impl GroupShard {
         }
     }
 
-    /// Holds what waits for a commit, for as long as `offsets.commit.timeout.ms` allows.
+    /// Holds `pending` until `last_offset` is committed or `offsets.commit.timeout.ms` elapses.
     fn wait_for(&mut self, last_offset: Offset, pending: Pending, now: Now) {
         let deadline = now.monotonic.saturating_add(self.config.write_timeout);
-        // One deadline at a time: most are committed before it, and it then finds the next.
+        // Use a single timer. Most writes commit before it fires, and it then rearms for the next.
         if !pending.is_empty() && !self.timers.has(&TimerKey::Commit) {
             self.timers.schedule(TimerKey::Commit, TimerAction::Expire, deadline);
         }
         self.uncommitted.push_back(Uncommitted { last_offset, pending, deadline });
     }
 
-    /// Refuses those whose records were not committed in time, as Kafka does. The records stand in
-    /// the log, and may be committed yet: what they say stays.
-    fn refuse_late(&mut self, now: Now) {
+    /// Fails requests whose records were not committed in time, as Kafka does. The records stay
+    /// applied, because they are in the log and may still be committed.
+    fn fail_timed_out(&mut self, now: Now) {
         let error = ErrorCode::REQUEST_TIMED_OUT;
         let mut last = None;
         while let Some(late) = self.uncommitted.pop_front_if(|it| it.deadline <= now.monotonic) {
             for action in late.pending.actions {
                 match action {
                     Action::Assignment { group, generation, .. } => {
-                        self.with_group(&group, now, |group, reach| {
-                            group.undo_assignment(reach, generation, error);
+                        self.with_group(&group, now, |group, ctx| {
+                            group.undo_assignment(ctx, generation, error);
                         });
                     }
                     Action::StaticMember(change) => {
-                        self.with_group(&change.group, now, |group, reach| {
-                            group.refuse_static_member(reach, &change, error);
+                        self.with_group(&change.group, now, |group, ctx| {
+                            group.refuse_static_member(ctx, &change, error);
                         });
                     }
-                    // Nobody waits for these.
+                    // No request waits for these.
                     Action::EmptyGroup(_)
                     | Action::NewGroup(_)
                     | Action::RemovedMember(..)
@@ -361,7 +361,7 @@ impl GroupShard {
             }
             let refused = late.pending.held.into_iter().map(|(token, reply)| {
                 let error = match reply {
-                    // Consumers before Kafka 3 end at any other code, but for NOT_COORDINATOR.
+                    // Consumers before Kafka 3 treat any other code but `NOT_COORDINATOR` as fatal.
                     Reply::OffsetFetch(_) => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
                     _write => coordinator_error(error),
                 };
@@ -371,7 +371,7 @@ impl GroupShard {
             last = Some((late.last_offset, late.deadline));
         }
         if let (true, Some((last_offset, deadline))) = (self.uncommitted.is_empty(), last) {
-            // Reads go on to wait for what is in the log.
+            // Later reads must still wait for the uncommitted records.
             let pending = Pending::default();
             self.uncommitted.push_back(Uncommitted { last_offset, pending, deadline });
         }
@@ -389,22 +389,22 @@ impl GroupShard {
         self.timers.schedule(key, TimerAction::Expire, now.monotonic.saturating_add(delay));
     }
 
-    fn reach(&mut self, now: Now) -> Reach<'_> {
-        Reach { config: &self.config, timers: &mut self.timers, out: &mut self.out, now }
+    fn ctx(&mut self, now: Now) -> ShardContext<'_> {
+        ShardContext { config: &self.config, timers: &mut self.timers, out: &mut self.out, now }
     }
 
     fn with_group<R>(
         &mut self,
         id: &GroupId,
         now: Now,
-        act: impl FnOnce(&mut ClassicGroup, &mut Reach<'_>) -> R,
+        act: impl FnOnce(&mut ClassicGroup, &mut ShardContext<'_>) -> R,
     ) -> Option<R> {
         let Self { classic, config, timers, out, .. } = self;
         let group = classic.get_mut(id)?;
-        Some(act(group, &mut Reach { config, timers, out, now }))
+        Some(act(group, &mut ShardContext { config, timers, out, now }))
     }
 
-    /// Finishes the step that was being made.
+    /// Turns the outbox into the step to return.
     fn step(&mut self, now: Now) -> Step {
         let Outbox { records, mut replies, pending } = std::mem::take(&mut self.out);
         if records.is_empty() {

@@ -1,23 +1,24 @@
-//! Share groups (KIP-932): members read the same partitions together, and need not wait for each other.
+//! Share groups (KIP-932), whose members can consume the same partitions concurrently.
 //!
-//! A group is what its records add up to, as a consumer group is. A request is decided on the group as
-//! it is ([`Ground`]) and gives records; they change the group when they are in the log.
+//! As with consumer groups, the state is derived only from records. A request is evaluated against
+//! the current state ([`GroupContext`]) and yields records, which change the group once they are
+//! appended.
 //!
-//! A partition is assigned once the share coordinator has its state. Which partitions those are, which
-//! are on their way, and whose state is to be deleted, the group keeps itself ([`StatePartitions`]).
+//! A partition is assigned only after the share coordinator has initialized its state.
+//! [`StatePartitions`] tracks which partitions are initializing, initialized or being deleted.
 
 mod assign;
+mod context;
 mod describe;
-mod ground;
 mod heartbeat;
 mod member;
 mod offsets;
 mod record;
 mod state;
 
-pub(crate) use ground::Ground;
+pub(crate) use context::GroupContext;
 pub(crate) use heartbeat::{Outcome, validate};
-pub(crate) use offsets::{Altered, Deletion};
+pub(crate) use offsets::{Deletion, OffsetAlteration};
 pub(crate) use record::ShareRecord;
 
 use crate::assignor::Assignment;
@@ -28,7 +29,7 @@ use member::Member;
 use state::StatePartitions;
 use std::collections::BTreeMap;
 
-/// What the epochs of a group begin with; members that join are in epoch 0.
+/// The initial group and assignment epoch. Joining members have epoch 0.
 const FIRST_EPOCH: i32 = 1;
 
 /// A share group.
@@ -40,19 +41,20 @@ pub(crate) struct ShareGroup {
     targets: BTreeMap<MemberId, Assignment>,
     state: Option<StatePartitions>,
     last_offset: Option<Offset>,
-    /// The record and the topics' version as of which nothing was left to do. Not in the log.
+    /// The last record offset and topics version at which the group needed no update. In memory
+    /// only.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
 }
 
 impl ShareGroup {
-    /// Applies a record that stands at `offset`.
+    /// Applies the record at log offset `offset`.
     pub(crate) fn apply(&mut self, record: ShareRecord, offset: Offset) {
         match record {
             ShareRecord::Group(epoch) => self.epoch = epoch,
             ShareRecord::Assignment(epoch) => self.assignment = epoch,
             ShareRecord::State(state) => self.state = state,
-            ShareRecord::Member(id, about) => {
-                self.members.entry(id.clone()).or_default().about = about;
+            ShareRecord::Member(id, info) => {
+                self.members.entry(id.clone()).or_default().info = info;
                 self.forget_if_gone(&id);
             }
             ShareRecord::Current(id, current) => {
@@ -75,7 +77,7 @@ impl ShareGroup {
         }
     }
 
-    /// Whether no record of the group is left.
+    /// Whether all of the group's records have been deleted.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.assignment.is_none()
@@ -84,7 +86,7 @@ impl ShareGroup {
             && self.targets.is_empty()
     }
 
-    /// Where its latest record stands.
+    /// The log offset of the group's latest record.
     pub(crate) fn last_offset(&self) -> Option<Offset> {
         self.last_offset
     }
@@ -101,14 +103,14 @@ impl ShareGroup {
         self.members.keys()
     }
 
-    /// Whether the share coordinator has state of it, or is about to.
+    /// Whether any partition of the group is initialized or initializing in the share coordinator.
     pub(crate) fn has_offsets(&self) -> bool {
         self.state
             .as_ref()
             .is_some_and(|state| !state.initializing.is_empty() || !state.initialized.is_empty())
     }
 
-    /// The partitions that it has offsets in.
+    /// The partitions whose share state is initialized, by topic.
     pub(crate) fn shared_topics(&self) -> Vec<(TopicId, TopicName, Vec<PartitionIndex>)> {
         let topics = self.state.iter().flat_map(|state| &state.initialized);
         let topics = topics.map(|(id, topic)| {
@@ -117,7 +119,7 @@ impl ShareGroup {
         topics.collect()
     }
 
-    /// The partitions whose state is somewhere, or on its way.
+    /// The initialization state of the group's partitions.
     fn state(&self) -> Option<&StatePartitions> {
         self.state.as_ref()
     }
@@ -130,7 +132,7 @@ impl ShareGroup {
         self.assignment.map_or(FIRST_EPOCH, |known| known.epoch)
     }
 
-    /// Removes every record of the group, in Kafka's order: members before the group.
+    /// Tombstones for all of the group's records, in Kafka's order: members before the group.
     pub(crate) fn tombstones(&self, id: &GroupId) -> Vec<CoordinatorRecord> {
         let members = || self.members.keys();
         let mut records: Vec<CoordinatorRecord> =
@@ -143,7 +145,7 @@ impl ShareGroup {
         records
     }
 
-    /// All that its records say, as text.
+    /// The group's persisted state as text.
     #[cfg(test)]
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, assignment, members, targets, state, .. } = self;

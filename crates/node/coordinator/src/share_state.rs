@@ -1,14 +1,14 @@
-//! The share coordinator, without any I/O: how far share groups have come in the partitions they read.
+//! The share coordinator, which persists the delivery state of share partitions. It does no I/O.
 //!
-//! A [`ShareStateShard`] is the state of one partition of `__share_group_state`. It is driven as a
-//! [`crate::GroupShard`] is: a call makes a [`ShareStateStep`], whose records are appended and applied
-//! at once, and whose replies wait until they are committed.
+//! A [`ShareStateShard`] is the state of one partition of `__share_group_state`. It is driven like
+//! a [`crate::GroupShard`]: each call produces a [`ShareStateStep`], whose records are applied on
+//! append and whose replies wait for the commit.
 //!
-//! A share partition (a partition as one group reads it) is known from the first snapshot on; updates
-//! add to the snapshot before them, until there are so many that the next write is a snapshot again.
-//! What stands before the oldest snapshot in use is redundant, and is deleted.
+//! A share partition (one partition as consumed by one group) exists from its first snapshot.
+//! Updates accumulate on that snapshot until there are enough to write a new one. Records before
+//! the oldest snapshot in use are redundant and are deleted.
 //!
-//! `docs/design/share-groups.md` has the whole.
+//! See `docs/design/share-groups.md`.
 
 mod call;
 mod config;

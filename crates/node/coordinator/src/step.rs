@@ -1,4 +1,4 @@
-//! What a call to the shard wants done: records to append, replies to send.
+//! The output of a shard call: records to append and replies to send.
 
 use crate::config::CoordinatorConfig;
 use crate::now::Now;
@@ -18,48 +18,48 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Names a request that waits for its reply. Drawn by the driver, never twice.
+/// Identifies a request that awaits its reply. Assigned by the driver and never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplyToken(u64);
 
 impl ReplyToken {
-    /// Wraps a number the driver counted.
+    /// Creates a token from the driver's counter.
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
-    /// The plain number.
+    /// The token's number.
     pub const fn get(self) -> u64 {
         self.0
     }
 }
 
-/// The answer to one request.
+/// The group coordinator's reply to one request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
-    /// To JoinGroup.
+    /// The JoinGroup response.
     JoinGroup(JoinGroupResponse),
-    /// To SyncGroup.
+    /// The SyncGroup response.
     SyncGroup(SyncGroupResponse),
-    /// To LeaveGroup.
+    /// The LeaveGroup response.
     LeaveGroup(LeaveGroupResponse),
-    /// To OffsetCommit.
+    /// The OffsetCommit response.
     OffsetCommit(OffsetCommitResponse),
-    /// To one group of an OffsetFetch.
+    /// The OffsetFetch result for one group.
     OffsetFetch(OffsetFetchResponseGroup),
-    /// To OffsetDelete.
+    /// The OffsetDelete response.
     OffsetDelete(OffsetDeleteResponse),
-    /// To the groups of a DeleteGroups that belong to this shard.
+    /// The DeleteGroups results for this shard's groups.
     DeleteGroups(Vec<DeletableGroupResult>),
-    /// To TxnOffsetCommit.
+    /// The TxnOffsetCommit response.
     TxnOffsetCommit(TxnOffsetCommitResponse),
-    /// To ConsumerGroupHeartbeat.
+    /// The ConsumerGroupHeartbeat response.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
-    /// To StreamsGroupHeartbeat, with internal topics that are to be made.
+    /// The StreamsGroupHeartbeat response, with the internal topics to create.
     StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse, Vec<CreatableTopic>),
-    /// Done, and there is nothing to tell.
+    /// The operation succeeded and has no result.
     Done,
-    /// The request failed as a whole; each API has its own way to say so at each version.
+    /// The whole request failed. The caller encodes the error for the API and version.
     Error(ErrorCode),
 }
 
@@ -69,15 +69,15 @@ impl From<ErrorCode> for Reply {
     }
 }
 
-/// What a call wants done, in this order: send the replies; if there are records, append them as
-/// one batch and tell the machine with [`appended`](crate::Machine::appended) or
-/// [`append_failed`](crate::Machine::append_failed) before any other call.
+/// The output of a shard call. The driver first sends the replies. It then appends any records as
+/// one batch and calls [`appended`](crate::Machine::appended) or
+/// [`append_failed`](crate::Machine::append_failed) before anything else.
 #[derive(Clone, PartialEq, Debug)]
 #[must_use]
 pub struct Step<R = Reply> {
-    /// To be appended together or not at all.
+    /// Records to append atomically.
     pub records: Vec<CoordinatorRecord>,
-    /// To be sent now.
+    /// Replies to send immediately.
     pub replies: Vec<(ReplyToken, R)>,
 }
 
@@ -87,24 +87,24 @@ impl<R> Default for Step<R> {
     }
 }
 
-/// What has to happen once the records of a step are committed, or could not be written.
+/// Follow-up work for when a step's records are committed or fail.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// The leader's assignment: handed out and the group made Stable.
+    /// Distribute the leader's assignment and make the group `Stable`.
     Assignment { group: GroupId, generation: Generation, assignments: BTreeMap<MemberId, Bytes> },
-    /// A static member came back under a new member id.
+    /// A static member rejoined with a new member ID.
     StaticMember(StaticMember),
-    /// A group has lost its last member.
+    /// A group lost its last member.
     EmptyGroup(GroupId),
-    /// A group was made; without its record it must not stay.
+    /// A group was created. It must be dropped if its record cannot be appended.
     NewGroup(GroupId),
-    /// A member of a consumer group did not do its duty in time.
+    /// A consumer group member was removed after a timeout.
     RemovedMember(GroupId, MemberId),
-    /// A member of a share group was silent for too long.
+    /// A share group member was removed after its session timed out.
     RemovedShareMember(GroupId, MemberId),
 }
 
-/// What is needed to finish, or to undo, the return of a static member.
+/// The state needed to complete or roll back a static member's rejoin.
 #[derive(Debug)]
 pub(crate) struct StaticMember {
     pub(crate) group: GroupId,
@@ -118,7 +118,7 @@ pub(crate) struct StaticMember {
     pub(crate) skips_assignment: bool,
 }
 
-/// The step that is being made.
+/// Collects the output of the current call.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     pub(crate) records: Vec<CoordinatorRecord>,
@@ -126,7 +126,7 @@ pub(crate) struct Outbox {
     pub(crate) pending: Pending,
 }
 
-/// What waits for a commit.
+/// Replies and actions that wait for a commit.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     pub(crate) held: Vec<(ReplyToken, Reply)>,
@@ -139,22 +139,22 @@ impl Pending {
     }
 }
 
-/// What the logic of a group may reach beside the group.
+/// The shard's configuration, timers and outbox, as passed to a classic group's methods.
 #[derive(Debug)]
-pub(crate) struct Reach<'a> {
+pub(crate) struct ShardContext<'a> {
     pub(crate) config: &'a CoordinatorConfig,
     pub(crate) timers: &'a mut Timers,
     pub(crate) out: &'a mut Outbox,
     pub(crate) now: Now,
 }
 
-impl Reach<'_> {
-    /// Answers at once.
+impl ShardContext<'_> {
+    /// Sends a reply immediately.
     pub(crate) fn reply(&mut self, token: ReplyToken, reply: Reply) {
         self.out.replies.push((token, reply));
     }
 
-    /// Answers once all that was appended up to now, this step included, is committed.
+    /// Sends a reply once all records appended so far, including this step's, are committed.
     pub(crate) fn hold(&mut self, token: ReplyToken, reply: Reply) {
         self.out.pending.held.push((token, reply));
     }
@@ -176,12 +176,12 @@ impl Reach<'_> {
     }
 }
 
-/// A timeout from a request; negative ones end at once.
+/// Converts a request's timeout. A negative one expires immediately.
 pub(crate) fn milliseconds(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
-/// The error a client sees for an error of the log.
+/// Maps a log append error to the error that the client sees.
 pub(crate) fn coordinator_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

@@ -1,15 +1,15 @@
-//! Streams groups (KIP-1071): members bring the topology of their application and hold its tasks; the
-//! coordinator says which internal topics it needs, and assigns tasks and spare copies of their state.
+//! Streams groups (KIP-1071). Members send their application's topology. The coordinator derives
+//! the internal topics it needs and assigns active and standby tasks.
 //!
-//! A group is what its records add up to, each key apart from the others, as a consumer group is: a
-//! request is decided on the group as it is ([`Ground`]) and gives records; they change the group when
-//! they are in the log. The epochs of group, assignment and members stand on one scale.
+//! As with consumer groups, the state is derived only from records, each key independently. A
+//! request is evaluated against the current state ([`GroupContext`]) and yields records, which
+//! change the group once they are appended. The group, assignment and member epochs are comparable.
 
 mod assign;
 mod commit;
+mod context;
 mod describe;
 mod fence;
-mod ground;
 mod heartbeat;
 mod member;
 mod reconcile;
@@ -20,7 +20,7 @@ mod topics;
 mod topology;
 mod validate;
 
-pub(crate) use ground::Ground;
+pub(crate) use context::GroupContext;
 pub(crate) use heartbeat::Outcome;
 pub(crate) use record::StreamsRecord;
 pub(crate) use validate::validate;
@@ -30,14 +30,14 @@ use member::{Member, MemberState};
 use record::{AssignmentEpoch, GroupEpoch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use task::{ProgressOf, Tasks};
-use topics::Found;
+use task::{TaskOffsetsByMember, Tasks};
+use topics::ResolvedTopology;
 use topology::{Topics as _, Topology};
 
-/// What a member's epoch is when it has left for a while: a static one, whose place is kept.
-const AWAY: i32 = -2;
+/// The member epoch of a static member that has left temporarily and keeps its assignment.
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// What the epochs of a group begin with; members that join are in epoch 0.
+/// The initial group and assignment epoch. Joining members have epoch 0.
 const FIRST_EPOCH: i32 = 1;
 
 /// A streams group.
@@ -49,36 +49,37 @@ pub(crate) struct StreamsGroup {
     members: BTreeMap<MemberId, Member>,
     targets: BTreeMap<MemberId, Tasks>,
     last_offset: Option<Offset>,
-    pub(crate) heard: Heard,
+    pub(crate) soft_state: SoftState,
 }
 
-/// What is not in the log: a coordinator that does not know looks again, or is told again.
+/// In-memory state of a streams group. A new coordinator recomputes it or learns it from
+/// heartbeats.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Heard {
-    /// What the topology found as of a version of the topics.
-    topics: Option<(i64, Arc<Found>)>,
-    progress: ProgressOf,
-    /// Who asked the whole application to stop.
+pub(crate) struct SoftState {
+    /// The topology resolved against the cluster's topics, with that topics version.
+    topics: Option<(i64, Arc<ResolvedTopology>)>,
+    progress: TaskOffsetsByMember,
+    /// The member that requested a shutdown of the whole application.
     shutdown: Option<MemberId>,
-    /// Counts changes of where queries are answered.
+    /// Incremented when the interactive query endpoints change.
     endpoints_epoch: i32,
 }
 
 impl StreamsGroup {
-    /// Applies a record that stands at `offset`.
+    /// Applies the record at log offset `offset`.
     pub(crate) fn apply(&mut self, record: StreamsRecord, offset: Offset) {
         match record {
             StreamsRecord::Group(epoch) => self.epoch = epoch,
             StreamsRecord::Assignment(epoch) => self.assignment = epoch,
             StreamsRecord::Topology(topology) => {
                 self.topology = topology;
-                self.heard.topics = None;
+                self.soft_state.topics = None;
             }
-            StreamsRecord::Member(id, about) => {
-                self.members.entry(id.clone()).or_default().about = about;
+            StreamsRecord::Member(id, info) => {
+                self.members.entry(id.clone()).or_default().info = info;
                 self.forget_if_gone(&id);
             }
-            StreamsRecord::Current(id, current) => {
+            StreamsRecord::CurrentAssignment(id, current) => {
                 self.members.entry(id.clone()).or_default().current = current;
                 self.forget_if_gone(&id);
             }
@@ -95,14 +96,14 @@ impl StreamsGroup {
     fn forget_if_gone(&mut self, id: &MemberId) {
         if self.members.get(id).is_some_and(Member::is_gone) {
             self.members.remove(id);
-            self.heard.progress.remove(id);
+            self.soft_state.progress.remove(id);
             if self.members.is_empty() {
-                self.heard.shutdown = None;
+                self.soft_state.shutdown = None;
             }
         }
     }
 
-    /// Whether no record of the group is left.
+    /// Whether all of the group's records have been deleted.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.assignment.is_none()
@@ -111,7 +112,7 @@ impl StreamsGroup {
             && self.targets.is_empty()
     }
 
-    /// Where its latest record stands.
+    /// The log offset of the group's latest record.
     pub(crate) fn last_offset(&self) -> Option<Offset> {
         self.last_offset
     }
@@ -128,12 +129,12 @@ impl StreamsGroup {
         self.members.keys()
     }
 
-    /// The epoch of a member that has tasks to give up, and how long it may take.
+    /// The epoch and rebalance timeout of a member that must revoke tasks.
     pub(crate) fn revocation(&self, id: &MemberId) -> Option<(i32, i32)> {
         let member = self.members.get(id)?;
         let current = member.current.as_ref()?;
         let revokes = current.state == MemberState::UnrevokedTasks;
-        revokes.then_some((current.epoch, member.about().rebalance_timeout_ms))
+        revokes.then_some((current.epoch, member.info().rebalance_timeout_ms))
     }
 
     fn group_epoch(&self) -> i32 {
@@ -144,14 +145,14 @@ impl StreamsGroup {
         self.assignment.map_or(FIRST_EPOCH, |known| known.epoch)
     }
 
-    /// The member that holds an instance id.
+    /// Looks up a static member by instance ID.
     fn static_member(&self, instance_id: &str) -> Option<(&MemberId, &Member)> {
         self.members.iter().find(|(_, member)| {
-            member.about.as_ref().and_then(|it| it.instance_id.as_deref()) == Some(instance_id)
+            member.info.as_ref().and_then(|it| it.instance_id.as_deref()) == Some(instance_id)
         })
     }
 
-    /// Whether its tasks read the topic.
+    /// Whether the group has members and its topology consumes `topic`.
     pub(crate) fn is_subscribed_to(&self, topic: &TopicName) -> bool {
         let reader = || self.topology.as_ref()?.reader_of(topic.as_str());
         !self.is_empty() && reader().is_some()
@@ -160,13 +161,13 @@ impl StreamsGroup {
 
 #[cfg(test)]
 impl StreamsGroup {
-    /// All that its records say, as text.
+    /// The group's persisted state as text.
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, assignment, topology, members, targets, .. } = self;
         format!("{epoch:?} {assignment:?} {topology:?} {members:?} {targets:?}")
     }
 
-    /// Tasks that two members run, or have not given up; there are none.
+    /// Active tasks that several members own at once. Must be empty.
     pub(crate) fn shared_tasks(&self) -> Vec<String> {
         let held = self.members.values().filter_map(|member| member.current.as_ref());
         let held = held.flat_map(|it| it.assigned.active.keys().chain(it.revoking.active.keys()));

@@ -1,7 +1,7 @@
-//! The shard driven as a broker drives it, on a log in memory.
+//! Group coordinator tests that drive a shard as the broker does, on an in-memory log.
 //!
-//! `scenarios/*.txt` are read and checked by [`scenario`]; [`replay`] draws random histories and
-//! compares the live state with what the log gives, whole and compacted.
+//! [`scenario`] runs `scenarios/*.txt`. [`replay`] generates random histories and compares the live
+//! state with a replay of the full and the compacted log.
 
 mod compaction;
 mod replay;

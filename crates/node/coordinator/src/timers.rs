@@ -1,4 +1,4 @@
-//! Deadlines of one shard: a queue ordered by time, where each key has at most one deadline.
+//! A shard's timer queue, ordered by deadline, with at most one timer per key.
 //!
 //! The driver asks for the earliest deadline and calls the shard when it has passed.
 
@@ -6,67 +6,67 @@ use keld_types::{Generation, GroupId, MemberId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a deadline belongs to; setting it again replaces the earlier one.
+/// Identifies a timer. Scheduling the same key again replaces the earlier timer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum TimerKey {
-    /// The session of a member of a classic group, pending ones included.
+    /// The session timeout of a classic group member, including pending members.
     Heartbeat(GroupId, MemberId),
-    /// The join phase of a classic group.
+    /// The join phase timeout of a classic group.
     Join(GroupId),
-    /// The sync phase of a classic group.
+    /// The sync phase timeout of a classic group.
     Sync(GroupId),
-    /// The record of a group without members that the log has refused.
+    /// The retry of a failed append of an empty group's record.
     EmptyGroup(GroupId),
-    /// What a member of a consumer or streams group has to do in time.
-    Consumer(GroupId, MemberId, MemberDuty),
-    /// The session of a member of a share group.
+    /// A timeout of a consumer or streams group member.
+    Consumer(GroupId, MemberId, MemberTimeout),
+    /// The session timeout of a share group member.
     Share(GroupId, MemberId),
-    /// The first assignment of a streams group.
+    /// The initial rebalance delay of a streams group.
     StreamsDelay(GroupId),
-    /// The longest wait for a commit.
+    /// The timeout of the oldest write that awaits commit.
     Commit,
-    /// The search for expired offsets.
+    /// The periodic check for expired offsets.
     Sweep,
-    /// The rest of the tombstones of deleted topics.
+    /// The next round of tombstones for the offsets of deleted topics.
     TopicDeletion,
 }
 
-/// What a member of a consumer group has to do in time; it is removed if it does not.
+/// A timeout that removes a consumer group member when it expires.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum MemberDuty {
-    /// Report.
+pub(crate) enum MemberTimeout {
+    /// The member must send a heartbeat.
     Heartbeat,
-    /// Give up partitions.
+    /// The member must revoke partitions.
     Revoke,
-    /// Join again, in the classic protocol.
+    /// A classic-protocol member must rejoin.
     Join,
-    /// Sync, in the classic protocol.
+    /// A classic-protocol member must send SyncGroup.
     Sync,
 }
 
-impl MemberDuty {
+impl MemberTimeout {
     pub(crate) const ALL: [Self; 4] = [Self::Heartbeat, Self::Revoke, Self::Join, Self::Sync];
 }
 
-/// What to do when the deadline has passed.
+/// Data that a timer carries to its handler.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum TimerAction {
-    /// The key says all.
+    /// No data. The key determines the action.
     Expire,
-    /// The first rebalance of a group: go on waiting if members came, within `remaining_ms`.
+    /// The initial rebalance delay. It is extended, up to `remaining_ms`, while new members arrive.
     InitialJoin {
-        /// How long the wait that has just ended was.
+        /// The length of the delay that just ended.
         delay_ms: i32,
-        /// How much longer it may become in all.
+        /// The maximum total of further extensions.
         remaining_ms: i32,
     },
-    /// The sync phase of this generation.
+    /// The generation whose sync phase is timed.
     Generation(Generation),
-    /// The member's epoch that it is to leave.
+    /// The epoch that the member must have left by the deadline.
     MemberEpoch(i32),
 }
 
-/// A deadline, and a number that keeps equal ones in the order in which they were set.
+/// A deadline and a sequence number that keeps equal deadlines in scheduling order.
 type Slot = (Duration, u64);
 
 #[derive(Debug, Default)]
@@ -103,7 +103,7 @@ impl Timers {
         self.by_key.get(key).is_some_and(|(deadline, _)| *deadline <= now)
     }
 
-    /// Takes one deadline that has passed.
+    /// Removes and returns one expired timer.
     pub(crate) fn pop(&mut self, now: Duration) -> Option<(TimerKey, TimerAction)> {
         let entry = self.by_slot.first_entry()?;
         if entry.key().0 > now {

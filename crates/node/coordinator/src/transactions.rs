@@ -1,19 +1,18 @@
-//! The transaction coordinator, without any I/O.
+//! The transaction coordinator, without I/O.
 //!
-//! A [`TransactionShard`] is the state of one partition of `__transaction_state`: what every
-//! transactional id of it is doing. It is driven as a [`crate::GroupShard`] is: a call makes a
-//! [`TransactionStep`], whose records are appended and applied at once, and whose replies wait until
-//! they are committed. What a transaction still needs once its end is committed (markers in its
-//! partitions) is an errand, which the driver fetches, runs and reports.
+//! A [`TransactionShard`] holds the transactional IDs of one partition of `__transaction_state`. It
+//! is driven like a [`crate::GroupShard`]: each call produces a [`TransactionStep`], whose records
+//! are applied on append and whose replies wait for the commit. Once a transaction's outcome is
+//! committed, the driver takes its pending markers from the shard, writes them and reports back.
 //!
-//! `docs/design/transactions.md` has the states and what they promise.
+//! See `docs/design/transactions.md` for the states and their guarantees.
 
 mod config;
 mod deadlines;
 mod end;
-mod errand;
 mod initialize;
 mod partitions;
+mod pending_markers;
 mod record;
 mod shard;
 mod step;
@@ -24,9 +23,9 @@ mod transaction;
 
 pub use config::TransactionConfig;
 pub use end::EndTransaction;
-pub use errand::{EndedTransaction, Errands};
 pub use initialize::Initialize;
 pub use partitions::AddPartitions;
+pub use pending_markers::{EndedTransaction, Errands};
 pub use shard::TransactionShard;
 pub use step::{PartitionVerdict, TransactionReply, TransactionStep};
 pub use transaction::{NEVER_MS, Producer, TransactionInfo, TransactionStatus, TransactionVersion};

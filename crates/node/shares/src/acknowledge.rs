@@ -1,30 +1,30 @@
-//! What members say became of their records.
+//! Processes share consumers' acknowledgements of acquired records.
 
 use crate::partition::{SharePartition, released};
 use crate::record::{Cause, Outcome, State};
-use crate::rules::Rules;
-use crate::writes::Ticket;
+use crate::settings::Rules;
+use crate::state_write::Ticket;
 use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;
 
-/// What became of a record, by Kafka's numbers.
+/// A share consumer's acknowledgement type. Each variant lists its protocol ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcknowledgeType {
-    /// 0: there is none at this place.
+    /// 0: there is no record at this offset.
     Gap,
-    /// 1: it was handled.
+    /// 1: the record was processed successfully.
     Accept,
-    /// 2: somebody else is to have it.
+    /// 2: the record should be redelivered.
     Release,
-    /// 3: nobody is to have it again.
+    /// 3: the record cannot be processed and must not be redelivered.
     Reject,
-    /// 4: it is being handled; the member keeps it for longer.
+    /// 4: the record is still being processed, so its acquisition lock is extended.
     Renew,
 }
 
 impl AcknowledgeType {
-    /// The type of a number.
+    /// Converts a protocol ID.
     pub const fn from_id(id: i8) -> Option<Self> {
         Some(match id {
             0 => Self::Gap,
@@ -36,32 +36,32 @@ impl AcknowledgeType {
         })
     }
 
-    /// What the record becomes; `None` when it stays with its member.
+    /// The record's next state, or `None` if it stays acquired.
     fn outcome(self, deliveries: i16, rules: &Rules) -> Option<Outcome> {
         Some(match self {
             Self::Gap => Outcome::Archived,
             Self::Accept => Outcome::Acknowledged,
             Self::Release => released(deliveries, rules),
-            Self::Reject if rules.has_dead_letters => Outcome::Dying(Cause::Rejected),
+            Self::Reject if rules.has_dead_letters => Outcome::Archiving(Cause::Rejected),
             Self::Reject => Outcome::Archived,
             Self::Renew => return None,
         })
     }
 }
 
-/// Records of which a member says what became.
+/// A member's acknowledgement of a range of offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Acknowledged<'a> {
-    /// The first.
+    /// The first offset of the range.
     pub first: Offset,
-    /// The last.
+    /// The last offset of the range, inclusive.
     pub last: Offset,
-    /// One for all, or one for each.
+    /// Either one type for the whole range, or one per offset.
     pub types: &'a [AcknowledgeType],
 }
 
 impl Acknowledged<'_> {
-    /// Ranges of one type each.
+    /// Splits the range into runs of the same acknowledgement type.
     fn parts(&self) -> impl Iterator<Item = (Range<Offset>, AcknowledgeType)> {
         let one_for_all = self.types.len() == 1;
         let mut at = self.first;
@@ -76,37 +76,37 @@ impl Acknowledged<'_> {
     }
 }
 
-/// Nothing of what a member said is taken.
+/// The reason an acknowledgement request was rejected as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
-    /// It does not have one of the records, or not any more, or has said what became of it.
+    /// The member does not hold the record's lock, or has already acknowledged it.
     #[error("record {0} is not with this member")]
     NotAcquired(Offset),
-    /// Nobody has ever had one of them.
+    /// The record has never been delivered.
     #[error("record {0} was not delivered")]
     NotDelivered(Offset),
 }
 
 impl SharePartition {
-    /// Takes what a member says, all of it or nothing. The ticket tells when it counts; `None` when
-    /// nothing has to be written for that. What the log does not have any more is left out.
+    /// Applies a member's acknowledgements atomically. Returns the ticket of the state write to
+    /// wait for, or `None` if no write is needed. Offsets below the start offset are ignored.
     pub fn acknowledge(
         &mut self,
         member: &MemberId,
-        said: &[Acknowledged<'_>],
+        acks: &[Acknowledged<'_>],
         rules: &Rules,
         now: Duration,
     ) -> Result<Option<Ticket>, Refused> {
         self.expire(rules, now);
         let mut behind = self.window.start();
-        for said in said.iter().filter(|said| said.last >= self.window.start()) {
-            self.check(member, said, behind)?;
-            behind = said.last.next();
+        for acks in acks.iter().filter(|acks| acks.last >= self.window.start()) {
+            self.check(member, acks, behind)?;
+            behind = acks.last.next();
         }
         let until = now + rules.lock;
         let write = self.writes.next;
         let mut is_settling = false;
-        for (range, kind) in said.iter().flat_map(Acknowledged::parts) {
+        for (range, kind) in acks.iter().flat_map(Acknowledged::parts) {
             let mut settles = false;
             self.window.change(&range, |record| {
                 let State::Acquired(lock) = &mut record.state else { return };
@@ -130,20 +130,20 @@ impl SharePartition {
     fn check(
         &self,
         member: &MemberId,
-        said: &Acknowledged<'_>,
+        acks: &Acknowledged<'_>,
         behind: Offset,
     ) -> Result<(), Refused> {
-        if said.last >= self.window.end() {
-            // Kafka's answer depends on whether anything else is with members.
+        if acks.last >= self.window.end() {
+            // Kafka's error depends on whether any records are in flight.
             let is_idle = self.window.start() == self.window.end();
             let refused = if is_idle { Refused::NotAcquired } else { Refused::NotDelivered };
-            return Err(refused(said.last));
+            return Err(refused(acks.last));
         }
-        let first = said.first.max(self.window.start());
+        let first = acks.first.max(self.window.start());
         if first < behind {
             return Err(Refused::NotAcquired(first));
         }
-        let mut runs = self.window.within(&(first..said.last.next()));
+        let mut runs = self.window.within(&(first..acks.last.next()));
         let other = runs.find(
             |(_, record)| !matches!(&record.state, State::Acquired(lock) if lock.member == *member),
         );

@@ -1,72 +1,74 @@
-//! Giving records to a member.
+//! Acquires records for a share group member.
 
 use crate::partition::SharePartition;
 use crate::record::{Lock, Record, State};
-use crate::rules::Rules;
+use crate::settings::Rules;
 use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;
 
-/// What a member asks for.
+/// A member's request to acquire records.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
-    /// Who asks.
+    /// The member that acquires the records.
     pub member: &'a MemberId,
-    /// How many records, at most.
+    /// The maximum number of records to acquire.
     pub records_max: i64,
-    /// Not one more than that; else batches of the log are given whole, which is cheaper for all.
+    /// Whether `records_max` is a hard limit. Otherwise whole log batches are acquired, which is
+    /// cheaper.
     pub is_strict: bool,
-    /// From how many records on they are given as another lot, which a member acknowledges as one.
+    /// The size at which a new acquired range is started. A member acknowledges each range as a
+    /// unit.
     pub lot_size: i64,
 }
 
-/// A batch of the log.
+/// The offset range of a record batch that was read from the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Batch {
-    /// Its first offset.
+    /// The batch's first offset.
     pub first: Offset,
-    /// Its last one.
+    /// The batch's last offset.
     pub last: Offset,
-    /// What is in it.
+    /// Whether the batch has deliverable records.
     pub holds: Holds,
 }
 
-/// What a batch holds.
+/// Whether a log batch contains deliverable records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Holds {
-    /// Records for members.
+    /// Records that can be delivered.
     Records,
-    /// Control records, or those of a transaction that was aborted, where that matters.
+    /// Control records, or aborted records under `read_committed`.
     Nothing,
 }
 
-/// Records that a member got.
+/// A range of records that a member has acquired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Acquired {
-    /// The first.
+    /// The first offset of the range.
     pub first: Offset,
-    /// The last.
+    /// The last offset of the range, inclusive.
     pub last: Offset,
-    /// How often they were delivered, with this time.
+    /// The delivery count, including this delivery.
     pub deliveries: i16,
 }
 
-/// What a member has got so far.
-pub(crate) struct Lots {
-    lots: Vec<Acquired>,
+/// Collects the ranges acquired by one request.
+pub(crate) struct AcquiredRanges {
+    ranges: Vec<Acquired>,
     pub(crate) count: i64,
     lot_size: i64,
 }
 
-impl Lots {
+impl AcquiredRanges {
     pub(crate) fn new(lot_size: i64) -> Self {
-        Self { lots: Vec::new(), count: 0, lot_size: lot_size.max(1) }
+        Self { ranges: Vec::new(), count: 0, lot_size: lot_size.max(1) }
     }
 
     pub(crate) fn add(&mut self, run: &Range<Offset>, deliveries: i16) {
         let last = Offset::new(run.end.get() - 1);
         self.count += run.end - run.start;
-        match self.lots.last_mut() {
+        match self.ranges.last_mut() {
             Some(lot)
                 if lot.last.next() == run.start
                     && lot.deliveries == deliveries
@@ -74,14 +76,14 @@ impl Lots {
             {
                 lot.last = last;
             }
-            _another => self.lots.push(Acquired { first: run.start, last, deliveries }),
+            _another => self.ranges.push(Acquired { first: run.start, last, deliveries }),
         }
     }
 }
 
 impl SharePartition {
-    /// Gives a member what it may have of what was read from an offset on, which
-    /// [`next`](Self::next) told. Batches come in their order; places between them hold nothing.
+    /// Acquires the available records in `batches`, which were read starting at the offset that
+    /// [`next`](Self::next) returned. Batches must be in order. Offsets between them are gaps.
     pub fn acquire(
         &mut self,
         wanted: &Wanted<'_>,
@@ -91,24 +93,25 @@ impl SharePartition {
         now: Duration,
     ) -> Vec<Acquired> {
         let lock = Lock { member: wanted.member.clone(), until: now + rules.lock };
-        let mut got = Lots::new(wanted.lot_size);
+        let mut got = AcquiredRanges::new(wanted.lot_size);
         if from > self.window.end() {
-            // The log was cut since it was read.
+            // The log was truncated after the read.
             return Vec::new();
         }
         let mut at = from.max(self.window.start());
         for batch in batches.iter().filter(|batch| batch.last >= from) {
-            self.nothing_stands(at..batch.first);
+            self.archive_gap(at..batch.first);
             at = at.max(batch.first);
             let end = batch.last.next();
             if batch.holds == Holds::Nothing {
-                self.nothing_stands(at..end);
+                self.archive_gap(at..end);
                 at = at.max(end);
                 continue;
             }
             while at < end && got.count < wanted.records_max {
-                let Some(next) = self.give(wanted, &lock, at..end, (rules, now), &mut got) else {
-                    return self.given(got, lock.until);
+                let Some(next) = self.acquire_run(wanted, &lock, at..end, (rules, now), &mut got)
+                else {
+                    return self.finish_acquire(got, lock.until);
                 };
                 at = next;
             }
@@ -116,34 +119,35 @@ impl SharePartition {
                 break;
             }
         }
-        self.given(got, lock.until)
+        self.finish_acquire(got, lock.until)
     }
 
-    pub(crate) fn given(&mut self, got: Lots, until: Duration) -> Vec<Acquired> {
-        if !got.lots.is_empty() {
+    pub(crate) fn finish_acquire(&mut self, got: AcquiredRanges, until: Duration) -> Vec<Acquired> {
+        if !got.ranges.is_empty() {
             self.alarm = Some(self.alarm.map_or(until, |alarm| alarm.min(until)));
         }
         if self.window.advance() && self.window.start() == self.window.end() {
-            // Nobody will say anything of what was left out; who looks at the lag would see it.
-            self.writes.is_start_news = true;
+            // No member will acknowledge the skipped offsets. Persist the start, or they show as
+            // lag.
+            self.writes.is_start_dirty = true;
         }
-        got.lots
+        got.ranges
     }
 
-    /// Gives the first records of a range that are alike, if they may be had. Where to go on; `None`
-    /// when nothing more is to be given now.
-    fn give(
+    /// Acquires the first run of `range` if it is available. Returns the offset to continue at, or
+    /// `None` to stop acquiring.
+    fn acquire_run(
         &mut self,
         wanted: &Wanted<'_>,
         lock: &Lock,
         range: Range<Offset>,
         (rules, now): (&Rules, Duration),
-        got: &mut Lots,
+        got: &mut AcquiredRanges,
     ) -> Option<Offset> {
         let left = wanted.records_max - got.count;
         let seen = self.window.within(&range).next();
         let Some((run, record)) = seen else {
-            // Nobody has had them.
+            // These records have never been delivered.
             if !self.has_room(rules) {
                 return None;
             }
@@ -164,7 +168,7 @@ impl SharePartition {
         if wanted.is_strict {
             length = length.min(left);
         }
-        let suspicious = rules.suspicious_from();
+        let suspicious = rules.isolation_threshold();
         let is_suspicious = deliveries >= suspicious;
         if is_suspicious {
             if got.count > 0 {
@@ -183,13 +187,13 @@ impl SharePartition {
         (!is_suspicious).then_some(run.end)
     }
 
-    /// The log has no record for members there, or no more.
-    pub(crate) fn nothing_stands(&mut self, range: Range<Offset>) {
+    /// Archives offsets at which the log has no deliverable record.
+    pub(crate) fn archive_gap(&mut self, range: Range<Offset>) {
         self.window.change(&range, |record| {
             if matches!(record.state, State::Available { .. }) {
                 record.state = State::Archived;
             }
         });
-        self.window.push(range.end, Record::NOTHING);
+        self.window.push(range.end, Record::GAP);
     }
 }

@@ -1,29 +1,31 @@
-//! One partition as one share group reads it: which records members have, how often each was
-//! delivered, what became of it, and what of that is to be written down.
+//! The share partition state machine (KIP-932): acquisition locks, delivery counts and
+//! acknowledgements for one partition of one share group.
 //!
-//! A [`SharePartition`] is told what stands in the log, what members ask and say, the time, and what
-//! became of its writes. It answers with the records that a member gets and with the state to write
-//! ([`Write`]); an acknowledgement counts when that is written, and its answer waits until then.
-//! It knows no log, no coordinator and no clock: `crates/node/broker/src/shares` joins it to them.
+//! A [`SharePartition`] is given log batches, member requests, the time and the results of its
+//! state writes. It returns acquired records and the state to persist ([`Write`]). An
+//! acknowledgement takes effect, and gets its response, only once that state is written.
+//!
+//! The crate does no I/O. `crates/node/broker/src/shares` connects it to the log, the share
+//! coordinator and the clock.
 
 mod acknowledge;
 mod acquire;
-mod each;
+mod key_order;
 mod partition;
+mod per_record;
+mod persist;
 mod record;
-mod rules;
-mod turns;
+mod settings;
+mod state_write;
 mod window;
-mod write;
-mod writes;
 
 #[cfg(test)]
 mod tests;
 
 pub use acknowledge::{AcknowledgeType, Acknowledged, Refused};
 pub use acquire::{Acquired, Batch, Holds, Wanted};
-pub use each::Single;
 pub use partition::{Departure, InvalidState, SharePartition};
+pub use per_record::Single;
 pub use record::{Cause, DeliveryState};
-pub use rules::Rules;
-pub use writes::{DeadLetter, StateBatch, Ticket, Write};
+pub use settings::Rules;
+pub use state_write::{DeadLetter, StateBatch, Ticket, Write};

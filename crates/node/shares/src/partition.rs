@@ -1,41 +1,43 @@
-//! One partition of one share group.
+//! The share partition: loading, lock expiry and releasing records.
 
-use crate::record::{Cause, DeliveryState, LATER, Lock, Outcome, Record, State};
-use crate::rules::Rules;
-use crate::turns::Turns;
+use crate::key_order::KeyQueues;
+use crate::record::{AFTER_EARLIER_KEY, Cause, DeliveryState, Lock, Outcome, Record, State};
+use crate::settings::Rules;
+use crate::state_write::{DeadLetter, PendingWrites, StateBatch};
 use crate::window::Window;
-use crate::writes::{DeadLetter, StateBatch, Writes};
 use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;
 
-/// How many records may wait for their time or their turn.
+/// Maximum number of records that wait for their delivery time or for an earlier record of their
+/// key.
 const PARKED_MAX: i64 = 50_000;
 
-/// See the crate.
+/// The delivery state of one partition's records for one share group.
 #[derive(Clone, Debug)]
 pub struct SharePartition {
     pub(crate) window: Window,
-    /// Below it nothing is available, now or later.
+    /// No record below this offset is available, whether now or after a delay.
     pub(crate) available_from: Offset,
-    /// Nothing is due before: the end of a lock, or of a pause between deliveries.
+    /// The earliest time at which a lock expires or a delivery delay ends.
     pub(crate) alarm: Option<Duration>,
-    pub(crate) writes: Writes,
-    /// Records that nobody has had because of what they ask for.
+    pub(crate) writes: PendingWrites,
+    /// Number of undelivered records held back by a delivery time or by key ordering.
     pub(crate) parked: i64,
-    pub(crate) turns: Turns,
+    pub(crate) key_queues: KeyQueues,
 }
 
-/// How a member goes.
+/// How a member's share session ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Departure {
-    /// It said so, and what it still has it never looked at: that was no delivery.
+    /// The member closed its session. Records it still holds were not processed, so their delivery
+    /// does not count.
     Clean,
-    /// Its connection ended. What it had may be why.
+    /// The connection was lost. A held record may be the cause, so the deliveries count.
     Lost,
 }
 
-/// A state that was read is none.
+/// The persisted state of a share partition is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("records {first} to {last} in state {state} behind offset {behind}")]
 pub struct InvalidState {
@@ -46,11 +48,11 @@ pub struct InvalidState {
 }
 
 impl SharePartition {
-    /// A partition that the group reads from an offset on. That it does is to be written, or another
-    /// leader would choose an offset anew, and leave out what came meanwhile.
+    /// Creates a share partition that starts at `start`. The start offset must be persisted, or the
+    /// next leader would choose a new one and skip the records in between.
     pub fn begin(start: Offset) -> Self {
         let mut partition = Self::at(start);
-        partition.writes.is_start_news = true;
+        partition.writes.is_start_dirty = true;
         partition
     }
 
@@ -59,14 +61,14 @@ impl SharePartition {
             window: Window::new(start),
             available_from: start,
             alarm: None,
-            writes: Writes::default(),
+            writes: PendingWrites::default(),
             parked: 0,
-            turns: Turns::default(),
+            key_queues: KeyQueues::default(),
         }
     }
 
-    /// A partition as it was written. What nothing is said of between two batches was delivered, and
-    /// nobody said what became of it.
+    /// Restores a share partition from its persisted state. Offsets between state batches were
+    /// delivered but never acknowledged, and become available.
     pub fn load(
         start: Offset,
         batches: &[StateBatch],
@@ -98,7 +100,7 @@ impl SharePartition {
                     };
                     let first = first.max(start);
                     partition.writes.letters.push(DeadLetter { first, last, deliveries, cause });
-                    State::Dying(cause)
+                    State::Archiving(cause)
                 }
             };
             partition.window.push(last.next(), Record { deliveries, state });
@@ -108,25 +110,25 @@ impl SharePartition {
         Ok(partition)
     }
 
-    /// The first record of which something may still become.
+    /// The share partition start offset: the first record that is not finished.
     pub fn start(&self) -> Offset {
         self.window.start()
     }
 
-    /// The first record that nobody has had.
+    /// The first offset that has not been considered for delivery.
     pub fn end(&self) -> Offset {
         self.window.end()
     }
 
-    /// When to call [`Self::expire`] at the latest.
+    /// The time by which [`Self::expire`] must be called.
     pub fn alarm(&self) -> Option<Duration> {
         self.alarm
     }
 
-    /// Where to read for a member; `None` while there is nothing that it could get.
+    /// The offset to fetch from next, or `None` if no record can be acquired now.
     pub fn next(&mut self, rules: &Rules, now: Duration) -> Option<Offset> {
         self.expire(rules, now);
-        self.pass_turns();
+        self.advance_key_queues();
         let mut paused = None;
         let mut ready = None;
         self.parked = 0;
@@ -150,13 +152,14 @@ impl SharePartition {
         ready.or_else(|| self.has_room(rules).then_some(end))
     }
 
-    /// Whether members may get records that nobody has had. Those that wait for their time or their
-    /// turn hold nobody up, unless there are too many to remember.
+    /// Whether new records may be acquired under the lock limit. Held-back records do not count
+    /// toward it, but have their own limit.
     pub(crate) fn has_room(&self, rules: &Rules) -> bool {
         self.window.outstanding() - self.parked < rules.locks_max && self.parked < PARKED_MAX
     }
 
-    /// Takes records back whose lock has ended; whether anything may be had now that could not.
+    /// Releases records whose lock has expired and ends due delays. Returns whether any record
+    /// changed.
     pub fn expire(&mut self, rules: &Rules, now: Duration) -> bool {
         if self.alarm.is_none_or(|alarm| now < alarm) {
             return false;
@@ -176,20 +179,22 @@ impl SharePartition {
             });
         }
         for run in ended {
-            self.take_back(&run, rules, now);
+            self.release_failed(&run, rules, now);
         }
         self.window.advance();
         let due =
             self.window.from(self.window.start()).filter_map(|(_, record)| match &record.state {
                 State::Acquired(Lock { until, .. }) => Some(*until),
-                State::Available { from } if *from > now && *from != LATER => Some(*from),
+                State::Available { from } if *from > now && *from != AFTER_EARLIER_KEY => {
+                    Some(*from)
+                }
                 _other => None,
             });
         self.alarm = due.min();
         is_news
     }
 
-    /// A member goes: what it has others can get.
+    /// Releases all records that `member` has acquired, when its session ends.
     pub fn release(&mut self, member: &MemberId, how: Departure, rules: &Rules, now: Duration) {
         let runs = self.window.from(self.window.start());
         let own = runs.filter(
@@ -198,8 +203,8 @@ impl SharePartition {
         let own: Vec<Range<Offset>> = own.map(|(run, _)| run).collect();
         for run in own {
             match how {
-                Departure::Lost => self.take_back(&run, rules, now),
-                // As it was before: that stands written, or nothing does.
+                Departure::Lost => self.release_failed(&run, rules, now),
+                // This restores the state that is already persisted, so no write is needed.
                 Departure::Clean => {
                     self.window.change(&run, |record| {
                         record.deliveries = record.deliveries.saturating_sub(1);
@@ -212,36 +217,36 @@ impl SharePartition {
         self.window.advance();
     }
 
-    /// The log begins there now: what came before is gone.
+    /// Drops the state below the log start offset.
     pub fn log_starts_at(&mut self, offset: Offset) {
         if offset > self.window.start() {
             self.window.cut_before(offset);
             self.available_from = self.available_from.max(offset);
-            self.writes.is_start_news = true;
+            self.writes.is_start_dirty = true;
         }
     }
 
-    /// The log ends there: what the group knew behind it was lost with a former leader.
+    /// Drops the state beyond the log end offset, after a leader change lost those records.
     pub fn log_ends_at(&mut self, offset: Offset) {
         if offset < self.window.end() {
             self.window.cut_from(offset);
             self.available_from = self.available_from.min(offset);
-            self.writes.is_start_news = true;
+            self.writes.is_start_dirty = true;
         }
     }
 
-    /// Takes records from whoever has them: a delivery that came to nothing.
-    fn take_back(&mut self, run: &Range<Offset>, rules: &Rules, now: Duration) {
+    /// Releases acquired records after a failed delivery.
+    fn release_failed(&mut self, run: &Range<Offset>, rules: &Rules, now: Duration) {
         let mut from = Duration::ZERO;
         self.window.change(run, |record| {
             from = rules.available_from(record.deliveries, now);
-            record.become_(released(record.deliveries, rules), from);
+            record.transition(released(record.deliveries, rules), from);
         });
         self.available_again(run.start, from);
         self.writes.note(run.clone());
     }
 
-    /// Records from an offset on came back, and may be had from a time on.
+    /// Notes that records starting at offset `at` become available again at time `from`.
     pub(crate) fn available_again(&mut self, at: Offset, from: Duration) {
         self.available_from = self.available_from.min(at).max(self.window.start());
         if !from.is_zero() {
@@ -250,11 +255,11 @@ impl SharePartition {
     }
 }
 
-/// What a record becomes that comes back unused.
+/// The next state of a released record, given its delivery count.
 pub(crate) fn released(deliveries: i16, rules: &Rules) -> Outcome {
     match (deliveries >= rules.deliveries_max, rules.has_dead_letters) {
         (false, _) => Outcome::Available,
         (true, false) => Outcome::Archived,
-        (true, true) => Outcome::Dying(Cause::DeliveredTooOften),
+        (true, true) => Outcome::Archiving(Cause::DeliveredTooOften),
     }
 }

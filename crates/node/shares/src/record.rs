@@ -1,33 +1,33 @@
-//! The state of a record in a share group.
+//! The delivery states of a record in a share partition.
 //!
 //! ```text
-//! Available ──acquired──▶ Acquired ──said what became of it──▶ Settling ──written──▶ Acknowledged
-//!     ▲                      │  ▲                                 │ │                 Archived
-//!     │                      │  └────────────not written──────────┘ │                 Available
-//!     └──lock ended, left────┘                                      └──────────────▶ Dying ──▶ Archived
+//! Available ──acquire──▶ Acquired ──acknowledge──▶ Settling ──written──▶ Acknowledged
+//!     ▲                    │  ▲                      │ │                 Archived
+//!     │                    │  └─────write failed─────┘ │                 Available
+//!     └─lock expired, left─┘                           └───────────────▶ Archiving ──▶ Archived
 //! ```
 
 use keld_types::MemberId;
 use std::time::Duration;
 
-/// When a record may be had that waits for another one of its key.
-pub(crate) const LATER: Duration = Duration::MAX;
+/// The availability time of a record that waits for an earlier record of its key.
+pub(crate) const AFTER_EARLIER_KEY: Duration = Duration::MAX;
 
-/// How a record's state is written down, by Kafka's numbers.
+/// A record's persisted delivery state. Each variant lists its ID in Kafka.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeliveryState {
-    /// 0
+    /// 0: the record can be delivered.
     Available,
-    /// 2
+    /// 2: the record was processed successfully.
     Acknowledged,
-    /// 3: its dead letter is to be written.
+    /// 3: the record awaits its write to the dead-letter queue.
     Archiving,
-    /// 4
+    /// 4: the record will not be delivered again.
     Archived,
 }
 
 impl DeliveryState {
-    /// The number.
+    /// The persisted ID.
     pub const fn id(self) -> i8 {
         match self {
             Self::Available => 0,
@@ -37,7 +37,8 @@ impl DeliveryState {
         }
     }
 
-    /// The state of a number. Who had an acquired record (1) has lost it by the time this is read.
+    /// Converts a persisted ID. Acquired (1) loads as available, because locks do not survive a
+    /// reload.
     pub const fn from_id(id: i8) -> Option<Self> {
         match id {
             0 | 1 => Some(Self::Available),
@@ -53,29 +54,29 @@ impl DeliveryState {
     }
 }
 
-/// Why a record is given up.
+/// The reason a record is sent to the dead-letter queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
-    /// A member rejected it.
+    /// A member rejected the record.
     Rejected,
-    /// It was delivered as often as may be.
+    /// The record reached `share.delivery.count.limit`.
     DeliveredTooOften,
 }
 
-/// Who has a record, and for how long.
+/// An acquisition lock: the member that holds a record, and the expiry time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Lock {
     pub(crate) member: MemberId,
     pub(crate) until: Duration,
 }
 
-/// What a record becomes.
+/// The state that a record enters when its delivery ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
     Available,
     Acknowledged,
     Archived,
-    Dying(Cause),
+    Archiving(Cause),
 }
 
 impl Outcome {
@@ -84,75 +85,75 @@ impl Outcome {
             Self::Available => DeliveryState::Available,
             Self::Acknowledged => DeliveryState::Acknowledged,
             Self::Archived => DeliveryState::Archived,
-            Self::Dying(_) => DeliveryState::Archiving,
+            Self::Archiving(_) => DeliveryState::Archiving,
         }
     }
 }
 
-/// See the module.
+/// A record's in-memory delivery state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum State {
-    /// A member may get it, from a time on.
+    /// Can be acquired from time `from` on.
     Available {
         from: Duration,
     },
-    /// A member has it.
+    /// Locked by a member.
     Acquired(Lock),
-    /// The member said what became of it, and that is being written.
+    /// Acknowledged by the member, with the state write still pending.
     Settling {
         lock: Lock,
         outcome: Outcome,
         write: u64,
     },
-    /// It is given up, and its dead letter is to be written.
-    Dying(Cause),
+    /// Awaiting its write to the dead-letter queue.
+    Archiving(Cause),
     Acknowledged,
     Archived,
 }
 
-/// A record, or many beside each other that are alike.
+/// The delivery state of one record, or of a run of adjacent records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Record {
-    /// How often it was delivered.
+    /// The delivery count.
     pub(crate) deliveries: i16,
     pub(crate) state: State,
 }
 
 impl Record {
-    /// One that nobody has had.
+    /// A record that has never been delivered.
     pub(crate) const FRESH: Self =
         Self { deliveries: 0, state: State::Available { from: Duration::ZERO } };
-    /// A place in the log without a record for members.
-    pub(crate) const NOTHING: Self = Self { deliveries: 0, state: State::Archived };
+    /// An offset without a deliverable record.
+    pub(crate) const GAP: Self = Self { deliveries: 0, state: State::Archived };
 
-    /// Something may still become of it.
+    /// Whether the record has not reached a final state.
     pub(crate) const fn is_outstanding(&self) -> bool {
         !matches!(self.state, State::Acknowledged | State::Archived)
     }
 
-    /// A member has it, or has just said what became of it.
-    pub(crate) const fn is_with_member(&self) -> bool {
+    /// Whether the record is acquired, or its acknowledgement is still being written.
+    pub(crate) const fn is_locked(&self) -> bool {
         matches!(self.state, State::Acquired(_) | State::Settling { .. })
     }
 
-    /// Its state as it stands written once this write is.
+    /// The state to persist for the record in the current write.
     pub(crate) const fn written_state(&self) -> DeliveryState {
         match &self.state {
             State::Available { .. } | State::Acquired(_) => DeliveryState::Available,
             State::Settling { outcome, .. } => outcome.delivery_state(),
-            State::Dying(_) => DeliveryState::Archiving,
+            State::Archiving(_) => DeliveryState::Archiving,
             State::Acknowledged => DeliveryState::Acknowledged,
             State::Archived => DeliveryState::Archived,
         }
     }
 
-    /// Takes an outcome.
-    pub(crate) fn become_(&mut self, outcome: Outcome, available_from: Duration) {
+    /// Moves the record to the state `outcome`.
+    pub(crate) fn transition(&mut self, outcome: Outcome, available_from: Duration) {
         self.state = match outcome {
             Outcome::Available => State::Available { from: available_from },
             Outcome::Acknowledged => State::Acknowledged,
             Outcome::Archived => State::Archived,
-            Outcome::Dying(cause) => State::Dying(cause),
+            Outcome::Archiving(cause) => State::Archiving(cause),
         };
     }
 }

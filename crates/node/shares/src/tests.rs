@@ -1,12 +1,12 @@
-//! The scenarios of `scenarios/*.txt`, and random histories.
+//! Shared fixtures for the scenario tests and the randomized tests.
 
-mod each;
 mod histories;
+mod per_record;
 mod scenario;
 
 use crate::acquire::{Batch, Holds};
-use crate::rules::Rules;
-use crate::writes::{StateBatch, Write};
+use crate::settings::Rules;
+use crate::state_write::{StateBatch, Write};
 use keld_types::Offset;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn batch(first: i64, last: i64, holds: Holds) -> Batch {
     Batch { first: Offset::new(first), last: Offset::new(last), holds }
 }
 
-/// What a share coordinator keeps of a partition.
+/// A model of the share coordinator's persisted state for one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Store {
     start: Option<Offset>,

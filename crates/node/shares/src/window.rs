@@ -1,6 +1,6 @@
-//! The records between two offsets, as runs of those that are alike.
+//! The in-flight window of a share partition, stored as runs of records with equal state.
 
-use crate::record::{LATER, Record, State};
+use crate::record::{AFTER_EARLIER_KEY, Record, State};
 use keld_types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,30 +11,32 @@ struct Run {
     record: Record,
 }
 
-/// Invariants: the runs cover `start..end` without a hole, none is empty, and neighbours differ.
+/// The delivery state of the offsets `start..end`, run-length encoded.
+///
+/// Invariants: the runs cover the range without gaps, none is empty, and neighbours differ.
 #[derive(Clone, Debug)]
 pub(crate) struct Window {
     start: Offset,
     end: Offset,
     runs: BTreeMap<Offset, Run>,
-    /// Records of which something may still become.
+    /// Number of records that have not reached a final state.
     outstanding: i64,
-    /// Grows when records are finished, or come back.
+    /// Incremented when records are finished or released.
     freed: u64,
 }
 
 impl Window {
-    /// Nothing at an offset.
+    /// Creates an empty window at offset `at`.
     pub(crate) const fn new(at: Offset) -> Self {
         Self { start: at, end: at, runs: BTreeMap::new(), outstanding: 0, freed: 0 }
     }
 
-    /// The first offset of which something may still become, or the end.
+    /// The first unfinished offset, or the end if there is none.
     pub(crate) const fn start(&self) -> Offset {
         self.start
     }
 
-    /// The first offset that nobody has looked at.
+    /// The first offset that has not been considered for delivery.
     pub(crate) const fn end(&self) -> Offset {
         self.end
     }
@@ -43,7 +45,7 @@ impl Window {
         self.outstanding
     }
 
-    /// Changes whenever records are finished, or come back.
+    /// A counter that changes whenever records are finished or released.
     pub(crate) const fn freed(&self) -> u64 {
         self.freed
     }
@@ -53,30 +55,30 @@ impl Window {
         (run.end > offset).then_some(&run.record)
     }
 
-    /// Whether something may still become of a record.
+    /// Whether the record at `offset` is in the window and unfinished.
     pub(crate) fn is_outstanding(&self, offset: Offset) -> bool {
         self.at(offset).is_some_and(Record::is_outstanding)
     }
 
-    /// Whether a member has a record.
-    pub(crate) fn is_with_member(&self, offset: Offset) -> bool {
-        self.at(offset).is_some_and(Record::is_with_member)
+    /// Whether a member holds the record at `offset`.
+    pub(crate) fn is_locked(&self, offset: Offset) -> bool {
+        self.at(offset).is_some_and(Record::is_locked)
     }
 
-    /// Whether a record waits for another one of its key.
-    pub(crate) fn waits_for_turn(&self, offset: Offset) -> bool {
-        let waits = |record: &Record| record.state == State::Available { from: LATER };
+    /// Whether the record at `offset` waits for an earlier record of its key.
+    pub(crate) fn waits_for_key(&self, offset: Offset) -> bool {
+        let waits = |record: &Record| record.state == State::Available { from: AFTER_EARLIER_KEY };
         self.at(offset).is_some_and(waits)
     }
 
-    /// The runs from an offset on, the first one cut there.
+    /// The runs from offset `from` on, with the first one clipped.
     pub(crate) fn from(&self, from: Offset) -> impl Iterator<Item = (Range<Offset>, &Record)> {
         let first = self.runs.range(..=from).next_back().map_or(from, |(first, _)| *first);
         let runs = self.runs.range(first..).filter(move |(_, run)| run.end > from);
         runs.map(move |(first, run)| ((*first).max(from)..run.end, &run.record))
     }
 
-    /// The same up to another offset.
+    /// The runs that overlap `range`, clipped to it.
     pub(crate) fn within(
         &self,
         range: &Range<Offset>,
@@ -86,7 +88,7 @@ impl Window {
         runs.map(move |(run, record)| (run.start..run.end.min(end), record))
     }
 
-    /// Appends what stands from the end to an offset.
+    /// Extends the window up to `to` with a run in the state `record`.
     pub(crate) fn push(&mut self, to: Offset, record: Record) {
         let first = self.end;
         if to <= first {
@@ -100,7 +102,7 @@ impl Window {
         self.merge(&(first..to));
     }
 
-    /// Changes records. What lies outside of the window is left out.
+    /// Applies `change` to the records in `range`. Offsets outside the window are ignored.
     pub(crate) fn change(&mut self, range: &Range<Offset>, mut change: impl FnMut(&mut Record)) {
         let range = range.start.max(self.start)..range.end.min(self.end);
         if range.start >= range.end {
@@ -110,11 +112,10 @@ impl Window {
         self.split(range.end);
         for (first, run) in self.runs.range_mut(range.clone()) {
             let length = run.end - *first;
-            let (before, was_with_member) =
-                (run.record.is_outstanding(), run.record.is_with_member());
+            let (before, was_locked) = (run.record.is_outstanding(), run.record.is_locked());
             change(&mut run.record);
-            let is_freed = (before && !run.record.is_outstanding())
-                || (was_with_member && !run.record.is_with_member());
+            let is_freed =
+                (before && !run.record.is_outstanding()) || (was_locked && !run.record.is_locked());
             self.freed = self.freed.wrapping_add(u64::from(is_freed));
             match (before, run.record.is_outstanding()) {
                 (true, false) => self.outstanding -= length,
@@ -125,7 +126,7 @@ impl Window {
         self.merge(&range);
     }
 
-    /// Leaves out what is finished at the beginning; whether there was any.
+    /// Moves the start past finished records. Returns whether it moved.
     pub(crate) fn advance(&mut self) -> bool {
         let before = self.start;
         while let Some(first) = self.runs.first_entry()
@@ -136,7 +137,7 @@ impl Window {
         self.start != before
     }
 
-    /// Leaves out everything below an offset; it begins there, whatever it had.
+    /// Drops all records below `to`, whatever their state.
     pub(crate) fn cut_before(&mut self, to: Offset) {
         self.freed = self.freed.wrapping_add(1);
         if to >= self.end {
@@ -155,7 +156,7 @@ impl Window {
         self.start = self.start.max(to);
     }
 
-    /// Leaves out everything from an offset on.
+    /// Drops all records at or after `to`.
     pub(crate) fn cut_from(&mut self, to: Offset) {
         if to >= self.end {
             return;
@@ -174,7 +175,7 @@ impl Window {
         self.end = to;
     }
 
-    /// Has a run begin at an offset, if that is within the window.
+    /// Splits the run that contains `at`, so that a run starts there.
     fn split(&mut self, at: Offset) {
         let Some((_, run)) = self.runs.range_mut(..at).next_back() else { return };
         if run.end <= at {
@@ -185,7 +186,7 @@ impl Window {
         self.runs.insert(at, behind);
     }
 
-    /// Makes one run of neighbours that are alike, within a range and at its ends.
+    /// Merges equal neighbouring runs within `range` and at its ends.
     fn merge(&mut self, range: &Range<Offset>) {
         let before = self.runs.range(..range.start).next_back();
         let mut at = before.map_or(range.start, |(first, _)| *first);
@@ -206,7 +207,7 @@ impl Window {
         }
     }
 
-    /// Whether the invariants hold.
+    /// Asserts the invariants.
     #[cfg(test)]
     pub(crate) fn check(&self) {
         let mut at = self.start;

@@ -17,9 +17,9 @@ use keld_wire::{Decode as _, Decoder, EncodedPart, ResponseHeader, Rpc, Str, enc
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::io_task::{Context, Poll};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// Every broker with SASL has supported these versions for years, so ApiVersions is skipped.

@@ -1,13 +1,16 @@
-//! Ranges: each topic's partitions are cut into as many pieces as it has readers.
+//! The range assignor: splits each topic's partitions into one range per subscriber.
 //!
-//! Readers of the same topics get the same range of those that are equally large, so that records with
-//! the same key meet at one member.
+//! Topics with the same subscribers and partition count get the same ranges, which keeps
+//! co-partitioned topics on one member.
 
-use super::{Assignment, Reader};
+use super::{Assignment, Subscriber};
 use keld_types::{PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 
-pub(super) fn assign(readers: &[Reader<'_>], sizes: &BTreeMap<TopicId, i32>) -> Vec<Assignment> {
+pub(super) fn assign(
+    readers: &[Subscriber<'_>],
+    sizes: &BTreeMap<TopicId, i32>,
+) -> Vec<Assignment> {
     let mut assigned = vec![Assignment::new(); readers.len()];
     for (topic, size) in sizes {
         let mut takers: Vec<&mut Assignment> = assigned

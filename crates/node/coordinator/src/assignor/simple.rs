@@ -1,46 +1,45 @@
-//! For share groups: partitions have several readers where there are more members than partitions.
+//! The share group assignor. If members outnumber partitions, several members share a partition.
 //!
-//! Every partition has a reader as long as anybody reads its topic, all have equally many as far as that
-//! goes, and members keep what they had where that leaves the others their part.
+//! Every subscribed partition gets a member, and the members are spread as evenly as possible.
+//! Members keep their previous partitions where balance allows.
 
-use super::{Assignment, Reader};
+use super::{Assignment, Subscriber};
 use keld_types::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A partition of a topic.
-type Place = (TopicId, PartitionIndex);
+type PartitionKey = (TopicId, PartitionIndex);
 
-/// What each reader is to have, in their order, of these partitions.
+/// Assigns `partitions` and returns one assignment per subscriber, in order.
 pub(crate) fn assign_shared(
-    readers: &[Reader<'_>],
+    readers: &[Subscriber<'_>],
     partitions: &BTreeMap<TopicId, &BTreeSet<PartitionIndex>>,
 ) -> Vec<Assignment> {
     let mut assigned = vec![Assignment::new(); readers.len()];
     let Some(first) = readers.first() else { return assigned };
-    let places = |topic: &TopicId| -> Vec<Place> {
+    let places = |topic: &TopicId| -> Vec<PartitionKey> {
         let partitions = partitions.get(topic).into_iter().copied().flatten();
         partitions.map(|partition| (*topic, *partition)).collect()
     };
     if readers.iter().all(|reader| reader.topics == first.topics) {
-        // All read the same: what counts is how many partitions each has of all topics together.
-        let places: Vec<Place> = first.topics.iter().flat_map(places).collect();
+        // With identical subscriptions, balance across all topics together.
+        let places: Vec<PartitionKey> = first.topics.iter().flat_map(places).collect();
         let all: Vec<usize> = (0..readers.len()).collect();
-        share_out(readers, &all, &places, &mut assigned);
+        distribute(readers, &all, &places, &mut assigned);
         return assigned;
     }
     for topic in partitions.keys() {
         let takers = readers.iter().enumerate().filter(|(_, it)| it.topics.contains(topic));
         let takers: Vec<usize> = takers.map(|(place, _)| place).collect();
-        share_out(readers, &takers, &places(topic), &mut assigned);
+        distribute(readers, &takers, &places(topic), &mut assigned);
     }
     assigned
 }
 
-/// Gives each place equally many of the takers.
-fn share_out(
-    readers: &[Reader<'_>],
+/// Assigns the same number of `takers` to each of `places`.
+fn distribute(
+    readers: &[Subscriber<'_>],
     takers: &[usize],
-    places: &[Place],
+    places: &[PartitionKey],
     assigned: &mut [Assignment],
 ) {
     if takers.is_empty() || places.is_empty() {
@@ -48,14 +47,14 @@ fn share_out(
     }
     let each = takers.len().div_ceil(places.len());
     let seats = each * places.len();
-    let mut taken: BTreeMap<Place, usize> = places.iter().map(|place| (*place, 0)).collect();
-    // The part of each: the whole is cut as evenly as integers allow.
+    let mut taken: BTreeMap<PartitionKey, usize> = places.iter().map(|place| (*place, 0)).collect();
+    // Each member's quota, as even as integer division allows.
     let part = |index: usize| {
         (seats * (index + 1)).div_ceil(takers.len()) - (seats * index).div_ceil(takers.len())
     };
     let mut wanting = Vec::with_capacity(takers.len());
     for (index, taker) in takers.iter().enumerate() {
-        let mut held: BTreeSet<Place> = BTreeSet::new();
+        let mut held: BTreeSet<PartitionKey> = BTreeSet::new();
         for (topic, partitions) in readers[*taker].before {
             for partition in partitions {
                 let place = (*topic, *partition);
@@ -70,13 +69,13 @@ fn share_out(
         }
         wanting.push((*taker, part(index), held));
     }
-    // Where nobody is comes first.
-    let mut free: BTreeSet<(usize, Place)> =
+    // Fill the partitions with the fewest members first.
+    let mut free: BTreeSet<(usize, PartitionKey)> =
         taken.iter().map(|(place, count)| (*count, *place)).collect();
     for (taker, part, mut held) in wanting {
         let room = part.saturating_sub(held.len());
         let fitting = free.iter().filter(|(count, place)| *count < each && !held.contains(place));
-        let chosen: Vec<(usize, Place)> = fitting.take(room).copied().collect();
+        let chosen: Vec<(usize, PartitionKey)> = fitting.take(room).copied().collect();
         for (count, place) in chosen {
             free.remove(&(count, place));
             free.insert((count + 1, place));

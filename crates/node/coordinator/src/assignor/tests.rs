@@ -1,6 +1,6 @@
-//! What every assignment must be, for members and topics of all kinds.
+//! Properties of the assignors for varied members and topics.
 
-use super::{Assignment, Assignor, Reader};
+use super::{Assignment, Assignor, Subscriber};
 use keld_types::{PartitionIndex, TopicId, Uuid};
 use proptest::prelude::{ProptestConfig, proptest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,9 +14,9 @@ fn sizes(sizes: &[i32]) -> BTreeMap<TopicId, i32> {
     (0..).map(topic).zip(sizes.iter().copied()).collect()
 }
 
-/// Readers of these topics, who had this.
-fn readers<'a>(topics: &[Vec<u64>], before: &'a [Assignment]) -> Vec<Reader<'a>> {
-    let readers = topics.iter().zip(before).map(|(topics, before)| Reader {
+/// Builds subscribers from their topics and previous assignments.
+fn readers<'a>(topics: &[Vec<u64>], before: &'a [Assignment]) -> Vec<Subscriber<'a>> {
+    let readers = topics.iter().zip(before).map(|(topics, before)| Subscriber {
         topics: Arc::new(topics.iter().copied().map(topic).collect()),
         before,
     });
@@ -27,7 +27,7 @@ fn counts(assigned: &[Assignment]) -> Vec<usize> {
     assigned.iter().map(|one| one.values().map(BTreeSet::len).sum()).collect()
 }
 
-/// Partitions that have gone to another reader.
+/// Counts the partitions that moved to another member.
 fn moved(before: &[Assignment], after: &[Assignment]) -> usize {
     let lost = before.iter().zip(after).map(|(before, after)| {
         let kept = |topic: &TopicId, partition: &PartitionIndex| {

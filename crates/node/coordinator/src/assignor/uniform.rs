@@ -1,25 +1,29 @@
-//! Evenly, and moving little: first everybody keeps what he had, then free partitions go to whoever has
-//! least, then partitions move from those with more to those with less.
+//! The uniform assignor, balanced and sticky. Members first keep their previous partitions.
+//! Unassigned partitions then go to the least loaded members, and finally partitions move from more
+//! loaded to less loaded members.
 
-use super::{Assignment, Reader};
+use super::{Assignment, Subscriber};
 use keld_types::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How often the topics are gone through for partitions to move. One move can call for another in a
-/// topic that was left before; members with the same topics are even after two rounds.
+/// Maximum balancing passes over the topics. A move can unbalance a topic that was already visited.
+/// Members with identical subscriptions are balanced after two passes.
 const ROUNDS_MAX: usize = 16;
 
-/// A topic: who reads it, and who is to have each partition, as places among the readers.
-struct Division {
+/// A topic's subscribers and the owner of each partition, as indexes into the subscriber list.
+struct TopicOwners {
     topic: TopicId,
     readers: Vec<usize>,
     owners: Vec<Option<usize>>,
 }
 
-pub(super) fn assign(readers: &[Reader<'_>], sizes: &BTreeMap<TopicId, i32>) -> Vec<Assignment> {
+pub(super) fn assign(
+    readers: &[Subscriber<'_>],
+    sizes: &BTreeMap<TopicId, i32>,
+) -> Vec<Assignment> {
     let mut loads = vec![0; readers.len()];
     let mut divisions = keep(readers, sizes, &mut loads);
-    // Where there is less choice first.
+    // Assign the topics with the fewest subscribers first.
     divisions.sort_by_key(|division| division.readers.len());
     for division in &mut divisions {
         division.fill(&mut loads);
@@ -47,17 +51,17 @@ pub(super) fn assign(readers: &[Reader<'_>], sizes: &BTreeMap<TopicId, i32>) -> 
     assigned
 }
 
-/// Leaves with each reader what it had of the topics it still reads.
+/// Keeps each member's previous partitions of the topics that it still subscribes to.
 fn keep(
-    readers: &[Reader<'_>],
+    readers: &[Subscriber<'_>],
     sizes: &BTreeMap<TopicId, i32>,
     loads: &mut [usize],
-) -> Vec<Division> {
-    let mut divisions: BTreeMap<TopicId, Division> = sizes
+) -> Vec<TopicOwners> {
+    let mut divisions: BTreeMap<TopicId, TopicOwners> = sizes
         .iter()
         .map(|(topic, size)| {
             let owners = vec![None; usize::try_from(*size).unwrap_or(0)];
-            (*topic, Division { topic: *topic, readers: Vec::new(), owners })
+            (*topic, TopicOwners { topic: *topic, readers: Vec::new(), owners })
         })
         .collect();
     for (place, reader) in readers.iter().enumerate() {
@@ -77,8 +81,8 @@ fn keep(
     divisions.into_values().collect()
 }
 
-impl Division {
-    /// Gives the free partitions to the readers that have least.
+impl TopicOwners {
+    /// Gives the unassigned partitions to the least loaded subscribers.
     fn fill(&mut self, loads: &mut [usize]) {
         if self.owners.iter().all(Option::is_some) {
             return;
@@ -93,7 +97,7 @@ impl Division {
         }
     }
 
-    /// Moves a partition, if that brings two readers closer together.
+    /// Moves one partition if that improves the balance. Returns whether it did.
     fn move_one(&mut self, loads: &mut [usize]) -> bool {
         let Some(taker) = self.readers.iter().copied().min_by_key(|place| loads[*place]) else {
             return false;

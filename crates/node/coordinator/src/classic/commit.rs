@@ -1,22 +1,21 @@
-//! What the state of a classic group says about offsets: who may commit, delete, and when they
-//! expire.
+//! Offset rules of a classic group: validation of commits and deletions, and expiry.
 
 use super::{ClassicGroup, State};
-use crate::step::Reach;
+use crate::step::ShardContext;
 use keld_types::{ErrorCode, Generation, MemberId};
 
-/// Since when an offset without an expiry of its own has been unused.
+/// The time from which the retention of an offset without an explicit expiry is measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ExpiryBase {
-    /// Since it was committed.
+    /// The offset's commit time.
     Commit,
-    /// Since this moment.
+    /// This time, at which the group became empty.
     Since(i64),
-    /// It is in use.
+    /// The offset is in use and does not expire.
     Never,
 }
 
-/// Who commits, as he says of himself.
+/// The member identity in an offset commit request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committer<'a> {
     pub(crate) member: &'a MemberId,
@@ -25,10 +24,10 @@ pub(crate) struct Committer<'a> {
 }
 
 impl ClassicGroup {
-    /// Whether the offsets may be committed; a member's commit keeps its session alive.
+    /// Validates an offset commit. A member's commit also renews its session.
     pub(crate) fn validate_commit(
         &self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         by: Committer<'_>,
     ) -> Result<(), ErrorCode> {
         let is_outsider =
@@ -52,15 +51,15 @@ impl ClassicGroup {
         match self.state {
             State::CompletingRebalance => Err(ErrorCode::REBALANCE_IN_PROGRESS),
             State::Stable | State::PreparingRebalance => {
-                self.refresh_session(reach, by.member);
+                self.refresh_session(ctx, by.member);
                 Ok(())
             }
             State::Empty | State::Dead => Ok(()),
         }
     }
 
-    /// Whether offsets may be committed with a transaction. Who says nothing of himself is trusted, as
-    /// he may be older than the question.
+    /// Validates a transactional offset commit. A request without member identity is accepted,
+    /// because older versions do not carry one.
     pub(crate) fn validate_staging(&self, by: Committer<'_>) -> Result<(), ErrorCode> {
         if self.state == State::Dead {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -73,8 +72,8 @@ impl ClassicGroup {
         if by.generation == self.generation { Ok(()) } else { Err(ErrorCode::ILLEGAL_GENERATION) }
     }
 
-    /// Whether offsets may be deleted one by one: with members only where the subscriptions are
-    /// known.
+    /// Validates OffsetDelete. A group with members allows it only if it uses the consumer protocol
+    /// type.
     pub(crate) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             State::Dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),
@@ -95,7 +94,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Never while a rebalance runs: the members are about to read those offsets (KAFKA-13636).
+    /// Offsets never expire during a rebalance, since members are about to fetch them
+    /// (KAFKA-13636).
     pub(crate) fn expiry_base(&self) -> ExpiryBase {
         if self.protocol_type.is_none() {
             return ExpiryBase::Commit;

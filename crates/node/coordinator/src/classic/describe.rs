@@ -1,4 +1,4 @@
-//! A classic group as ListGroups and DescribeGroups show it.
+//! ListGroups and DescribeGroups for classic groups.
 
 use super::{ClassicGroup, Member, State};
 use keld_wire::Str;
@@ -16,7 +16,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a rebalance waits for a member: for its JoinGroup, or for the leader's assignment.
+    /// Whether the rebalance is waiting for `member`'s JoinGroup or, from the leader, its
+    /// assignment.
     fn awaits(&self, member: &Member) -> bool {
         match self.state {
             State::PreparingRebalance => member.awaiting_join.is_none(),
@@ -25,7 +26,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The protocol and what the members said of themselves only while the group is Stable.
+    /// Describes the group. The protocol and member metadata are included only while it is
+    /// `Stable`.
     pub(crate) fn described(&self, api_version: i16) -> DescribedGroup {
         let protocol = match self.state {
             State::Stable => self.protocol.as_deref(),

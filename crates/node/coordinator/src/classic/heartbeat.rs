@@ -1,18 +1,18 @@
-//! Heartbeats, the end of sessions, and the end of the shard.
+//! Heartbeats, session expiry and unloading of classic groups.
 
 use super::join::join_error;
 use super::sync::sync_error;
 use super::{ClassicGroup, State};
-use crate::step::{Reach, milliseconds};
+use crate::step::{ShardContext, milliseconds};
 use crate::timers::TimerKey;
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::messages::HeartbeatRequest;
 
 impl ClassicGroup {
-    /// Answers a heartbeat, and keeps the member's session alive.
+    /// Handles a heartbeat and renews the member's session.
     pub(crate) fn heartbeat(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         request: &HeartbeatRequest,
     ) -> ErrorCode {
         let id = MemberId::new(&*request.member_id);
@@ -28,76 +28,77 @@ impl ClassicGroup {
         match self.state {
             State::Empty | State::Dead => ErrorCode::UNKNOWN_MEMBER_ID,
             State::PreparingRebalance => {
-                self.refresh_session(reach, &id);
+                self.refresh_session(ctx, &id);
                 ErrorCode::REBALANCE_IN_PROGRESS
             }
-            // Clients begin to heartbeat right after their join, before the assignment is there.
+            // Clients start heartbeating right after joining, before they have an assignment.
             State::CompletingRebalance | State::Stable => {
-                self.refresh_session(reach, &id);
+                self.refresh_session(ctx, &id);
                 ErrorCode::NONE
             }
         }
     }
 
-    /// Starts a member's session anew.
-    pub(crate) fn refresh_session(&self, reach: &mut Reach<'_>, id: &MemberId) {
+    /// Restarts a member's session timer.
+    pub(crate) fn refresh_session(&self, ctx: &mut ShardContext<'_>, id: &MemberId) {
         if let Some(member) = self.members.get(id) {
-            self.schedule_heartbeat(reach, id, milliseconds(member.session_timeout_ms));
+            self.schedule_heartbeat(ctx, id, milliseconds(member.session_timeout_ms));
         }
     }
 
-    /// A session has ended: the member is out, unless the coordinator itself keeps it waiting.
-    pub(crate) fn expire_session(&mut self, reach: &mut Reach<'_>, id: &MemberId) {
+    /// Removes a member whose session timed out, unless it is waiting in a parked request.
+    pub(crate) fn expire_session(&mut self, ctx: &mut ShardContext<'_>, id: &MemberId) {
         if self.pending_joins.contains(id) {
             self.remove(id);
-            self.complete_join_if_all_joined(reach);
+            self.complete_join_if_all_joined(ctx);
         } else if self.members.get(id).is_some_and(|member| !member.has_satisfied_heartbeat()) {
-            self.answer_join(reach, id, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
-            self.answer_sync(reach, id, sync_error(ErrorCode::UNKNOWN_MEMBER_ID));
-            reach.cancel(&TimerKey::Heartbeat(self.id.clone(), id.clone()));
+            self.answer_join(ctx, id, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
+            self.answer_sync(ctx, id, sync_error(ErrorCode::UNKNOWN_MEMBER_ID));
+            ctx.cancel(&TimerKey::Heartbeat(self.id.clone(), id.clone()));
             self.remove(id);
             match self.state {
-                State::Stable | State::CompletingRebalance => self.prepare_rebalance(reach),
-                State::PreparingRebalance => self.complete_join_if_all_joined(reach),
+                State::Stable | State::CompletingRebalance => self.prepare_rebalance(ctx),
+                State::PreparingRebalance => self.complete_join_if_all_joined(ctx),
                 State::Empty | State::Dead => {}
             }
         }
     }
 
-    fn complete_join_if_all_joined(&mut self, reach: &mut Reach<'_>) {
+    fn complete_join_if_all_joined(&mut self, ctx: &mut ShardContext<'_>) {
         if self.state == State::PreparingRebalance && self.has_all_members_joined() {
-            self.complete_join(reach);
+            self.complete_join(ctx);
         }
     }
 
-    /// Starts all sessions anew.
-    pub(crate) fn refresh_sessions(&self, reach: &mut Reach<'_>) {
-        self.members.keys().for_each(|id| self.refresh_session(reach, id));
+    /// Restarts the session timers of all members.
+    pub(crate) fn refresh_sessions(&self, ctx: &mut ShardContext<'_>) {
+        self.members.keys().for_each(|id| self.refresh_session(ctx, id));
     }
 
-    /// A group that was a consumer group: its members have their partitions, and one has left.
-    pub(crate) fn rebalance_loaded(&mut self, reach: &mut Reach<'_>) {
-        self.refresh_sessions(reach);
-        self.prepare_rebalance(reach);
+    /// Starts the rebalance of a group that was just downgraded from a consumer group.
+    pub(crate) fn rebalance_loaded(&mut self, ctx: &mut ShardContext<'_>) {
+        self.refresh_sessions(ctx);
+        self.prepare_rebalance(ctx);
     }
 
-    /// The group is about to become a consumer group: all who wait have to join again.
-    pub(crate) fn give_way(&mut self, reach: &mut Reach<'_>) {
+    /// Before an upgrade to a consumer group, fails all parked requests so that their members
+    /// rejoin.
+    pub(crate) fn prepare_upgrade(&mut self, ctx: &mut ShardContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
             let error = ErrorCode::REBALANCE_IN_PROGRESS;
-            self.answer_join(reach, &id, join_error(id.as_str(), error));
-            self.answer_sync(reach, &id, sync_error(error));
+            self.answer_join(ctx, &id, join_error(id.as_str(), error));
+            self.answer_sync(ctx, &id, sync_error(error));
         }
     }
 
-    /// The shard is given up: all who wait are told to look for the coordinator again.
-    pub(crate) fn give_up(&mut self, reach: &mut Reach<'_>) {
-        self.transition(State::Dead, reach.now.wall_ms);
+    /// Marks the group dead when the shard unloads. Parked requests fail with `NOT_COORDINATOR`.
+    pub(crate) fn give_up(&mut self, ctx: &mut ShardContext<'_>) {
+        self.transition(State::Dead, ctx.now.wall_ms);
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
-            self.answer_join(reach, &id, join_error(id.as_str(), ErrorCode::NOT_COORDINATOR));
-            self.answer_sync(reach, &id, sync_error(ErrorCode::NOT_COORDINATOR));
+            self.answer_join(ctx, &id, join_error(id.as_str(), ErrorCode::NOT_COORDINATOR));
+            self.answer_sync(ctx, &id, sync_error(ErrorCode::NOT_COORDINATOR));
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{ClassicGroup, Member, State};
 use crate::config::CoordinatorConfig;
 use crate::request::RequestContext;
-use crate::step::{Reach, Reply, ReplyToken, milliseconds};
+use crate::step::{Reply, ReplyToken, ShardContext, milliseconds};
 use crate::timers::{TimerAction, TimerKey};
 use bytes::Bytes;
 use keld_types::{ErrorCode, MemberId};
@@ -13,7 +13,7 @@ use keld_wire::messages::join_group_response::JoinGroupResponseMember;
 use keld_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use std::sync::Arc;
 
-/// From this version on a dynamic member must first take an id, then join with it (KIP-394).
+/// First JoinGroup version in which a dynamic member must get an ID before it can join (KIP-394).
 const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 
 /// Whether a member has to be given an id before it can join.
@@ -23,15 +23,15 @@ pub(crate) fn needs_member_id(request: &JoinGroupRequest, api_version: i16) -> b
         && request.group_instance_id.is_none()
 }
 
-/// A JoinGroup on its way.
+/// A JoinGroup request that is being processed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Joining<'a> {
+pub(crate) struct JoinCall<'a> {
     pub(crate) request: &'a JoinGroupRequest,
     pub(crate) context: &'a RequestContext,
     pub(crate) token: ReplyToken,
 }
 
-/// A refusal.
+/// Builds a JoinGroup error reply.
 pub(crate) fn join_error(member_id: &str, error_code: ErrorCode) -> Reply {
     Reply::JoinGroup(JoinGroupResponse {
         error_code,
@@ -40,7 +40,7 @@ pub(crate) fn join_error(member_id: &str, error_code: ErrorCode) -> Reply {
     })
 }
 
-/// Copies of what a request offers, in its order.
+/// Copies the request's protocols, keeping their order of preference.
 pub(super) fn protocols_of(request: &[JoinGroupRequestProtocol]) -> Vec<(Arc<str>, Bytes)> {
     request
         .iter()
@@ -49,26 +49,26 @@ pub(super) fn protocols_of(request: &[JoinGroupRequestProtocol]) -> Vec<(Arc<str
 }
 
 impl ClassicGroup {
-    /// Answers or parks a JoinGroup.
-    pub(crate) fn join(&mut self, reach: &mut Reach<'_>, joining: Joining<'_>) {
-        let Joining { request, token, .. } = joining;
+    /// Handles a JoinGroup, replying immediately or parking it.
+    pub(crate) fn join(&mut self, ctx: &mut ShardContext<'_>, joining: JoinCall<'_>) {
+        let JoinCall { request, token, .. } = joining;
         let id = MemberId::new(&*request.member_id);
-        if !self.accepts(&id, reach.config.group_size_max) {
+        if !self.accepts(&id, ctx.config.group_size_max) {
             self.remove(&id);
-            reach.reply(token, join_error("", ErrorCode::GROUP_MAX_SIZE_REACHED));
+            ctx.reply(token, join_error("", ErrorCode::GROUP_MAX_SIZE_REACHED));
         } else if self.state == State::Dead {
-            reach.reply(token, join_error(id.as_str(), ErrorCode::COORDINATOR_NOT_AVAILABLE));
+            ctx.reply(token, join_error(id.as_str(), ErrorCode::COORDINATOR_NOT_AVAILABLE));
         } else if !self.supports(&request.protocol_type, &request.protocols) {
-            reach.reply(token, join_error(id.as_str(), ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
+            ctx.reply(token, join_error(id.as_str(), ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
         } else if id.as_str().is_empty() {
-            self.join_new(reach, joining);
+            self.join_new(ctx, joining);
         } else {
-            self.join_known(reach, joining, &id);
+            self.join_known(ctx, joining, &id);
         }
     }
 
-    /// Whether there is room. While a rebalance is prepared the members that have joined count, so
-    /// that a group above a lowered limit loses its last to rejoin.
+    /// Whether `group.max.size` admits the member. During `PreparingRebalance` only rejoined
+    /// members count, so a group above a lowered limit drops those that rejoin last.
     fn accepts(&self, id: &MemberId, group_size_max: usize) -> bool {
         match self.state {
             State::Empty | State::Dead => true,
@@ -82,7 +82,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member offering these could be in the group.
+    /// Whether a member with this protocol type and these protocols is compatible with the group.
     fn supports(&self, protocol_type: &str, protocols: &[JoinGroupRequestProtocol]) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -93,43 +93,43 @@ impl ClassicGroup {
             })
     }
 
-    fn join_new(&mut self, reach: &mut Reach<'_>, joining: Joining<'_>) {
-        let Joining { request, context, token } = joining;
+    fn join_new(&mut self, ctx: &mut ShardContext<'_>, joining: JoinCall<'_>) {
+        let JoinCall { request, context, token } = joining;
         let instance_id = request.group_instance_id.as_deref();
         let id = MemberId::new(context.member_id(instance_id));
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id).cloned() {
-                Some(old) => self.return_static_member(reach, joining, &old, &id),
-                None => self.add_member(reach, joining, id),
+                Some(old) => self.return_static_member(ctx, joining, &old, &id),
+                None => self.add_member(ctx, joining, id),
             }
         } else if context.api_version >= MEMBER_ID_REQUIRED_VERSION {
             self.pending_joins.insert(id.clone());
             let session = milliseconds(request.session_timeout_ms);
-            self.schedule_heartbeat(reach, &id, session);
-            reach.reply(token, join_error(id.as_str(), ErrorCode::MEMBER_ID_REQUIRED));
+            self.schedule_heartbeat(ctx, &id, session);
+            ctx.reply(token, join_error(id.as_str(), ErrorCode::MEMBER_ID_REQUIRED));
         } else {
-            self.add_member(reach, joining, id);
+            self.add_member(ctx, joining, id);
         }
     }
 
-    fn join_known(&mut self, reach: &mut Reach<'_>, joining: Joining<'_>, id: &MemberId) {
-        let Joining { request, token, .. } = joining;
+    fn join_known(&mut self, ctx: &mut ShardContext<'_>, joining: JoinCall<'_>, id: &MemberId) {
+        let JoinCall { request, token, .. } = joining;
         let instance_id = request.group_instance_id.as_deref();
         if self.pending_joins.contains(id) {
             if instance_id.is_some() {
-                // Ids are handed out ahead only to dynamic members.
-                reach.reply(token, join_error("", ErrorCode::UNKNOWN_SERVER_ERROR));
+                // Only dynamic members are given an ID in advance.
+                ctx.reply(token, join_error("", ErrorCode::UNKNOWN_SERVER_ERROR));
             } else {
-                self.add_member(reach, joining, id.clone());
+                self.add_member(ctx, joining, id.clone());
             }
             return;
         }
         let member = match self.validate_member(id, instance_id).map(|()| self.members.get(id)) {
             Ok(Some(member)) => member,
             Ok(None) => {
-                return reach.reply(token, join_error(id.as_str(), ErrorCode::UNKNOWN_MEMBER_ID));
+                return ctx.reply(token, join_error(id.as_str(), ErrorCode::UNKNOWN_MEMBER_ID));
             }
-            Err(error) => return reach.reply(token, join_error(id.as_str(), error)),
+            Err(error) => return ctx.reply(token, join_error(id.as_str(), error)),
         };
         let unchanged = member.protocols.len() == request.protocols.len()
             && member.protocols.iter().zip(&request.protocols).all(
@@ -138,24 +138,24 @@ impl ClassicGroup {
                 },
             );
         let repeats_generation = match self.state {
-            // The first answer may have been lost.
+            // The first response may have been lost.
             State::CompletingRebalance => unchanged,
-            // A leader that joins again wants a rebalance, for reasons its metadata need not show.
+            // A rejoining leader forces a rebalance, even if its metadata is unchanged.
             State::Stable => unchanged && !self.is_leader(id),
             State::Empty | State::PreparingRebalance | State::Dead => false,
         };
         if repeats_generation {
             let reply = Reply::JoinGroup(self.join_response(id));
-            reach.reply(token, reply);
+            ctx.reply(token, reply);
         } else if self.state == State::Empty {
-            reach.reply(token, join_error(id.as_str(), ErrorCode::UNKNOWN_MEMBER_ID));
+            ctx.reply(token, join_error(id.as_str(), ErrorCode::UNKNOWN_MEMBER_ID));
         } else {
-            self.update_member(reach, id, joining);
-            self.rebalance_or_complete_join(reach);
+            self.update_member(ctx, id, joining);
+            self.rebalance_or_complete_join(ctx);
         }
     }
 
-    /// The answer to a member of the current generation; the leader's has all members in it.
+    /// Builds the JoinGroup response for the current generation. The leader's lists all members.
     pub(super) fn join_response(&self, id: &MemberId) -> JoinGroupResponse {
         let members = if self.is_leader(id) { self.response_members() } else { Vec::new() };
         JoinGroupResponse {
@@ -182,8 +182,8 @@ impl ClassicGroup {
             .collect()
     }
 
-    fn add_member(&mut self, reach: &mut Reach<'_>, joining: Joining<'_>, id: MemberId) {
-        let Joining { request, context, token } = joining;
+    fn add_member(&mut self, ctx: &mut ShardContext<'_>, joining: JoinCall<'_>, id: MemberId) {
+        let JoinCall { request, context, token } = joining;
         if self.state == State::PreparingRebalance && self.previous_state == State::Empty {
             self.new_member_added = true;
         }
@@ -201,18 +201,18 @@ impl ClassicGroup {
             awaiting_sync: None,
             is_new: true,
         });
-        self.schedule_heartbeat(reach, &id, CoordinatorConfig::NEW_MEMBER_JOIN_TIMEOUT);
-        self.rebalance_or_complete_join(reach);
+        self.schedule_heartbeat(ctx, &id, CoordinatorConfig::NEW_MEMBER_JOIN_TIMEOUT);
+        self.rebalance_or_complete_join(ctx);
     }
 
-    /// Takes what a member now says of itself, and parks its request.
+    /// Updates a member from its JoinGroup and parks the request.
     pub(super) fn update_member(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         id: &MemberId,
-        joining: Joining<'_>,
+        joining: JoinCall<'_>,
     ) {
-        let Joining { request, token, .. } = joining;
+        let JoinCall { request, token, .. } = joining;
         self.set_member(
             id,
             protocols_of(&request.protocols),
@@ -222,14 +222,14 @@ impl ClassicGroup {
         let Some(member) = self.members.get_mut(id) else { return };
         match member.awaiting_join.replace(token) {
             None => self.awaiting_joins += 1,
-            // The client gave its first request up; nothing that waits is ever left unanswered.
+            // The client abandoned its earlier request. Every parked request still gets a reply.
             Some(earlier) => {
-                reach.reply(earlier, join_error(id.as_str(), ErrorCode::REBALANCE_IN_PROGRESS));
+                ctx.reply(earlier, join_error(id.as_str(), ErrorCode::REBALANCE_IN_PROGRESS));
             }
         }
     }
 
-    /// Changes what a member offers and its timeouts.
+    /// Replaces a member's protocols and timeouts.
     pub(super) fn set_member(
         &mut self,
         id: &MemberId,
@@ -246,10 +246,10 @@ impl ClassicGroup {
         self.members.insert(id.clone(), member);
     }
 
-    /// Answers a member's parked JoinGroup, if there is one.
+    /// Completes a member's parked JoinGroup. Returns whether there was one.
     pub(super) fn answer_join(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         id: &MemberId,
         reply: Reply,
     ) -> bool {
@@ -258,25 +258,25 @@ impl ClassicGroup {
             return false;
         };
         self.awaiting_joins -= 1;
-        reach.reply(token, reply);
+        ctx.reply(token, reply);
         true
     }
 
-    /// Refuses all parked JoinGroups.
-    pub(crate) fn refuse_joins(&mut self, reach: &mut Reach<'_>, error: ErrorCode) {
+    /// Fails all parked JoinGroup requests with `error`.
+    pub(crate) fn refuse_joins(&mut self, ctx: &mut ShardContext<'_>, error: ErrorCode) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
-            self.answer_join(reach, &id, join_error("", error));
+            self.answer_join(ctx, &id, join_error("", error));
         }
     }
 
     pub(super) fn schedule_heartbeat(
         &self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         id: &MemberId,
         timeout: std::time::Duration,
     ) {
         let key = TimerKey::Heartbeat(self.id.clone(), id.clone());
-        reach.schedule(key, TimerAction::Expire, timeout);
+        ctx.schedule(key, TimerAction::Expire, timeout);
     }
 }

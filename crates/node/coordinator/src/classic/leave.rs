@@ -1,9 +1,9 @@
-//! LeaveGroup: members that go, or are sent away by an administrator.
+//! LeaveGroup, sent by members or by an administrator who removes them.
 
 use super::join::join_error;
 use super::sync::sync_error;
 use super::{ClassicGroup, State};
-use crate::step::Reach;
+use crate::step::ShardContext;
 use crate::timers::TimerKey;
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::messages::LeaveGroupResponse;
@@ -14,7 +14,7 @@ impl ClassicGroup {
     /// Removes the members one by one, then rebalances once.
     pub(crate) fn leave(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         members: &[MemberIdentity],
     ) -> LeaveGroupResponse {
         if self.state == State::Dead {
@@ -26,7 +26,7 @@ impl ClassicGroup {
         let members: Vec<MemberResponse> = members
             .iter()
             .map(|leaving| MemberResponse {
-                error_code: self.leave_one(reach, leaving).err().unwrap_or(ErrorCode::NONE),
+                error_code: self.leave_one(ctx, leaving).err().unwrap_or(ErrorCode::NONE),
                 member_id: leaving.member_id.clone(),
                 group_instance_id: leaving.group_instance_id.clone(),
                 ..MemberResponse::default()
@@ -34,10 +34,8 @@ impl ClassicGroup {
             .collect();
         if members.iter().any(|member| member.error_code.is_none()) {
             match self.state {
-                State::Stable | State::CompletingRebalance => {
-                    self.rebalance_or_complete_join(reach)
-                }
-                State::PreparingRebalance => self.maybe_complete_join(reach),
+                State::Stable | State::CompletingRebalance => self.rebalance_or_complete_join(ctx),
+                State::PreparingRebalance => self.maybe_complete_join(ctx),
                 State::Empty | State::Dead => {}
             }
         }
@@ -46,7 +44,7 @@ impl ClassicGroup {
 
     fn leave_one(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         leaving: &MemberIdentity,
     ) -> Result<(), ErrorCode> {
         let id = MemberId::new(&*leaving.member_id);
@@ -57,20 +55,20 @@ impl ClassicGroup {
                 .and_then(|instance_id| self.static_members.get(instance_id))
                 .cloned()
                 .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-            self.dismiss(reach, &id);
+            self.dismiss(ctx, &id);
         } else if self.pending_joins.contains(&id) {
-            self.dismiss(reach, &id);
+            self.dismiss(ctx, &id);
         } else {
             self.validate_member(&id, instance_id)?;
-            self.dismiss(reach, &id);
+            self.dismiss(ctx, &id);
         }
         Ok(())
     }
 
-    fn dismiss(&mut self, reach: &mut Reach<'_>, id: &MemberId) {
-        self.answer_join(reach, id, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
-        self.answer_sync(reach, id, sync_error(ErrorCode::UNKNOWN_MEMBER_ID));
-        reach.cancel(&TimerKey::Heartbeat(self.id.clone(), id.clone()));
+    fn dismiss(&mut self, ctx: &mut ShardContext<'_>, id: &MemberId) {
+        self.answer_join(ctx, id, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
+        self.answer_sync(ctx, id, sync_error(ErrorCode::UNKNOWN_MEMBER_ID));
+        ctx.cancel(&TimerKey::Heartbeat(self.id.clone(), id.clone()));
         self.remove(id);
     }
 }

@@ -7,25 +7,26 @@ use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A member. What it keeps are copies: requests are slices of large buffers.
+/// A classic group member. Its fields are copied from requests, to avoid pinning large read
+/// buffers.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
-    /// Static members have one.
+    /// `group.instance.id`, set for static members.
     pub(crate) instance_id: Option<Arc<str>>,
     pub(crate) client_id: Arc<str>,
     pub(crate) client_host: Arc<str>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
     pub(crate) protocol_type: Arc<str>,
-    /// In the member's order of preference.
+    /// The supported protocols with their metadata, in the member's order of preference.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
     pub(crate) assignment: Bytes,
     /// The parked JoinGroup.
     pub(crate) awaiting_join: Option<ReplyToken>,
     /// The parked SyncGroup.
     pub(crate) awaiting_sync: Option<ReplyToken>,
-    /// In its first join phase: its session ends even while it is parked.
+    /// The member is in its first join phase, so its session can expire even while it is parked.
     pub(crate) is_new: bool,
 }
 
@@ -58,7 +59,7 @@ impl Member {
         self.instance_id.is_some()
     }
 
-    /// What the member said about itself for this protocol; empty if it does not offer it.
+    /// The member's metadata for `protocol`, or empty if it does not support it.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols
             .iter()
@@ -67,12 +68,12 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// Each protocol it offers once.
+    /// The distinct names of the member's protocols.
     pub(super) fn protocol_names(&self) -> BTreeSet<&Arc<str>> {
         self.protocols.iter().map(|(name, _)| name).collect()
     }
 
-    /// Parked members need no heartbeat, but for those in their first join.
+    /// Whether a parked request exempts the member from heartbeats. New members are not exempt.
     pub(super) fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

@@ -1,14 +1,14 @@
-//! The phases of a rebalance: preparing, waiting for joins, the next generation.
+//! The phases of a classic rebalance: preparing, collecting joins and starting the next generation.
 
 use super::{ClassicGroup, State};
-use crate::step::{Action, Reach, Reply, milliseconds};
+use crate::step::{Action, Reply, ShardContext, milliseconds};
 use crate::timers::{TimerAction, TimerKey};
 use keld_types::{ErrorCode, Generation, MemberId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the record of a group without members waits when the log has refused it.
+/// Backoff before retrying a failed append of an empty group's record.
 const EMPTY_GROUP_RETRY: Duration = Duration::from_secs(5);
 
 impl ClassicGroup {
@@ -20,77 +20,78 @@ impl ClassicGroup {
         TimerKey::Sync(self.id.clone())
     }
 
-    /// Begins a rebalance, or ends the join phase of the one that runs if all are there.
-    pub(super) fn rebalance_or_complete_join(&mut self, reach: &mut Reach<'_>) {
+    /// Starts a rebalance, or completes the current join phase if all members have joined.
+    pub(super) fn rebalance_or_complete_join(&mut self, ctx: &mut ShardContext<'_>) {
         if State::PreparingRebalance.may_follow(self.state) {
-            self.prepare_rebalance(reach);
+            self.prepare_rebalance(ctx);
         } else {
-            self.maybe_complete_join(reach);
+            self.maybe_complete_join(ctx);
         }
     }
 
-    /// Begins a rebalance: everybody has to join again.
-    pub(crate) fn prepare_rebalance(&mut self, reach: &mut Reach<'_>) {
+    /// Starts a rebalance. All members must rejoin.
+    pub(crate) fn prepare_rebalance(&mut self, ctx: &mut ShardContext<'_>) {
         if self.state == State::CompletingRebalance {
-            self.reset_assignments(reach, ErrorCode::REBALANCE_IN_PROGRESS);
+            self.reset_assignments(ctx, ErrorCode::REBALANCE_IN_PROGRESS);
         }
         self.pending_syncs.clear();
-        reach.cancel(&self.sync_key());
+        ctx.cancel(&self.sync_key());
         let is_initial = self.state == State::Empty;
-        self.transition(State::PreparingRebalance, reach.now.wall_ms);
+        self.transition(State::PreparingRebalance, ctx.now.wall_ms);
         if is_initial {
-            // A group that has just begun gets time for more members to come.
-            let delay_ms = reach.config.initial_rebalance_delay_ms;
+            // A new group waits for more members to arrive.
+            let delay_ms = ctx.config.initial_rebalance_delay_ms;
             let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
             let action = TimerAction::InitialJoin { delay_ms, remaining_ms };
-            reach.schedule(self.join_key(), action, milliseconds(delay_ms));
+            ctx.schedule(self.join_key(), action, milliseconds(delay_ms));
         } else if self.has_all_members_joined() {
-            self.complete_join(reach);
+            self.complete_join(ctx);
         } else {
-            self.schedule_join_end(reach);
+            self.schedule_join_end(ctx);
         }
     }
 
-    fn schedule_join_end(&self, reach: &mut Reach<'_>) {
+    fn schedule_join_end(&self, ctx: &mut ShardContext<'_>) {
         let timeout = milliseconds(self.rebalance_timeout_ms());
-        reach.schedule(self.join_key(), TimerAction::Expire, timeout);
+        ctx.schedule(self.join_key(), TimerAction::Expire, timeout);
     }
 
-    /// Ends the join phase if all have joined; the first one of a group lasts until its timer.
-    pub(super) fn maybe_complete_join(&mut self, reach: &mut Reach<'_>) {
+    /// Completes the join phase if all members have joined. A group's first one waits for its
+    /// timer.
+    pub(super) fn maybe_complete_join(&mut self, ctx: &mut ShardContext<'_>) {
         if self.state == State::PreparingRebalance
             && self.previous_state != State::Empty
             && self.has_all_members_joined()
         {
-            self.complete_join(reach);
+            self.complete_join(ctx);
         }
     }
 
-    /// The wait of a group's first rebalance has passed.
+    /// Handles the end of the initial rebalance delay, extending it if new members arrived.
     pub(crate) fn initial_join_passed(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         delay_ms: i32,
         remaining_ms: i32,
     ) {
         if !self.new_member_added || remaining_ms == 0 || self.state != State::PreparingRebalance {
-            self.complete_join(reach);
+            self.complete_join(ctx);
             return;
         }
         self.new_member_added = false;
-        let next_delay_ms = reach.config.initial_rebalance_delay_ms.min(remaining_ms);
+        let next_delay_ms = ctx.config.initial_rebalance_delay_ms.min(remaining_ms);
         let action = TimerAction::InitialJoin {
             delay_ms: next_delay_ms,
             remaining_ms: remaining_ms.saturating_sub(delay_ms).max(0),
         };
-        reach.schedule(self.join_key(), action, milliseconds(next_delay_ms));
+        ctx.schedule(self.join_key(), action, milliseconds(next_delay_ms));
     }
 
-    /// Ends the join phase: dynamic members that did not join are out, static ones stay; those who
-    /// are there are the next generation. If nobody joined, everything waits for them, or for
-    /// their sessions to end.
-    pub(crate) fn complete_join(&mut self, reach: &mut Reach<'_>) {
-        reach.cancel(&self.join_key());
+    /// Completes the join phase and starts the next generation. Dynamic members that did not rejoin
+    /// are removed, and static ones stay. If members remain but none has rejoined, the phase
+    /// continues until one does or their sessions expire.
+    pub(crate) fn complete_join(&mut self, ctx: &mut ShardContext<'_>) {
+        ctx.cancel(&self.join_key());
         if self.state != State::PreparingRebalance {
             return;
         }
@@ -102,52 +103,53 @@ impl ClassicGroup {
             .collect();
         for id in missing {
             self.remove(&id);
-            reach.cancel(&TimerKey::Heartbeat(self.id.clone(), id));
+            ctx.cancel(&TimerKey::Heartbeat(self.id.clone(), id));
         }
         if !self.members.is_empty() && !self.elect_joined_leader() {
-            self.schedule_join_end(reach);
+            self.schedule_join_end(ctx);
             return;
         }
-        self.next_generation(reach.now.wall_ms);
+        self.next_generation(ctx.now.wall_ms);
         if self.members.is_empty() {
-            self.write_empty(reach);
+            self.write_empty(ctx);
             return;
         }
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
             let response = Reply::JoinGroup(self.join_response(&id));
-            self.answer_join(reach, &id, response);
+            self.answer_join(ctx, &id, response);
             let Some(member) = self.members.get_mut(&id) else { continue };
             member.is_new = false;
             let session = milliseconds(member.session_timeout_ms);
-            self.schedule_heartbeat(reach, &id, session);
+            self.schedule_heartbeat(ctx, &id, session);
             self.pending_syncs.insert(id);
         }
         let timeout = milliseconds(self.rebalance_timeout_ms());
-        reach.schedule(self.sync_key(), TimerAction::Generation(self.generation), timeout);
+        ctx.schedule(self.sync_key(), TimerAction::Generation(self.generation), timeout);
     }
 
-    fn write_empty(&self, reach: &mut Reach<'_>) {
-        reach.record(self.to_record(&BTreeMap::new()));
-        reach.then(Action::EmptyGroup(self.id.clone()));
+    fn write_empty(&self, ctx: &mut ShardContext<'_>) {
+        ctx.record(self.to_record(&BTreeMap::new()));
+        ctx.then(Action::EmptyGroup(self.id.clone()));
     }
 
-    /// The log refused the record of the empty group. A restart would bring the last generation
-    /// back, so the record is tried again until the log takes it.
-    pub(crate) fn retry_empty(&mut self, reach: &mut Reach<'_>) {
+    /// Schedules a retry after the empty group's record could not be appended. Without that record,
+    /// a restart would restore the last generation.
+    pub(crate) fn retry_empty(&mut self, ctx: &mut ShardContext<'_>) {
         self.is_unwritten = true;
         let key = TimerKey::EmptyGroup(self.id.clone());
-        reach.schedule(key, TimerAction::Expire, EMPTY_GROUP_RETRY);
+        ctx.schedule(key, TimerAction::Expire, EMPTY_GROUP_RETRY);
     }
 
-    /// Tries again, unless the group has gone on.
-    pub(crate) fn rewrite_empty(&mut self, reach: &mut Reach<'_>) {
+    /// Retries the append if the group is still empty.
+    pub(crate) fn rewrite_empty(&mut self, ctx: &mut ShardContext<'_>) {
         if self.is_unwritten && self.state == State::Empty {
-            self.write_empty(reach);
+            self.write_empty(ctx);
         }
     }
 
-    /// Keeps the leader if it has joined, else takes one that has; `false` when nobody has.
+    /// Keeps the leader if it has rejoined, or picks a member that has. Returns `false` if none
+    /// has.
     fn elect_joined_leader(&mut self) -> bool {
         let joined = |id: &MemberId| {
             self.members.get(id).is_some_and(|member| member.awaiting_join.is_some())
@@ -172,8 +174,8 @@ impl ClassicGroup {
         self.is_assigning = false;
     }
 
-    /// Of the protocols all members offer, the one most of them like best. Kafka leaves the order
-    /// of equals to chance; here the leader's preference decides.
+    /// Selects, among the protocols that all members support, the one that most prefer. Kafka
+    /// breaks ties arbitrarily. Here the leader's preference decides.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let offered_by_all =
             |name: &Arc<str>| self.protocols.get(name) == Some(&self.members.len());
@@ -195,16 +197,16 @@ impl ClassicGroup {
             .cloned()
     }
 
-    /// The sync phase of a generation has lasted too long: who did not sync is out.
-    pub(crate) fn expire_sync(&mut self, reach: &mut Reach<'_>, generation: Generation) {
+    /// Handles the sync phase timeout: removes members that did not send SyncGroup and rebalances.
+    pub(crate) fn expire_sync(&mut self, ctx: &mut ShardContext<'_>, generation: Generation) {
         let syncing = matches!(self.state, State::CompletingRebalance | State::Stable);
         if generation != self.generation || !syncing || self.pending_syncs.is_empty() {
             return;
         }
         for id in std::mem::take(&mut self.pending_syncs) {
             self.remove(&id);
-            reach.cancel(&TimerKey::Heartbeat(self.id.clone(), id));
+            ctx.cancel(&TimerKey::Heartbeat(self.id.clone(), id));
         }
-        self.prepare_rebalance(reach);
+        self.prepare_rebalance(ctx);
     }
 }

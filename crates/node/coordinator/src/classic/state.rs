@@ -1,14 +1,16 @@
 //! The states of a classic group.
 
+/// The state of a classic group.
+///
 /// ```text
 /// Empty → PreparingRebalance → CompletingRebalance → Stable
 ///   ↑_________|   ↑___________________|                 |
 ///                 ↑_____________________________________|
-/// any → Dead (the shard was given up)
+/// any → Dead (the shard was unloaded)
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum State {
-    /// No members; perhaps offsets.
+    /// The group has no members, but may have offsets.
     Empty,
     /// Waiting for the members to join.
     PreparingRebalance,

@@ -1,34 +1,33 @@
-//! Static members (KIP-345): a process that comes back with the same instance id takes over its
-//! old member's place, and the old member id is fenced.
+//! Static membership (KIP-345). A process that rejoins with the same instance ID replaces its old
+//! member, whose ID is fenced.
 
-use super::join::{Joining, join_error};
+use super::join::{JoinCall, join_error};
 use super::sync::sync_error;
 use super::{ClassicGroup, State};
-use crate::step::{Action, Reach, Reply, StaticMember, coordinator_error, milliseconds};
+use crate::step::{Action, Reply, ShardContext, StaticMember, coordinator_error, milliseconds};
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::Str;
 use keld_wire::messages::JoinGroupResponse;
 use std::collections::BTreeMap;
 
-/// From this version on a leader can be told that its group needs no new assignment (KIP-814).
+/// First JoinGroup version that can tell the leader to skip assignment (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
 impl ClassicGroup {
-    /// A static member joins without a member id while its instance id is taken: it is the same
-    /// process after a restart.
+    /// Handles a restarted static member, which joins with a known instance ID and no member ID.
     pub(super) fn return_static_member(
         &mut self,
-        reach: &mut Reach<'_>,
-        joining: Joining<'_>,
+        ctx: &mut ShardContext<'_>,
+        joining: JoinCall<'_>,
         old: &MemberId,
         new: &MemberId,
     ) {
-        let Joining { request, context, token } = joining;
+        let JoinCall { request, context, token } = joining;
         let Some(instance_id) = request.group_instance_id.as_deref() else { return };
         let old_leader = self.leader.clone();
-        self.replace_static_member(reach, instance_id, old, new);
+        self.replace_static_member(ctx, instance_id, old, new);
         let Some(member) = self.members.get(new) else {
-            return reach.reply(token, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
+            return ctx.reply(token, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
         };
         let undo = StaticMember {
             group: self.id.clone(),
@@ -41,36 +40,36 @@ impl ClassicGroup {
             old_leader,
             skips_assignment: context.api_version >= SKIP_ASSIGNMENT_VERSION,
         };
-        // As Kafka: with the session timeout it had, until its next heartbeat.
+        // As in Kafka, the old session timeout applies until the next heartbeat.
         let session = milliseconds(member.session_timeout_ms);
-        self.schedule_heartbeat(reach, new, session);
-        self.update_member(reach, new, joining);
+        self.schedule_heartbeat(ctx, new, session);
+        self.update_member(ctx, new, joining);
         match self.state {
             State::Stable if self.select_protocol() == self.protocol => {
-                // Nothing changes for the others; only the new id has to be written down.
+                // No rebalance is needed. Only the new member ID must be persisted.
                 let assignments: BTreeMap<_, _> = self
                     .members
                     .values()
                     .map(|member| (member.id.clone(), member.assignment.clone()))
                     .collect();
                 let record = self.to_record(&assignments);
-                reach.record(record);
-                reach.then(Action::StaticMember(undo));
+                ctx.record(record);
+                ctx.then(Action::StaticMember(undo));
             }
-            State::Stable => self.rebalance_or_complete_join(reach),
-            // The leader may be assigning to the old id just now.
-            State::CompletingRebalance => self.prepare_rebalance(reach),
-            State::PreparingRebalance => self.maybe_complete_join(reach),
+            State::Stable => self.rebalance_or_complete_join(ctx),
+            // The leader may be computing an assignment for the old ID.
+            State::CompletingRebalance => self.prepare_rebalance(ctx),
+            State::PreparingRebalance => self.maybe_complete_join(ctx),
             State::Empty | State::Dead => {
-                self.answer_join(reach, new, join_error("", ErrorCode::UNKNOWN_SERVER_ERROR));
+                self.answer_join(ctx, new, join_error("", ErrorCode::UNKNOWN_SERVER_ERROR));
             }
         }
     }
 
-    /// Gives a static member's place to another member id.
+    /// Replaces a static member's ID and fences the old one.
     fn replace_static_member(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         instance_id: &str,
         old: &MemberId,
         new: &MemberId,
@@ -81,8 +80,8 @@ impl ClassicGroup {
             ..JoinGroupResponse::default()
         };
         fenced.protocol_name = None;
-        self.answer_join(reach, old, Reply::JoinGroup(fenced));
-        self.answer_sync(reach, old, sync_error(ErrorCode::FENCED_INSTANCE_ID));
+        self.answer_join(ctx, old, Reply::JoinGroup(fenced));
+        self.answer_sync(ctx, old, sync_error(ErrorCode::FENCED_INSTANCE_ID));
         let Some(mut member) = self.members.remove(old) else { return };
         member.id = new.clone();
         member.is_new = false;
@@ -96,28 +95,32 @@ impl ClassicGroup {
         self.members.insert(new.clone(), member);
     }
 
-    /// The new id is committed: the member may go on with the assignment it had.
-    pub(crate) fn finish_static_member(&mut self, reach: &mut Reach<'_>, change: &StaticMember) {
+    /// Completes the rejoin once the new ID is committed. The member keeps its assignment.
+    pub(crate) fn finish_static_member(
+        &mut self,
+        ctx: &mut ShardContext<'_>,
+        change: &StaticMember,
+    ) {
         let id = &change.new_member;
         let response = if change.skips_assignment {
             let mut response = self.join_response(id);
             response.skip_assignment = self.is_leader(id);
             response
         } else {
-            // Older clients would compute an assignment if they found themselves the leader; they
-            // are told the leader's old id instead.
+            // Older clients would compute an assignment if named leader, so give them the old
+            // leader ID.
             let mut response = self.join_response(id);
             response.members = Vec::new();
             response.leader = Str::from(change.old_leader.as_ref().map_or("", MemberId::as_str));
             response
         };
-        self.answer_join(reach, id, Reply::JoinGroup(response));
+        self.answer_join(ctx, id, Reply::JoinGroup(response));
     }
 
-    /// The new id is not known to be committed: the member has to join again.
+    /// Fails the rejoin because the new ID is not known to be committed. The member must retry.
     pub(crate) fn refuse_static_member(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         change: &StaticMember,
         error: ErrorCode,
     ) {
@@ -129,17 +132,17 @@ impl ClassicGroup {
             leader: Str::from(change.old_leader.as_ref().map_or("", MemberId::as_str)),
             ..JoinGroupResponse::default()
         });
-        self.answer_join(reach, &change.new_member, refusal);
+        self.answer_join(ctx, &change.new_member, refusal);
     }
 
-    /// The new id could not be written: the member is the old one again.
+    /// Restores the old member after the append of the new ID failed.
     pub(crate) fn undo_static_member(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         change: StaticMember,
         error: ErrorCode,
     ) {
-        self.refuse_static_member(reach, &change, error);
+        self.refuse_static_member(ctx, &change, error);
         self.set_member(
             &change.new_member,
             change.old_protocols,
@@ -147,12 +150,12 @@ impl ClassicGroup {
             change.old_session_timeout_ms,
         );
         self.replace_static_member(
-            reach,
+            ctx,
             &change.instance_id,
             &change.new_member,
             &change.old_member,
         );
         let session = milliseconds(change.old_session_timeout_ms);
-        self.schedule_heartbeat(reach, &change.old_member, session);
+        self.schedule_heartbeat(ctx, &change.old_member, session);
     }
 }

@@ -1,52 +1,52 @@
-//! SyncGroup: the leader brings the assignment, everybody takes his.
+//! SyncGroup: the leader submits the assignment and each member receives its share.
 
 use super::{ClassicGroup, State};
-use crate::step::{Action, Reach, Reply, ReplyToken, coordinator_error, milliseconds};
+use crate::step::{Action, Reply, ReplyToken, ShardContext, coordinator_error, milliseconds};
 use bytes::Bytes;
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::Str;
 use keld_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 use std::collections::BTreeMap;
 
-/// A refusal.
+/// Builds a SyncGroup error reply.
 pub(crate) fn sync_error(error_code: ErrorCode) -> Reply {
     Reply::SyncGroup(SyncGroupResponse { error_code, ..SyncGroupResponse::default() })
 }
 
 impl ClassicGroup {
-    /// Answers or parks a SyncGroup.
+    /// Handles a SyncGroup, replying immediately or parking it.
     pub(crate) fn sync(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         request: &SyncGroupRequest,
         token: ReplyToken,
     ) {
         let id = MemberId::new(&*request.member_id);
         if let Err(error) = self.validate_sync(&id, request) {
-            return reach.reply(token, sync_error(error));
+            return ctx.reply(token, sync_error(error));
         }
         match self.state {
-            // A group without members has refused the member above.
+            // Validation has already rejected the member if the group has none.
             State::Empty | State::Dead => {
-                reach.reply(token, sync_error(ErrorCode::UNKNOWN_MEMBER_ID))
+                ctx.reply(token, sync_error(ErrorCode::UNKNOWN_MEMBER_ID))
             }
             State::PreparingRebalance => {
-                reach.reply(token, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
+                ctx.reply(token, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
             }
             State::CompletingRebalance => {
-                self.park_sync(reach, &id, token);
-                self.received_sync(reach, &id);
-                // A repeated request waits for the first one's outcome: of two assignments in the log
-                // the later would win a restart, while the members have the earlier.
+                self.park_sync(ctx, &id, token);
+                self.received_sync(ctx, &id);
+                // A retry waits for the first request's result. With two assignments in the log, a
+                // restart would load the later while members hold the earlier.
                 if self.is_leader(&id) && !self.is_assigning {
                     self.is_assigning = true;
-                    self.take_assignments(reach, request);
+                    self.take_assignments(ctx, request);
                 }
             }
             State::Stable => {
-                self.received_sync(reach, &id);
+                self.received_sync(ctx, &id);
                 let response = self.sync_response(&id);
-                reach.reply(token, Reply::SyncGroup(response));
+                ctx.reply(token, Reply::SyncGroup(response));
             }
         }
     }
@@ -70,22 +70,22 @@ impl ClassicGroup {
         Ok(())
     }
 
-    fn park_sync(&mut self, reach: &mut Reach<'_>, id: &MemberId, token: ReplyToken) {
+    fn park_sync(&mut self, ctx: &mut ShardContext<'_>, id: &MemberId, token: ReplyToken) {
         let Some(member) = self.members.get_mut(id) else { return };
         if let Some(earlier) = member.awaiting_sync.replace(token) {
-            // The client gave its first request up; nothing that waits is ever left unanswered.
-            reach.reply(earlier, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
+            // The client abandoned its earlier request. Every parked request still gets a reply.
+            ctx.reply(earlier, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
         }
     }
 
-    fn received_sync(&mut self, reach: &mut Reach<'_>, id: &MemberId) {
+    fn received_sync(&mut self, ctx: &mut ShardContext<'_>, id: &MemberId) {
         self.pending_syncs.remove(id);
         if self.pending_syncs.is_empty() {
-            reach.cancel(&self.sync_key());
+            ctx.cancel(&self.sync_key());
         }
     }
 
-    fn take_assignments(&mut self, reach: &mut Reach<'_>, request: &SyncGroupRequest) {
+    fn take_assignments(&mut self, ctx: &mut ShardContext<'_>, request: &SyncGroupRequest) {
         let mut assignments: BTreeMap<MemberId, Bytes> = request
             .assignments
             .iter()
@@ -95,18 +95,19 @@ impl ClassicGroup {
             .collect();
         assignments.retain(|id, _| self.members.contains_key(id));
         let record = self.to_record(&assignments);
-        reach.record(record);
-        reach.then(Action::Assignment {
+        ctx.record(record);
+        ctx.then(Action::Assignment {
             group: self.id.clone(),
             generation: self.generation,
             assignments,
         });
     }
 
-    /// The assignment is committed: the group is Stable. Nothing if it has moved on meanwhile.
+    /// Distributes the committed assignment and makes the group `Stable`, unless a new rebalance
+    /// has begun.
     pub(crate) fn finish_assignment(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         generation: keld_types::Generation,
         mut assignments: BTreeMap<MemberId, Bytes>,
     ) {
@@ -119,22 +120,22 @@ impl ClassicGroup {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
             let response = self.sync_response(&id);
-            self.answer_sync(reach, &id, Reply::SyncGroup(response));
+            self.answer_sync(ctx, &id, Reply::SyncGroup(response));
         }
         self.is_assigning = false;
-        self.transition(State::Stable, reach.now.wall_ms);
+        self.transition(State::Stable, ctx.now.wall_ms);
     }
 
-    /// The assignment could not be written: everybody has to join again.
+    /// Starts a new rebalance because the assignment could not be written.
     pub(crate) fn undo_assignment(
         &mut self,
-        reach: &mut Reach<'_>,
+        ctx: &mut ShardContext<'_>,
         generation: keld_types::Generation,
         error: ErrorCode,
     ) {
         if self.state == State::CompletingRebalance && self.generation == generation {
-            self.reset_assignments(reach, coordinator_error(error));
-            self.rebalance_or_complete_join(reach);
+            self.reset_assignments(ctx, coordinator_error(error));
+            self.rebalance_or_complete_join(ctx);
         }
     }
 
@@ -151,24 +152,24 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes the assignments away and refuses all who wait for one.
-    pub(super) fn reset_assignments(&mut self, reach: &mut Reach<'_>, error: ErrorCode) {
+    /// Clears the assignments and fails all parked SyncGroup requests.
+    pub(super) fn reset_assignments(&mut self, ctx: &mut ShardContext<'_>, error: ErrorCode) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
             if let Some(member) = self.members.get_mut(&id) {
                 member.assignment = Bytes::new();
             }
-            self.answer_sync(reach, &id, sync_error(error));
+            self.answer_sync(ctx, &id, sync_error(error));
         }
     }
 
-    /// Answers a member's parked SyncGroup, if there is one, and starts its session anew: while it
-    /// was parked its expiry counted for nothing.
-    pub(super) fn answer_sync(&mut self, reach: &mut Reach<'_>, id: &MemberId, reply: Reply) {
+    /// Completes a member's parked SyncGroup, if any, and restarts its session timer, whose expiry
+    /// was ignored while it was parked.
+    pub(super) fn answer_sync(&mut self, ctx: &mut ShardContext<'_>, id: &MemberId, reply: Reply) {
         let Some(member) = self.members.get_mut(id) else { return };
         let Some(token) = member.awaiting_sync.take() else { return };
         let session = milliseconds(member.session_timeout_ms);
-        reach.reply(token, reply);
-        self.schedule_heartbeat(reach, id, session);
+        ctx.reply(token, reply);
+        self.schedule_heartbeat(ctx, id, session);
     }
 }

@@ -1,13 +1,13 @@
-//! Members that speak the classic protocol in a consumer group, while its clients are being upgraded.
+//! Classic-protocol members of a consumer group, during an online upgrade.
 //!
-//! What a heartbeat is to others, JoinGroup is to them: it says what they read and hold, and its
-//! answer has the epoch, as a generation. SyncGroup brings the partitions. Heartbeat tells them to join
-//! again when there is something to do.
+//! JoinGroup plays the role of ConsumerGroupHeartbeat: it reports the subscription and owned
+//! partitions, and returns the member epoch as the generation. SyncGroup returns the assignment.
+//! Heartbeat tells the member to rejoin when it has to reconcile.
 
-use super::ground::{Ground, Refusal};
-use super::member::{About, ClassicMember, Member, MemberState};
+use super::context::{GroupContext, GroupError};
+use super::member::{ClassicMember, Member, MemberInfo, MemberState};
 use super::protocol::{CONSUMER, by_id, read_subscription, write_assignment};
-use super::settle::{Entrant, Outcome};
+use super::update::{HeartbeatMember, Outcome};
 use crate::request::RequestContext;
 use bytes::Bytes;
 use keld_types::{ErrorCode, MemberId, TopicName};
@@ -16,26 +16,27 @@ use keld_wire::messages::{
 };
 use std::sync::Arc;
 
-/// What a member of the classic protocol is told, and in how many milliseconds it has to join again.
+/// The error code for a classic-protocol member, and the time within which it must rejoin, if it
+/// must.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Beat {
+pub(crate) struct ClassicStatus {
     pub(crate) code: ErrorCode,
     pub(crate) joins_within_ms: Option<i32>,
 }
 
-impl From<ErrorCode> for Beat {
+impl From<ErrorCode> for ClassicStatus {
     fn from(code: ErrorCode) -> Self {
         Self { code, joins_within_ms: None }
     }
 }
 
-impl Ground<'_> {
-    /// JoinGroup of a member that has its id.
+impl GroupContext<'_> {
+    /// Handles a JoinGroup that needs no `MEMBER_ID_REQUIRED` round trip.
     pub(crate) fn join_classic(
         &self,
         request: &JoinGroupRequest,
         context: &RequestContext,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<Outcome, GroupError> {
         let instance_id = request.group_instance_id.as_deref();
         let id = match &*request.member_id {
             "" => MemberId::new(context.member_id(instance_id)),
@@ -43,7 +44,7 @@ impl Ground<'_> {
         };
         let inconsistent = || {
             let message = format!("Member {id}'s protocols are not supported.");
-            Refusal::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, message)
+            GroupError::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, message)
         };
         let index = &self.group.index;
         let is_common = |name: &str| {
@@ -53,27 +54,27 @@ impl Ground<'_> {
             *request.protocol_type == *CONSUMER
                 && request.protocols.iter().any(|protocol| is_common(&protocol.name))
         });
-        // All of them bring the same subscription.
+        // All of a member's protocols carry the same subscription.
         let subscription = first.and_then(|protocol| read_subscription(&protocol.metadata).ok());
         let subscription = subscription.ok_or_else(inconsistent)?;
         let mut records = Vec::new();
-        let entrant = match (instance_id, self.group.members.get(&id)) {
-            (None, Some(member)) => Entrant::known(id, member),
+        let sender = match (instance_id, self.group.members.get(&id)) {
+            (None, Some(member)) => HeartbeatMember::known(id, member),
             (None, None) => {
                 self.check_size(&id)?;
-                Entrant::new(id)
+                HeartbeatMember::new(id)
             }
             (Some(instance_id), _) if request.member_id.is_empty() => {
                 self.joining_static_member(id, instance_id, true, &mut records)?
             }
             (Some(instance_id), _) => {
                 let member = self.known_static_member(&id, instance_id)?;
-                Entrant::known(id, member)
+                HeartbeatMember::known(id, member)
             }
         };
-        let before = &*entrant.about;
+        let before = &*sender.info;
         let rack_id = subscription.rack_id.as_deref().filter(|rack| !rack.is_empty());
-        let about = About {
+        let info = MemberInfo {
             instance_id: instance_id.map(Arc::from).or_else(|| before.instance_id.clone()),
             rack_id: rack_id.map(Arc::from).or_else(|| before.rack_id.clone()),
             client_id: context.client_id.clone(),
@@ -91,18 +92,18 @@ impl Ground<'_> {
                     .collect(),
             }),
         };
-        let told = Some(about).filter(|about| about != before);
+        let updated = Some(info).filter(|info| info != before);
         let topics = subscription.owned_partitions.iter();
         let topics = topics.map(|topic| (&topic.topic, &topic.partitions[..]));
         let owned = by_id(topics, self.cluster);
-        self.settle(entrant, told, Some(&owned), records)
+        self.process_heartbeat(sender, updated, Some(&owned), records)
     }
 
-    /// SyncGroup: the partitions that the member may read.
+    /// Handles SyncGroup and returns the member's current assignment.
     pub(crate) fn sync_classic(
         &self,
         request: &SyncGroupRequest,
-    ) -> Result<SyncGroupResponse, Beat> {
+    ) -> Result<SyncGroupResponse, ClassicStatus> {
         let id = MemberId::new(&*request.member_id);
         let instance_id = request.group_instance_id.as_deref();
         let (member, classic) = self.classic_member(&id, instance_id)?;
@@ -119,7 +120,7 @@ impl Ground<'_> {
         {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL.into());
         }
-        // Who has partitions to give up finishes that first; joining again follows from it.
+        // A member that must revoke partitions does that first, and then rejoins anyway.
         if self.group.group_epoch() > current.epoch
             && current.state != MemberState::UnrevokedPartitions
         {
@@ -133,8 +134,8 @@ impl Ground<'_> {
         })
     }
 
-    /// Heartbeat: whether the member has to join again.
-    pub(crate) fn beat_classic(&self, request: &HeartbeatRequest) -> Beat {
+    /// Handles Heartbeat, telling the member whether it must rejoin.
+    pub(crate) fn heartbeat_classic(&self, request: &HeartbeatRequest) -> ClassicStatus {
         let id = MemberId::new(&*request.member_id);
         let instance_id = request.group_instance_id.as_deref();
         let member = match self.classic_member(&id, instance_id) {
@@ -167,11 +168,11 @@ impl Ground<'_> {
                 self.known_static_member(id, instance_id).map_err(|refusal| refusal.code)?
             }
         };
-        let classic = member.about.as_ref().and_then(|about| about.classic.as_ref());
+        let classic = member.info.as_ref().and_then(|info| info.classic.as_ref());
         classic.map(|classic| (member, classic)).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
     }
 
-    /// Whether others still have partitions that the member is to get.
+    /// Whether other members still own partitions of this member's target assignment.
     fn waits_for_others(&self, id: &MemberId, member: &Member) -> bool {
         let current = member.current();
         let target = self.group.targets.get(id).into_iter().flatten();
@@ -184,7 +185,7 @@ impl Ground<'_> {
     }
 }
 
-fn rejoin(member: &Member) -> Beat {
-    let timeout_ms = member.about().rebalance_timeout_ms;
-    Beat { code: ErrorCode::REBALANCE_IN_PROGRESS, joins_within_ms: Some(timeout_ms) }
+fn rejoin(member: &Member) -> ClassicStatus {
+    let timeout_ms = member.info().rebalance_timeout_ms;
+    ClassicStatus { code: ErrorCode::REBALANCE_IN_PROGRESS, joins_within_ms: Some(timeout_ms) }
 }

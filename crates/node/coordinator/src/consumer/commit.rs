@@ -1,33 +1,33 @@
-//! Who may commit and fetch offsets.
+//! Validation of offset commits and fetches in consumer groups.
 
 use super::ConsumerGroup;
 use keld_types::{ErrorCode, PartitionIndex, TopicId};
 
-/// From this version of OffsetCommit on a member's epoch is understood.
+/// First OffsetCommit version that supports member epochs.
 const EPOCH_VERSION: i16 = 9;
 
-/// Who commits, as he says of himself.
+/// The member identity in an offset commit request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Committing<'a> {
+pub(crate) struct CommitIdentity<'a> {
     pub(crate) member: &'a str,
     pub(crate) epoch: i32,
-    /// The version of OffsetCommit; `None` for offsets that are committed with a transaction.
+    /// The OffsetCommit version, or `None` for a transactional commit.
     pub(crate) api_version: Option<i16>,
 }
 
 impl ConsumerGroup {
-    /// Whether offsets of these partitions may be committed. A member that does not know its newest
-    /// epoch yet may commit what it has had since the one that it knows (KIP-1251).
+    /// Validates an offset commit. A member with a stale epoch may commit partitions that it has
+    /// owned since that epoch (KIP-1251).
     pub(crate) fn validate_commit(
         &self,
-        by: Committing<'_>,
+        by: CommitIdentity<'_>,
         mut partitions: impl Iterator<Item = (TopicId, PartitionIndex)>,
     ) -> Result<(), ErrorCode> {
         if by.epoch < 0 && self.is_empty() {
             return Ok(());
         }
         let member = self.members.get(by.member).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        let is_classic = member.about().classic.is_some();
+        let is_classic = member.info().classic.is_some();
         if !is_classic && by.api_version.is_some_and(|version| version < EPOCH_VERSION) {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
@@ -40,7 +40,7 @@ impl ConsumerGroup {
         if may_commit { Ok(()) } else { Err(stale(is_classic)) }
     }
 
-    /// Whether offsets may be fetched: by anybody who says nothing of himself, and by members in their
+    /// Validates an offset fetch. It must have either no member identity or the member's current
     /// epoch.
     pub(crate) fn validate_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member.is_none() && epoch < 0 {
@@ -51,7 +51,7 @@ impl ConsumerGroup {
         if member.current().epoch == epoch {
             return Ok(());
         }
-        Err(stale(member.about().classic.is_some()))
+        Err(stale(member.info().classic.is_some()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! A consumer group as ListGroups and ConsumerGroupDescribe show it.
+//! ListGroups and ConsumerGroupDescribe for consumer groups.
 
 use super::ConsumerGroup;
 use super::member::Member;
@@ -11,7 +11,7 @@ use keld_wire::messages::consumer_group_describe_response::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Numbers of `MemberType`.
+/// Protocol values of `MemberType`.
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
@@ -53,8 +53,8 @@ impl ConsumerGroup {
     }
 
     fn member(&self, id: &MemberId, member: &Member, cluster: &dyn Cluster) -> DescribedMember {
-        let (about, current) = (member.about(), member.current());
-        // What it has to give up is its own until it has.
+        let (info, current) = (member.info(), member.current());
+        // A member owns partitions until it has revoked them.
         let mut held: BTreeMap<TopicId, BTreeSet<PartitionIndex>> = BTreeMap::new();
         for (id, partitions) in current.assigned.iter().chain(&current.revoking) {
             held.entry(*id).or_default().extend(partitions.keys());
@@ -62,16 +62,16 @@ impl ConsumerGroup {
         let assigned = held.into_iter().map(|(id, partitions)| (id, partitions.into_iter()));
         let target = self.targets.get(id).into_iter().flat_map(Assignment::iter);
         let target = target.map(|(id, partitions)| (*id, partitions.iter().copied()));
-        let is_classic = about.classic.is_some();
+        let is_classic = info.classic.is_some();
         DescribedMember {
             member_id: Str::from(id.as_str()),
-            instance_id: about.instance_id.as_deref().map(Str::from),
-            rack_id: about.rack_id.as_deref().map(Str::from),
+            instance_id: info.instance_id.as_deref().map(Str::from),
+            rack_id: info.rack_id.as_deref().map(Str::from),
             member_epoch: current.epoch,
-            client_id: Str::from(&*about.client_id),
-            client_host: Str::from(&*about.client_host),
-            subscribed_topic_names: about.topics.iter().map(|it| Str::from(it.as_str())).collect(),
-            subscribed_topic_regex: Some(Str::from(&*about.pattern)),
+            client_id: Str::from(&*info.client_id),
+            client_host: Str::from(&*info.client_host),
+            subscribed_topic_names: info.topics.iter().map(|it| Str::from(it.as_str())).collect(),
+            subscribed_topic_regex: Some(Str::from(&*info.pattern)),
             assignment: by_name(assigned, cluster),
             target_assignment: by_name(target, cluster),
             member_type: if is_classic { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
@@ -80,7 +80,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Partitions with the names of their topics; those of topics that are gone are left out.
+/// Adds topic names to an assignment. Deleted topics are omitted.
 fn by_name<P: Iterator<Item = PartitionIndex>>(
     topics: impl Iterator<Item = (TopicId, P)>,
     cluster: &dyn Cluster,

@@ -1,19 +1,19 @@
-//! Members that go: by their own will, by an administrator's, or because they were silent.
+//! Removes members that leave, time out or are removed by an administrator.
 
-use super::ground::Ground;
-use super::outlook::Outlook;
+use super::context::GroupContext;
+use super::projected_members::ProjectedMembers;
 use super::record::{self, AssignmentEpoch, GroupEpoch};
-use super::{ConsumerGroup, member::About};
+use super::{ConsumerGroup, member::MemberInfo};
 use crate::record::CoordinatorRecord;
 use keld_types::{ErrorCode, GroupId, MemberId};
 use keld_wire::messages::leave_group_request::MemberIdentity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-impl Ground<'_> {
-    /// Removes members. The next report of another one finds a new group epoch, and has their
-    /// partitions assigned. If only members of the classic protocol are left, the group becomes a
-    /// classic one, where that is allowed.
+impl GroupContext<'_> {
+    /// Builds the records that remove members and bump the group epoch, so that the next heartbeat
+    /// reassigns their partitions. Downgrades the group, if allowed, when only classic-protocol
+    /// members remain.
     pub(crate) fn fence(&self, ids: &[MemberId]) -> Vec<CoordinatorRecord> {
         let group = self.group;
         if !ids.iter().any(|id| group.has_member(id)) {
@@ -32,26 +32,27 @@ impl Ground<'_> {
         }
         let mut unused = BTreeMap::new();
         for (pattern, users) in &group.index.patterns {
-            let uses = |id: &&MemberId| group.about(id).is_some_and(|it| it.pattern == *pattern);
+            let uses = |id: &&MemberId| group.info(id).is_some_and(|it| it.pattern == *pattern);
             if ids.iter().filter(uses).count() >= *users && group.patterns.contains_key(pattern) {
                 records.push(record::pattern_tombstone(self.id, pattern));
                 unused.insert(Arc::clone(pattern), None);
             }
         }
-        let outlook = Outlook::new(group, ids, None, &unused);
+        let projected = ProjectedMembers::new(group, ids, None, &unused);
         let epoch = group.group_epoch().saturating_add(1);
-        let metadata_hash = self.metadata_hash(&outlook.topics());
+        let metadata_hash = self.metadata_hash(&projected.topics());
         records.push(record::group(self.id, GroupEpoch { epoch, metadata_hash }));
         if group.members.keys().all(|id| ids.contains(id)) {
-            // Whoever comes next is assigned to at once.
+            // A timestamp of 0 exempts the next member from the assignment interval.
             records.push(record::assignment(self.id, AssignmentEpoch { epoch, made_at_ms: 0 }));
         }
         records
     }
 }
 
-impl Ground<'_> {
-    /// The member that LeaveGroup names. An administrator names a static one by its instance id alone.
+impl GroupContext<'_> {
+    /// Resolves a LeaveGroup entry to a member. An administrator may give only a static member's
+    /// instance ID.
     pub(crate) fn leaving(&self, named: &MemberIdentity) -> Result<MemberId, ErrorCode> {
         let id = MemberId::new(&*named.member_id);
         match named.group_instance_id.as_deref() {
@@ -70,11 +71,11 @@ impl Ground<'_> {
 }
 
 impl ConsumerGroup {
-    pub(super) fn about(&self, id: &MemberId) -> Option<&About> {
-        self.members.get(id)?.about.as_ref()
+    pub(super) fn info(&self, id: &MemberId) -> Option<&MemberInfo> {
+        self.members.get(id)?.info.as_ref()
     }
 
-    /// Removes every record of the group, in Kafka's order: members before the group.
+    /// Tombstones for all of the group's records, in Kafka's order: members before the group.
     pub(crate) fn tombstones(&self, id: &GroupId) -> Vec<CoordinatorRecord> {
         let members = || self.members.keys();
         let mut records: Vec<CoordinatorRecord> =

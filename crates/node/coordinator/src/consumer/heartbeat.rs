@@ -1,9 +1,9 @@
-//! ConsumerGroupHeartbeat: a member joins, reports, or leaves.
+//! ConsumerGroupHeartbeat, with which members join, stay in and leave the group.
 
-use super::ground::Refusal;
-use super::member::{About, Current, Holding, Member, is_within};
-use super::settle::{Entrant, Outcome};
-use super::{AWAY, Ground, record};
+use super::context::GroupError;
+use super::member::{CurrentAssignment, Member, MemberInfo, OwnedPartitions, is_within};
+use super::update::{HeartbeatMember, Outcome};
+use super::{GroupContext, STATIC_LEAVE_EPOCH, record};
 use crate::assignor::Assignment;
 use crate::record::CoordinatorRecord;
 use crate::request::RequestContext;
@@ -11,14 +11,14 @@ use keld_types::{ErrorCode, MemberId, PartitionIndex, TopicId};
 use keld_wire::messages::ConsumerGroupHeartbeatRequest;
 use std::borrow::Cow;
 
-impl Ground<'_> {
-    /// A member that joins, with epoch 0, or reports. `records` stand before those of the decision.
+impl GroupContext<'_> {
+    /// Handles a join (epoch 0) or a regular heartbeat. New records are appended after `records`.
     pub(crate) fn heartbeat(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
         context: &RequestContext,
         mut records: Vec<CoordinatorRecord>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<Outcome, GroupError> {
         let owned = request.topic_partitions.as_ref().map(|topics| {
             let topics = topics.iter().filter(|topic| !topic.partitions.is_empty());
             let owned = topics.map(|topic| {
@@ -31,7 +31,7 @@ impl Ground<'_> {
             "" => MemberId::new(context.short_id()),
             id => MemberId::new(id),
         };
-        let entrant = match request.instance_id.as_deref() {
+        let sender = match request.instance_id.as_deref() {
             None => self.dynamic_member(id, request.member_epoch, owned.as_ref())?,
             Some(instance_id) if request.member_epoch == 0 => {
                 self.joining_static_member(id, instance_id, false, &mut records)?
@@ -39,14 +39,14 @@ impl Ground<'_> {
             Some(instance_id) => {
                 let member = self.known_static_member(&id, instance_id)?;
                 check_epoch(member, request.member_epoch, owned.as_ref())?;
-                Entrant::known(id, member)
+                HeartbeatMember::known(id, member)
             }
         };
-        let is_new = entrant.replaces.is_none() && !self.group.has_member(&entrant.id);
-        let told = entrant.about.told(request, context);
-        let told = told.or_else(|| is_new.then(|| entrant.about.clone().into_owned()));
-        let mut outcome = self.settle(entrant, told, owned.as_ref(), records)?;
-        // Who joins, or says everything because an answer was lost, is told everything.
+        let is_new = sender.replaces.is_none() && !self.group.has_member(&sender.id);
+        let updated = sender.info.updated_from(request, context);
+        let updated = updated.or_else(|| is_new.then(|| sender.info.clone().into_owned()));
+        let mut outcome = self.process_heartbeat(sender, updated, owned.as_ref(), records)?;
+        // A join, or a full request after a lost response, gets the full assignment.
         let is_full = request.rebalance_timeout_ms != -1
             && owned.is_some()
             && (request.subscribed_topic_names.is_some()
@@ -60,51 +60,54 @@ impl Ground<'_> {
         id: MemberId,
         epoch: i32,
         owned: Option<&Assignment>,
-    ) -> Result<Entrant<'a>, Refusal> {
+    ) -> Result<HeartbeatMember<'a>, GroupError> {
         self.check_size(&id)?;
         match self.group.members.get(&id) {
             Some(member) => {
                 check_epoch(member, epoch, owned)?;
-                Ok(Entrant::known(id, member))
+                Ok(HeartbeatMember::known(id, member))
             }
-            None if epoch == 0 => Ok(Entrant::new(id)),
+            None if epoch == 0 => Ok(HeartbeatMember::new(id)),
             None => Err(self.unknown_member(&id)),
         }
     }
 
-    /// A static member joins: a new one, or in the place that its former process has left. One that
-    /// speaks the classic protocol, or takes over from one that does, need not wait for that.
+    /// Handles a static member's join, as a new member or in place of its previous process. That
+    /// process must have left, unless either of them uses the classic protocol.
     pub(super) fn joining_static_member<'a>(
         &'a self,
         id: MemberId,
         instance_id: &str,
         is_classic: bool,
         records: &mut Vec<CoordinatorRecord>,
-    ) -> Result<Entrant<'a>, Refusal> {
+    ) -> Result<HeartbeatMember<'a>, GroupError> {
         let Some((former, member)) = self.group.static_member(instance_id) else {
             self.check_size(&id)?;
             return Ok(match self.group.members.get(&id) {
-                Some(member) => Entrant::known(id, member),
-                None => Entrant::new(id),
+                Some(member) => HeartbeatMember::known(id, member),
+                None => HeartbeatMember::new(id),
             });
         };
-        let (about, current) = (member.about(), member.current());
-        let current_of =
-            |replaced: &Current| Current { epoch: 0, previous_epoch: 0, ..replaced.clone() };
+        let (info, current) = (member.info(), member.current());
+        let current_of = |replaced: &CurrentAssignment| CurrentAssignment {
+            epoch: 0,
+            previous_epoch: 0,
+            ..replaced.clone()
+        };
         if *former == id {
-            // The same process: it is back, or its first answer was lost.
+            // The same process has returned, or its first response was lost.
             let current = match current.epoch {
-                AWAY => Cow::Owned(current_of(&current)),
+                STATIC_LEAVE_EPOCH => Cow::Owned(current_of(&current)),
                 _epoch => current,
             };
-            return Ok(Entrant { id, about, current, replaces: None });
+            return Ok(HeartbeatMember { id, info, current, replaces: None });
         }
-        if !is_classic && about.classic.is_none() && current.epoch != AWAY {
+        if !is_classic && info.classic.is_none() && current.epoch != STATIC_LEAVE_EPOCH {
             let message = format!(
                 "Static member {id} with instance id {instance_id} cannot join the group because the \
                  instance id is owned by {former} member."
             );
-            return Err(Refusal::new(ErrorCode::UNRELEASED_INSTANCE_ID, message));
+            return Err(GroupError::new(ErrorCode::UNRELEASED_INSTANCE_ID, message));
         }
         let current = current_of(&current);
         let none = Assignment::new();
@@ -113,22 +116,27 @@ impl Ground<'_> {
             record::current_tombstone(self.id, former),
             record::target_tombstone(self.id, former),
             record::member_tombstone(self.id, former),
-            record::member(self.id, &id, &about),
+            record::member(self.id, &id, &info),
             record::target(self.id, &id, target),
             record::current(self.id, &id, &current),
         ]);
-        Ok(Entrant { id, about, current: Cow::Owned(current), replaces: Some(former.clone()) })
+        Ok(HeartbeatMember {
+            id,
+            info,
+            current: Cow::Owned(current),
+            replaces: Some(former.clone()),
+        })
     }
 
-    /// The static member that says it is this one.
+    /// Looks up a static member and checks that `id` still owns the instance ID.
     pub(super) fn known_static_member(
         &self,
         id: &MemberId,
         instance_id: &str,
-    ) -> Result<&Member, Refusal> {
+    ) -> Result<&Member, GroupError> {
         let Some((known, member)) = self.group.static_member(instance_id) else {
             let message = format!("Instance id {instance_id} is unknown.");
-            return Err(Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
+            return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
         };
         if known == id {
             return Ok(member);
@@ -136,14 +144,14 @@ impl Ground<'_> {
         let message = format!(
             "Static member {id} with instance id {instance_id} was fenced by member {known}."
         );
-        Err(Refusal::new(ErrorCode::FENCED_INSTANCE_ID, message))
+        Err(GroupError::new(ErrorCode::FENCED_INSTANCE_ID, message))
     }
 
-    /// A member leaves: for good (−1), or, a static one, until its process is back (−2).
+    /// Handles a leave: permanent (epoch -1), or temporary for a static member (epoch -2).
     pub(crate) fn leave(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<Vec<CoordinatorRecord>, Refusal> {
+    ) -> Result<Vec<CoordinatorRecord>, GroupError> {
         let id = MemberId::new(&*request.member_id);
         let Some(instance_id) = request.instance_id.as_deref() else {
             if !self.group.has_member(&id) {
@@ -152,31 +160,35 @@ impl Ground<'_> {
             return Ok(self.fence(&[id]));
         };
         let member = self.known_static_member(&id, instance_id)?;
-        if request.member_epoch != AWAY {
+        if request.member_epoch != STATIC_LEAVE_EPOCH {
             return Ok(self.fence(&[id]));
         }
-        let mut current =
-            Current { epoch: AWAY, revoking: Holding::new(), ..member.current().into_owned() };
-        // The next process gets them anew, whatever epoch it is in.
+        let mut current = CurrentAssignment {
+            epoch: STATIC_LEAVE_EPOCH,
+            revoking: OwnedPartitions::new(),
+            ..member.current().into_owned()
+        };
+        // Reset the assignment epochs, so that they are valid for whatever epoch the next process
+        // has.
         current.assigned.values_mut().flat_map(|held| held.values_mut()).for_each(|it| *it = 0);
         Ok(vec![record::current(self.id, &id, &current)])
     }
 }
 
-impl<'a> Entrant<'a> {
+impl<'a> HeartbeatMember<'a> {
     pub(super) fn new(id: MemberId) -> Self {
-        let (about, current) = (About::default(), Current::default());
-        Self { id, about: Cow::Owned(about), current: Cow::Owned(current), replaces: None }
+        let (info, current) = (MemberInfo::default(), CurrentAssignment::default());
+        Self { id, info: Cow::Owned(info), current: Cow::Owned(current), replaces: None }
     }
 
     pub(super) fn known(id: MemberId, member: &'a Member) -> Self {
-        Self { id, about: member.about(), current: member.current(), replaces: None }
+        Self { id, info: member.info(), current: member.current(), replaces: None }
     }
 }
 
-/// Refuses who is not in the epoch that the group knows. The epoch before is accepted from a member
-/// that holds nothing it may not: the answer that told it of the next one was lost.
-fn check_epoch(member: &Member, epoch: i32, owned: Option<&Assignment>) -> Result<(), Refusal> {
+/// Fences a member with the wrong epoch. The previous epoch is accepted if the member owns only
+/// assigned partitions, since the response with the new epoch may have been lost.
+fn check_epoch(member: &Member, epoch: i32, owned: Option<&Assignment>) -> Result<(), GroupError> {
     let current = member.current();
     let known = current.epoch;
     if epoch == 0 || epoch == known {
@@ -192,5 +204,5 @@ fn check_epoch(member: &Member, epoch: i32, owned: Option<&Assignment>) -> Resul
         "The consumer group member has a {which} member epoch ({epoch}) than the one known by the group \
          coordinator ({known}). The member must abandon all its partitions and rejoin."
     );
-    Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
+    Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
 }

@@ -1,60 +1,60 @@
-//! What follows from the members, kept so that it need not be looked for.
+//! Lookup tables derived from a consumer group's members.
 //!
-//! All of it is counted, so that the order in which records come makes no difference.
+//! Entries are reference-counted, so the order of the records does not matter.
 
-use super::member::{About, Current};
+use super::member::{CurrentAssignment, MemberInfo};
 use keld_types::{MemberId, PartitionIndex, TopicId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// No count is ever 0.
+/// Member counts and lookups of a consumer group. Entries with a count of 0 are removed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Index {
-    /// Members by topic that they name.
+    /// Number of members that subscribe to each topic by name.
     pub(super) topics: BTreeMap<TopicName, usize>,
-    /// Members by pattern.
+    /// Number of members that subscribe with each regex.
     pub(super) patterns: BTreeMap<Arc<str>, usize>,
-    /// Members by partition that they hold or have to give up: one, if all is well.
+    /// Number of members that own or are revoking each partition. Should always be one.
     pub(super) held: BTreeMap<(TopicId, PartitionIndex), usize>,
-    /// Which member an instance id belongs to.
+    /// The member ID of each static instance ID.
     pub(super) instances: BTreeMap<Arc<str>, MemberId>,
-    /// Members that speak the classic protocol.
+    /// Number of members that use the classic protocol.
     pub(super) classic_members: usize,
-    /// Those members by assignor that they offer.
+    /// Number of classic-protocol members that support each assignor.
     pub(super) classic_protocols: BTreeMap<Arc<str>, usize>,
 }
 
 impl Index {
-    pub(super) fn replace_about(
+    pub(super) fn replace_info(
         &mut self,
         id: &MemberId,
-        before: Option<&About>,
-        after: Option<&About>,
+        before: Option<&MemberInfo>,
+        after: Option<&MemberInfo>,
     ) {
-        if let Some(about) = before {
-            self.count_about(about, false);
-            if let Some(instance_id) = &about.instance_id
+        if let Some(info) = before {
+            self.count_info(info, false);
+            if let Some(instance_id) = &info.instance_id
                 && self.instances.get(instance_id) == Some(id)
             {
                 self.instances.remove(instance_id);
             }
         }
-        if let Some(about) = after {
-            self.count_about(about, true);
-            if let Some(instance_id) = &about.instance_id {
+        if let Some(info) = after {
+            self.count_info(info, true);
+            if let Some(instance_id) = &info.instance_id {
                 self.instances.insert(instance_id.clone(), id.clone());
             }
         }
     }
 
-    fn count_about(&mut self, about: &About, is_added: bool) {
-        for topic in &about.topics {
+    fn count_info(&mut self, info: &MemberInfo, is_added: bool) {
+        for topic in &info.topics {
             count(&mut self.topics, topic, is_added);
         }
-        if !about.pattern.is_empty() {
-            count(&mut self.patterns, &about.pattern, is_added);
+        if !info.pattern.is_empty() {
+            count(&mut self.patterns, &info.pattern, is_added);
         }
-        if let Some(classic) = &about.classic {
+        if let Some(classic) = &info.classic {
             if is_added {
                 self.classic_members += 1;
             } else {
@@ -66,7 +66,11 @@ impl Index {
         }
     }
 
-    pub(super) fn replace_current(&mut self, before: Option<&Current>, after: Option<&Current>) {
+    pub(super) fn replace_current(
+        &mut self,
+        before: Option<&CurrentAssignment>,
+        after: Option<&CurrentAssignment>,
+    ) {
         for (current, is_added) in [(before, false), (after, true)] {
             let Some(current) = current else { continue };
             for (topic, partitions) in current.assigned.iter().chain(&current.revoking) {

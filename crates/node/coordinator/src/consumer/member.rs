@@ -1,4 +1,4 @@
-//! One member: what it says of itself, and where it stands on its way to the target assignment.
+//! A consumer group member: its metadata and its reconciliation state.
 
 use crate::assignor::Assignment;
 use crate::request::RequestContext;
@@ -9,63 +9,65 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Partitions that a member holds, each with the epoch in which it got them; no topic without one.
-pub(crate) type Holding = BTreeMap<TopicId, BTreeMap<PartitionIndex, i32>>;
+/// A member's partitions, each with the epoch in which it was assigned. No topic has an empty map.
+pub(crate) type OwnedPartitions = BTreeMap<TopicId, BTreeMap<PartitionIndex, i32>>;
 
-/// A member as two records have it. Never without both.
+/// A member's metadata and current assignment, each from its own record. At least one is set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    pub(crate) about: Option<About>,
-    pub(crate) current: Option<Current>,
+    pub(crate) info: Option<MemberInfo>,
+    pub(crate) current: Option<CurrentAssignment>,
 }
 
 impl Member {
     pub(super) fn is_gone(&self) -> bool {
-        self.about.is_none() && self.current.is_none()
+        self.info.is_none() && self.current.is_none()
     }
 
-    pub(super) fn about(&self) -> Cow<'_, About> {
-        self.about.as_ref().map_or_else(|| Cow::Owned(About::default()), Cow::Borrowed)
+    pub(super) fn info(&self) -> Cow<'_, MemberInfo> {
+        self.info.as_ref().map_or_else(|| Cow::Owned(MemberInfo::default()), Cow::Borrowed)
     }
 
-    pub(super) fn current(&self) -> Cow<'_, Current> {
-        self.current.as_ref().map_or_else(|| Cow::Owned(Current::default()), Cow::Borrowed)
+    pub(super) fn current(&self) -> Cow<'_, CurrentAssignment> {
+        self.current
+            .as_ref()
+            .map_or_else(|| Cow::Owned(CurrentAssignment::default()), Cow::Borrowed)
     }
 }
 
-/// What a member says of itself. All copies: requests are slices of large buffers.
+/// A member's metadata and subscription. Copied from requests, to avoid pinning large read buffers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct About {
-    /// Static members have one.
+pub(crate) struct MemberInfo {
+    /// `group.instance.id`, set for static members.
     pub(crate) instance_id: Option<Arc<str>>,
     pub(crate) rack_id: Option<Arc<str>>,
     pub(crate) client_id: Arc<str>,
     pub(crate) client_host: Arc<str>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) topics: BTreeSet<TopicName>,
-    /// A regular expression for more topics; empty for none.
+    /// The subscribed topic regex, or empty.
     pub(crate) pattern: Arc<str>,
     pub(crate) assignor: Option<Arc<str>>,
-    /// Of a member that speaks the classic protocol.
+    /// Set if the member uses the classic protocol.
     pub(crate) classic: Option<ClassicMember>,
 }
 
-/// What a member of the classic protocol said when it joined.
+/// The JoinGroup metadata of a classic-protocol member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ClassicMember {
     pub(crate) session_timeout_ms: i32,
-    /// In its order of preference.
+    /// The supported protocols with their metadata, in order of preference.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
 }
 
 impl ClassicMember {
-    /// Each assignor that it offers once.
+    /// The distinct names of the assignors that the member supports.
     pub(super) fn names(&self) -> BTreeSet<&Arc<str>> {
         self.protocols.iter().map(|(name, _)| name).collect()
     }
 }
 
-impl Default for About {
+impl Default for MemberInfo {
     fn default() -> Self {
         Self {
             instance_id: None,
@@ -81,9 +83,10 @@ impl Default for About {
     }
 }
 
-impl About {
-    /// What is known after a heartbeat, if that changes anything. What it does not mention stays.
-    pub(super) fn told(
+impl MemberInfo {
+    /// Returns the metadata updated from a heartbeat, or `None` if nothing changed. Omitted fields
+    /// keep their values.
+    pub(super) fn updated_from(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
         context: &RequestContext,
@@ -108,7 +111,7 @@ impl About {
             Some(said) => Some(Arc::from(said)),
             None => known.clone(),
         };
-        let told = Self {
+        let updated = Self {
             instance_id: take(request.instance_id.as_deref(), &self.instance_id),
             rack_id: take(request.rack_id.as_deref(), &self.rack_id),
             client_id: context.client_id.clone(),
@@ -128,11 +131,11 @@ impl About {
             assignor: take(request.server_assignor.as_deref(), &self.assignor),
             classic: None,
         };
-        Some(told).filter(|told| told != self)
+        Some(updated).filter(|updated| updated != self)
     }
 }
 
-/// Where a member stands on its way to the target.
+/// A member's progress in reconciling toward its target assignment.
 ///
 /// ```text
 /// Stable → UnrevokedPartitions → Stable, UnreleasedPartitions
@@ -141,56 +144,56 @@ impl About {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MemberState {
-    /// It has all of its epoch's target.
+    /// The member owns the whole target assignment of its epoch.
     Stable,
-    /// It has to give up partitions before it can go on to the next epoch.
+    /// The member must revoke partitions before it can advance to the next epoch.
     UnrevokedPartitions,
-    /// It waits for partitions that others have not given up yet.
+    /// The member waits for partitions that others have not revoked yet.
     UnreleasedPartitions,
-    /// A state of some newer version.
+    /// A state written by a newer version.
     Unknown,
 }
 
-/// A member's epoch and partitions.
+/// A member's epoch and current assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Current {
+pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
-    /// The epoch before: the answer that brought the new one may have been lost.
+    /// The previous epoch, still accepted in case the response with the new one was lost.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    /// What it may read.
-    pub(crate) assigned: Holding,
-    /// What it has to give up.
-    pub(crate) revoking: Holding,
+    /// The partitions that the member may consume.
+    pub(crate) assigned: OwnedPartitions,
+    /// The partitions that the member must revoke.
+    pub(crate) revoking: OwnedPartitions,
 }
 
-impl Default for Current {
+impl Default for CurrentAssignment {
     fn default() -> Self {
         Self {
             epoch: 0,
             previous_epoch: -1,
             state: MemberState::Stable,
-            assigned: Holding::new(),
-            revoking: Holding::new(),
+            assigned: OwnedPartitions::new(),
+            revoking: OwnedPartitions::new(),
         }
     }
 }
 
-impl Current {
-    /// Whether there is nothing left to do for that target.
+impl CurrentAssignment {
+    /// Whether the member is fully reconciled to `target_epoch`.
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
 
-    /// The epoch in which the member got a partition that it holds, or is to give up.
+    /// The epoch in which the member was assigned a partition that it owns or is revoking.
     pub(super) fn held_since(&self, topic: TopicId, partition: PartitionIndex) -> Option<i32> {
-        let within = |holding: &Holding| holding.get(&topic)?.get(&partition).copied();
+        let within = |holding: &OwnedPartitions| holding.get(&topic)?.get(&partition).copied();
         within(&self.assigned).or_else(|| within(&self.revoking))
     }
 }
 
 /// Whether all of `owned` is in `holding`.
-pub(super) fn is_within(owned: &Assignment, holding: &Holding) -> bool {
+pub(super) fn is_within(owned: &Assignment, holding: &OwnedPartitions) -> bool {
     owned.iter().all(|(topic, partitions)| {
         let held = holding.get(topic);
         partitions.iter().all(|partition| held.is_some_and(|held| held.contains_key(partition)))

@@ -1,6 +1,6 @@
-//! What consumers of the classic protocol say in their subscriptions, and are told in assignments.
+//! Reads and writes the subscriptions and assignments of the classic consumer protocol.
 
-use super::member::Holding;
+use super::member::OwnedPartitions;
 use crate::assignor::Assignment;
 use crate::cluster::Cluster;
 use crate::record::{decode, encode, value_version};
@@ -11,7 +11,7 @@ use keld_wire::consumer_protocol::consumer_protocol_assignment::TopicPartition;
 use keld_wire::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use keld_wire::{Decode, Message};
 
-/// The type of groups whose members say what they read.
+/// The protocol type of classic consumer groups.
 pub(super) const CONSUMER: &str = "consumer";
 
 fn read<T: Decode + Message>(bytes: &Bytes) -> Result<T, String> {
@@ -24,12 +24,12 @@ pub(super) fn read_subscription(bytes: &Bytes) -> Result<ConsumerProtocolSubscri
     read(bytes)
 }
 
-/// Assignors that need nothing of what they say beside the partitions; librdkafka repeats there what
-/// the member said.
-const PLAIN: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+/// Assignors whose assignment user data can be dropped safely. librdkafka only echoes the member's
+/// own data there.
+const BUILT_IN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-/// The partitions that an assignment names, of topics that exist; an error if there is more to it,
-/// that only a client's own assignor could read.
+/// Parses an assignment, keeping the topics that exist. Fails if it has user data from a custom
+/// assignor.
 pub(super) fn read_assignment(
     bytes: &Bytes,
     assignor: &str,
@@ -39,14 +39,16 @@ pub(super) fn read_assignment(
         return Ok(Assignment::new());
     }
     let assignment: ConsumerProtocolAssignment = read(bytes)?;
-    if !PLAIN.contains(&assignor) && assignment.user_data.is_some_and(|data| !data.is_empty()) {
+    if !BUILT_IN_ASSIGNORS.contains(&assignor)
+        && assignment.user_data.is_some_and(|data| !data.is_empty())
+    {
         return Err("an assignor's own data".to_owned());
     }
     let topics = assignment.assigned_partitions.iter();
     Ok(by_id(topics.map(|topic| (&topic.topic, &topic.partitions[..])), cluster))
 }
 
-/// Partitions by the ids of their topics; those of missing topics are left out.
+/// Keys partitions by topic ID. Unknown topics are omitted.
 pub(super) fn by_id<'a>(
     topics: impl Iterator<Item = (&'a Str, &'a [i32])>,
     cluster: &dyn Cluster,
@@ -60,10 +62,10 @@ pub(super) fn by_id<'a>(
     found
 }
 
-/// An assignment in the version of a member's subscription.
+/// Encodes an assignment in the version of the member's subscription.
 pub(super) fn write_assignment(
     subscription: &Bytes,
-    holding: &Holding,
+    holding: &OwnedPartitions,
     cluster: &dyn Cluster,
 ) -> Bytes {
     let version = value_version(subscription).map_or(0, |(version, _)| version);

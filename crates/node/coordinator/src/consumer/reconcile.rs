@@ -1,29 +1,29 @@
-//! A member's way to its target: first it gives up what it is no longer to have, then it gets what
-//! others have given up.
+//! Reconciles a member toward its target assignment. The member first revokes the partitions it
+//! loses, then receives those that others have released.
 
-use super::ground::Refusal;
-use super::member::{Current, Holding, MemberState};
+use super::context::GroupError;
+use super::member::{CurrentAssignment, MemberState, OwnedPartitions};
 use crate::assignor::Assignment;
 use keld_types::{ErrorCode, PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 
-/// What decides a member's next step.
+/// The inputs for computing a member's next assignment.
 pub(super) struct Reconciliation<'a> {
-    pub(super) current: &'a Current,
+    pub(super) current: &'a CurrentAssignment,
     pub(super) target_epoch: i32,
     pub(super) target: &'a Assignment,
-    /// What the member reads now; the target may be older.
+    /// The member's current subscription. The target may predate it.
     pub(super) subscribed: &'a BTreeSet<TopicId>,
     pub(super) has_subscription_changed: bool,
-    /// What the member says it holds, if it does.
+    /// The partitions that the member reports owning, if it reports them.
     pub(super) owned: Option<&'a Assignment>,
-    /// Whether somebody has a partition, or has not given it up yet.
+    /// Whether any member owns a partition or has yet to revoke it.
     pub(super) is_held: &'a dyn Fn(TopicId, PartitionIndex) -> bool,
 }
 
 impl Reconciliation<'_> {
-    /// The member's next state; the same if it cannot go on yet.
-    pub(super) fn next(&self) -> Result<Current, Refusal> {
+    /// The member's next state, which is unchanged if it cannot advance yet.
+    pub(super) fn next(&self) -> Result<CurrentAssignment, GroupError> {
         let current = self.current;
         let waits = match current.state {
             MemberState::Stable => current.epoch == self.target_epoch,
@@ -33,7 +33,7 @@ impl Reconciliation<'_> {
                 if self.owned.is_none_or(|owned| !owned.is_empty()) {
                     let message = "The consumer group member is in a unknown state. The member must \
                                    abandon all its partitions and rejoin.";
-                    return Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message));
+                    return Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message));
                 }
                 return Ok(self.toward_target(self.target_epoch));
             }
@@ -47,8 +47,8 @@ impl Reconciliation<'_> {
         Ok(self.toward_target(current.epoch))
     }
 
-    /// Whether the member still holds some of these, as far as it says.
-    fn owns(&self, holding: &Holding) -> bool {
+    /// Whether the member may still own any of `holding`. Assumed if it reported nothing.
+    fn owns(&self, holding: &OwnedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, partitions)| {
             let held = holding.get(topic);
@@ -56,12 +56,13 @@ impl Reconciliation<'_> {
         })
     }
 
-    /// Takes away at once what the member no longer reads.
-    fn without_unsubscribed(&self) -> Current {
+    /// Immediately revokes the partitions of topics that the member no longer subscribes to.
+    fn without_unsubscribed(&self) -> CurrentAssignment {
         let mut next = self.current.clone();
-        let (assigned, gone): (Holding, Holding) = std::mem::take(&mut next.assigned)
-            .into_iter()
-            .partition(|(topic, _)| self.subscribed.contains(topic));
+        let (assigned, gone): (OwnedPartitions, OwnedPartitions) =
+            std::mem::take(&mut next.assigned)
+                .into_iter()
+                .partition(|(topic, _)| self.subscribed.contains(topic));
         next.assigned = assigned;
         if gone.is_empty() {
             return next;
@@ -77,9 +78,9 @@ impl Reconciliation<'_> {
         next
     }
 
-    /// One step from an epoch toward the target's.
-    fn toward_target(&self, epoch: i32) -> Current {
-        let (mut assigned, mut revoking) = (Holding::new(), Holding::new());
+    /// Advances the member one step from `epoch` toward the target.
+    fn toward_target(&self, epoch: i32) -> CurrentAssignment {
+        let (mut assigned, mut revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
         for (topic, partitions) in &self.current.assigned {
             for (partition, since) in partitions {
                 let side =
@@ -90,19 +91,19 @@ impl Reconciliation<'_> {
         let previous_epoch = self.current.epoch;
         if !revoking.is_empty() && self.owns(&revoking) {
             let state = MemberState::UnrevokedPartitions;
-            return Current { epoch, previous_epoch, state, assigned, revoking };
+            return CurrentAssignment { epoch, previous_epoch, state, assigned, revoking };
         }
         let mut state = MemberState::Stable;
         let wanted = self.target.iter().filter(|(topic, _)| self.subscribed.contains(topic));
         for (topic, partitions) in wanted {
             for partition in partitions {
-                let is_kept = |held: &Holding| {
+                let is_kept = |held: &OwnedPartitions| {
                     held.get(topic).is_some_and(|held| held.contains_key(partition))
                 };
                 if is_kept(&assigned) {
                     continue;
                 }
-                // What it has just given up itself is free for it.
+                // A partition that this member has just revoked is free for it.
                 let is_held =
                     (self.is_held)(*topic, *partition) && !is_kept(&self.current.revoking);
                 if is_held {
@@ -112,8 +113,8 @@ impl Reconciliation<'_> {
                 }
             }
         }
-        let revoking = Holding::new();
-        Current { epoch: self.target_epoch, previous_epoch, state, assigned, revoking }
+        let revoking = OwnedPartitions::new();
+        CurrentAssignment { epoch: self.target_epoch, previous_epoch, state, assigned, revoking }
     }
 
     fn is_wanted(&self, topic: TopicId, partition: PartitionIndex) -> bool {

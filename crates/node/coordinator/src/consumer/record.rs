@@ -1,17 +1,17 @@
-//! The records of consumer groups, as Kafka 4.4 writes them.
+//! Consumer group records, in the format of Kafka 4.4.
 //!
 //! | type | key | value |
 //! |---|---|---|
-//! | 3 | group | its epoch, and the hash of the topics it reads |
-//! | 4 | group | topics and their partitions, of Kafka 4.0; only removed |
-//! | 5 | group, member | what the member says of itself |
-//! | 6 | group | the epoch of the target assignment, and when it was made |
-//! | 7 | group, member | the member's target |
-//! | 8 | group, member | the member's epoch and partitions |
-//! | 16 | group, pattern | the topics that match |
+//! | 3 | group | group epoch and metadata hash of the subscribed topics |
+//! | 4 | group | partition metadata of Kafka 4.0, only ever deleted |
+//! | 5 | group, member | member metadata and subscription |
+//! | 6 | group | target assignment epoch and timestamp |
+//! | 7 | group, member | the member's target assignment |
+//! | 8 | group, member | the member's epoch and current assignment |
+//! | 16 | group, regex | the matching topics |
 
-use super::member::{About, ClassicMember, Current, Holding, MemberState};
-use super::pattern::Pattern;
+use super::member::{ClassicMember, CurrentAssignment, MemberInfo, MemberState, OwnedPartitions};
+use super::regex_subscription::Pattern;
 use crate::assignor::Assignment;
 use crate::record::{CoordinatorRecord, decode, encode, first_string, kind, value_version};
 use bytes::{Buf, Bytes};
@@ -32,26 +32,26 @@ use keld_wire::coordinator_records::{
 use keld_wire::{Decode, Str};
 use std::sync::Arc;
 
-/// What a record says of a group; `None` and `false` remove it.
+/// A parsed consumer group record. `None` and `false` are tombstones.
 #[derive(Clone, Debug)]
 pub(crate) enum ConsumerRecord {
     Group(Option<GroupEpoch>),
     PartitionMetadata(bool),
-    Member(MemberId, Option<About>),
+    Member(MemberId, Option<MemberInfo>),
     Assignment(Option<AssignmentEpoch>),
     Target(MemberId, Option<Assignment>),
-    Current(MemberId, Option<Current>),
+    CurrentAssignment(MemberId, Option<CurrentAssignment>),
     Pattern(Arc<str>, Option<Pattern>),
 }
 
-/// How often the group has changed, and the topics that this counts.
+/// A group's epoch, and the metadata hash of its subscribed topics in that epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct GroupEpoch {
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
 }
 
-/// Which group epoch the target assignment was made for, and when.
+/// The group epoch that the target assignment was computed for, and when.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AssignmentEpoch {
     pub(crate) epoch: i32,
@@ -59,10 +59,10 @@ pub(crate) struct AssignmentEpoch {
 }
 
 impl ConsumerRecord {
-    /// The member that it is about.
+    /// The member that the record applies to, if any.
     pub(crate) fn member(&self) -> Option<&MemberId> {
         match self {
-            Self::Member(id, _) | Self::Target(id, _) | Self::Current(id, _) => Some(id),
+            Self::Member(id, _) | Self::Target(id, _) | Self::CurrentAssignment(id, _) => Some(id),
             Self::Group(_)
             | Self::PartitionMetadata(_)
             | Self::Assignment(_)
@@ -70,7 +70,7 @@ impl ConsumerRecord {
         }
     }
 
-    /// Whether it takes something away: what is not there needs no group for that.
+    /// Whether the record is a tombstone, which must not create a missing group.
     pub(crate) fn is_removal(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
@@ -78,12 +78,12 @@ impl ConsumerRecord {
             Self::Member(_, value) => value.is_none(),
             Self::Assignment(value) => value.is_none(),
             Self::Target(_, value) => value.is_none(),
-            Self::Current(_, value) => value.is_none(),
+            Self::CurrentAssignment(_, value) => value.is_none(),
             Self::Pattern(_, value) => value.is_none(),
         }
     }
 
-    /// Reads a record of one of these types.
+    /// Parses a consumer group record.
     pub(crate) fn read(record: &CoordinatorRecord) -> Result<Self, String> {
         let mut key = record.key.clone();
         let record_type = key.try_get_i16().map_err(|_| "key too short".to_owned())?;
@@ -99,9 +99,7 @@ impl ConsumerRecord {
                 }))
             }
             kind::CONSUMER_PARTITION_METADATA => Self::PartitionMetadata(value.is_some()),
-            kind::CONSUMER_MEMBER => {
-                Self::Member(member()?, read(value, "member")?.map(read_about))
-            }
+            kind::CONSUMER_MEMBER => Self::Member(member()?, read(value, "member")?.map(read_info)),
             kind::CONSUMER_TARGET_METADATA => {
                 let value: Option<ConsumerGroupTargetAssignmentMetadataValue> =
                     read(value, "assignment epoch")?;
@@ -115,9 +113,10 @@ impl ConsumerRecord {
                     read(value, "target assignment")?;
                 Self::Target(member()?, value.map(|value| read_target(&value)))
             }
-            kind::CONSUMER_CURRENT_MEMBER => {
-                Self::Current(member()?, read(value, "current assignment")?.map(read_current))
-            }
+            kind::CONSUMER_CURRENT_MEMBER => Self::CurrentAssignment(
+                member()?,
+                read(value, "current assignment")?.map(read_current),
+            ),
             kind::CONSUMER_REGULAR_EXPRESSION => {
                 let value: Option<ConsumerGroupRegularExpressionValue> = read(value, "pattern")?;
                 let found = value.map(|value| Pattern {
@@ -138,11 +137,11 @@ fn read<T: Decode>(value: Option<&Bytes>, what: &str) -> Result<Option<T>, Strin
     decode(body, version, what).map(Some)
 }
 
-fn read_about(value: ConsumerGroupMemberMetadataValue) -> About {
+fn read_info(value: ConsumerGroupMemberMetadataValue) -> MemberInfo {
     let shared = |text: &Option<Str>| text.as_deref().map(Arc::from);
-    // Records older than the field read as a member that offers no protocol.
+    // Records that predate the field decode as a classic member without protocols.
     let classic = value.classic_member_metadata.filter(|it| !it.supported_protocols.is_empty());
-    About {
+    MemberInfo {
         instance_id: shared(&value.instance_id),
         rack_id: shared(&value.rack_id),
         client_id: Arc::from(&*value.client_id),
@@ -172,8 +171,8 @@ fn read_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> Assignment {
         .collect()
 }
 
-fn read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> Current {
-    Current {
+fn read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
+    CurrentAssignment {
         epoch: value.member_epoch,
         previous_epoch: value.previous_member_epoch,
         state: match value.state {
@@ -187,9 +186,9 @@ fn read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> Current {
     }
 }
 
-/// Records before Kafka 4.3 do not say since when a partition is held: then it is since the member's
-/// epoch.
-fn read_holding(topics: &[TopicPartitions], member_epoch: i32) -> Holding {
+/// Records before Kafka 4.3 have no per-partition assignment epochs. The member epoch is used
+/// instead.
+fn read_holding(topics: &[TopicPartitions], member_epoch: i32) -> OwnedPartitions {
     let topics = topics.iter().filter(|topic| !topic.partitions.is_empty());
     topics
         .map(|topic| {
@@ -218,7 +217,7 @@ fn group_key(group: &GroupId) -> Bytes {
     encode(kind::CONSUMER_METADATA, &key, 0)
 }
 
-/// The group's epoch.
+/// Builds the group epoch record.
 pub(super) fn group(group: &GroupId, epoch: GroupEpoch) -> CoordinatorRecord {
     let value = ConsumerGroupMetadataValue {
         epoch: epoch.epoch,
@@ -249,19 +248,19 @@ fn member_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::CONSUMER_MEMBER, &key, 0)
 }
 
-/// What a member says of itself.
-pub(super) fn member(group: &GroupId, member: &MemberId, about: &About) -> CoordinatorRecord {
+/// Builds a member's metadata record.
+pub(super) fn member(group: &GroupId, member: &MemberId, info: &MemberInfo) -> CoordinatorRecord {
     let optional = |value: &Option<Arc<str>>| value.as_deref().map(text);
     let value = ConsumerGroupMemberMetadataValue {
-        instance_id: optional(&about.instance_id),
-        rack_id: optional(&about.rack_id),
-        client_id: text(&about.client_id),
-        client_host: text(&about.client_host),
-        subscribed_topic_names: about.topics.iter().map(|topic| text(topic.as_str())).collect(),
-        subscribed_topic_regex: Some(text(&about.pattern)),
-        rebalance_timeout_ms: about.rebalance_timeout_ms,
-        server_assignor: optional(&about.assignor),
-        classic_member_metadata: about.classic.as_ref().map(|classic| ClassicMemberMetadata {
+        instance_id: optional(&info.instance_id),
+        rack_id: optional(&info.rack_id),
+        client_id: text(&info.client_id),
+        client_host: text(&info.client_host),
+        subscribed_topic_names: info.topics.iter().map(|topic| text(topic.as_str())).collect(),
+        subscribed_topic_regex: Some(text(&info.pattern)),
+        rebalance_timeout_ms: info.rebalance_timeout_ms,
+        server_assignor: optional(&info.assignor),
+        classic_member_metadata: info.classic.as_ref().map(|classic| ClassicMemberMetadata {
             session_timeout_ms: classic.session_timeout_ms,
             supported_protocols: classic
                 .protocols
@@ -291,7 +290,7 @@ fn assignment_key(group: &GroupId) -> Bytes {
     encode(kind::CONSUMER_TARGET_METADATA, &key, 0)
 }
 
-/// The target assignment is complete for this epoch.
+/// Builds the record that marks the target assignment complete for `epoch`.
 pub(super) fn assignment(group: &GroupId, epoch: AssignmentEpoch) -> CoordinatorRecord {
     let value = ConsumerGroupTargetAssignmentMetadataValue {
         assignment_epoch: epoch.epoch,
@@ -314,7 +313,7 @@ fn target_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::CONSUMER_TARGET_MEMBER, &key, 0)
 }
 
-/// What a member is to have.
+/// Builds a member's target assignment record.
 pub(super) fn target(group: &GroupId, member: &MemberId, target: &Assignment) -> CoordinatorRecord {
     let topics = target.iter().map(|(topic, partitions)| TopicPartition {
         topic_id: topic.uuid(),
@@ -341,8 +340,12 @@ fn current_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::CONSUMER_CURRENT_MEMBER, &key, 0)
 }
 
-/// Where a member stands.
-pub(super) fn current(group: &GroupId, member: &MemberId, current: &Current) -> CoordinatorRecord {
+/// Builds a member's current assignment record.
+pub(super) fn current(
+    group: &GroupId,
+    member: &MemberId,
+    current: &CurrentAssignment,
+) -> CoordinatorRecord {
     let value = ConsumerGroupCurrentMemberAssignmentValue {
         member_epoch: current.epoch,
         previous_member_epoch: current.previous_epoch,
@@ -363,7 +366,7 @@ pub(super) fn current_tombstone(group: &GroupId, member: &MemberId) -> Coordinat
     CoordinatorRecord { key: current_key(group, member), value: None }
 }
 
-fn write_holding(holding: &Holding) -> Vec<TopicPartitions> {
+fn write_holding(holding: &OwnedPartitions) -> Vec<TopicPartitions> {
     let topics = holding.iter().map(|(topic, partitions)| TopicPartitions {
         topic_id: topic.uuid(),
         partitions: partitions.keys().map(|partition| partition.get()).collect(),
@@ -382,7 +385,7 @@ fn pattern_key(group: &GroupId, pattern: &str) -> Bytes {
     encode(kind::CONSUMER_REGULAR_EXPRESSION, &key, 0)
 }
 
-/// The topics that a pattern matches.
+/// Builds the record of a regex's matching topics.
 pub(super) fn pattern(group: &GroupId, pattern: &str, found: &Pattern) -> CoordinatorRecord {
     let value = ConsumerGroupRegularExpressionValue {
         topics: found.topics.iter().map(|topic| text(topic.as_str())).collect(),

@@ -1,27 +1,27 @@
-//! The target assignment: which partitions each member is to have.
+//! Computes a consumer group's target assignment.
 
-use super::Ground;
-use super::member::About;
-use super::outlook::Outlook;
+use super::GroupContext;
+use super::member::MemberInfo;
+use super::projected_members::ProjectedMembers;
 use super::record::{self, AssignmentEpoch};
-use crate::assignor::{Assignment, Assignor, Reader, is_due_again};
+use crate::assignor::{Assignment, Assignor, Subscriber, is_due_again};
 use crate::record::CoordinatorRecord;
 use keld_types::{MemberId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The assignor that most members ask for; the first that is offered where they ask for none.
-pub(super) fn preferred(offered: &[Assignor], members: &[&About]) -> Assignor {
+/// The assignor that most members request, or the first of `offered` if none does.
+pub(super) fn preferred(offered: &[Assignor], members: &[&MemberInfo]) -> Assignor {
     let votes = |assignor: &&Assignor| {
-        let asks = |about: &&&About| about.assignor.as_deref() == Some(assignor.name());
+        let asks = |info: &&&MemberInfo| info.assignor.as_deref() == Some(assignor.name());
         members.iter().filter(asks).count()
     };
-    // Of equals the last is taken: from behind, that is the one offered first.
+    // `max_by_key` keeps the last of a tie, so reverse to prefer the first offered.
     offered.iter().rev().max_by_key(votes).copied().unwrap_or(Assignor::Uniform)
 }
 
-impl Ground<'_> {
-    /// Whether it is time for another assignment: many members that come at once are assigned to
+impl GroupContext<'_> {
+    /// Whether the assignment interval allows a new assignment. It batches members that join
     /// together.
     pub(super) fn may_assign(&self) -> bool {
         let made = self.group.assignment.map(|known| known.made_at_ms);
@@ -32,37 +32,37 @@ impl Ground<'_> {
         })
     }
 
-    /// Makes an assignment for a group epoch, and the records of what it changes. `replaced` is a
-    /// member's former id, and the one it has now.
+    /// Computes the target assignment for `epoch` and pushes records for the changes. `replaced`
+    /// holds a static member's old and new ID.
     pub(super) fn assign(
         &self,
-        outlook: &Outlook<'_>,
+        projected: &ProjectedMembers<'_>,
         replaced: Option<(&MemberId, &MemberId)>,
         epoch: i32,
         records: &mut Vec<CoordinatorRecord>,
     ) -> BTreeMap<MemberId, Assignment> {
-        let mut members = outlook.members();
-        // Static ones first, in an order that outlives their processes.
+        let mut members = projected.members();
+        // Sort static members first and by instance ID, which is stable across restarts.
         members.sort_by(|a, b| place(a).cmp(&place(b)));
         let (none, mut sizes) = (Assignment::new(), BTreeMap::new());
         let before = |id: &MemberId| {
             let id = replaced.filter(|(_, now)| *now == id).map_or(id, |(former, _)| former);
             self.group.targets.get(id)
         };
-        let mut readers: Vec<Reader<'_>> = Vec::with_capacity(members.len());
-        let mut previous: Option<&About> = None;
-        for (id, about) in &members {
+        let mut readers: Vec<Subscriber<'_>> = Vec::with_capacity(members.len());
+        let mut previous: Option<&MemberInfo> = None;
+        for (id, info) in &members {
             let is_same =
-                |other: &About| other.topics == about.topics && other.pattern == about.pattern;
+                |other: &MemberInfo| other.topics == info.topics && other.pattern == info.pattern;
             let topics = match readers.last() {
                 Some(last) if previous.is_some_and(is_same) => Arc::clone(&last.topics),
-                _other => Arc::new(self.topics_of(about, outlook, &mut sizes)),
+                _other => Arc::new(self.topics_of(info, projected, &mut sizes)),
             };
-            previous = Some(about);
-            readers.push(Reader { topics, before: before(id).unwrap_or(&none) });
+            previous = Some(info);
+            readers.push(Subscriber { topics, before: before(id).unwrap_or(&none) });
         }
-        let abouts: Vec<&About> = members.iter().map(|(_, about)| *about).collect();
-        let assignor = preferred(&self.config.consumer_assignors, &abouts);
+        let infos: Vec<&MemberInfo> = members.iter().map(|(_, info)| *info).collect();
+        let assignor = preferred(&self.config.consumer_assignors, &infos);
         let assigned = assignor.assign(&readers, &sizes);
         let targets: BTreeMap<MemberId, Assignment> =
             members.iter().map(|(id, _)| (*id).clone()).zip(assigned).collect();
@@ -76,15 +76,16 @@ impl Ground<'_> {
         targets
     }
 
-    /// The topics that a member reads and that exist; `sizes` learns their partitions.
+    /// The IDs of the member's subscribed topics that exist. Adds their partition counts to
+    /// `sizes`.
     pub(super) fn topics_of(
         &self,
-        about: &About,
-        outlook: &Outlook<'_>,
+        info: &MemberInfo,
+        projected: &ProjectedMembers<'_>,
         sizes: &mut BTreeMap<TopicId, i32>,
     ) -> BTreeSet<TopicId> {
-        let matched = outlook.matched(&about.pattern).into_iter().flat_map(|found| &found.topics);
-        let names = about.topics.iter().chain(matched);
+        let matched = projected.matched(&info.pattern).into_iter().flat_map(|found| &found.topics);
+        let names = info.topics.iter().chain(matched);
         let topics = names.filter_map(|name| self.cluster.topic(name.as_str()));
         topics
             .map(|topic| {
@@ -95,8 +96,8 @@ impl Ground<'_> {
     }
 }
 
-fn place<'a>((id, about): &(&'a MemberId, &'a About)) -> (bool, &'a str) {
-    match &about.instance_id {
+fn place<'a>((id, info): &(&'a MemberId, &'a MemberInfo)) -> (bool, &'a str) {
+    match &info.instance_id {
         Some(instance_id) => (false, instance_id),
         None => (true, id.as_str()),
     }

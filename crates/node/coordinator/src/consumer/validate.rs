@@ -1,28 +1,28 @@
-//! What a ConsumerGroupHeartbeat must say, whatever group it is for.
+//! Validation of ConsumerGroupHeartbeat requests that does not depend on the group.
 
-use super::AWAY;
-use super::ground::Refusal;
+use super::STATIC_LEAVE_EPOCH;
+use super::context::GroupError;
 use crate::assignor::Assignor;
 use crate::request::STRING_LENGTH_MAX;
 use keld_types::ErrorCode;
 use keld_wire::messages::ConsumerGroupHeartbeatRequest;
 
-/// From this version on members choose their ids.
+/// First request version in which clients generate their member IDs.
 const OWN_ID_VERSION: i16 = 1;
 
-/// What a member's epoch is when it leaves for good.
-const GONE: i32 = -1;
+/// The member epoch of a request that leaves the group permanently.
+const LEAVE_EPOCH: i32 = -1;
 
-/// Refuses what no member may say, in Kafka's words and order.
+/// Validates a request, with Kafka's checks and messages in Kafka's order.
 pub(crate) fn validate(
     request: &ConsumerGroupHeartbeatRequest,
     api_version: i16,
     offered: &[Assignor],
-) -> Result<(), Refusal> {
-    let refuse = |message: &str| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+) -> Result<(), GroupError> {
+    let refuse = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
     let epoch = request.member_epoch;
-    let needs_id = api_version >= OWN_ID_VERSION || epoch > 0 || epoch == GONE;
+    let needs_id = api_version >= OWN_ID_VERSION || epoch > 0 || epoch == LEAVE_EPOCH;
     if needs_id && is_blank(Some(&request.member_id)) {
         return refuse("MemberId can't be empty.");
     }
@@ -47,9 +47,9 @@ pub(crate) fn validate(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
             );
         }
-    } else if epoch == AWAY && request.instance_id.is_none() {
+    } else if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
         return refuse("InstanceId can't be null.");
-    } else if epoch < AWAY {
+    } else if epoch < STATIC_LEAVE_EPOCH {
         return refuse("MemberEpoch is invalid.");
     }
     if let Some(name) = &request.server_assignor
@@ -60,9 +60,9 @@ pub(crate) fn validate(
             "ServerAssignor {name} is not supported. Supported assignors: {}.",
             offered.join(", ")
         );
-        return Err(Refusal::new(ErrorCode::UNSUPPORTED_ASSIGNOR, message));
+        return Err(GroupError::new(ErrorCode::UNSUPPORTED_ASSIGNOR, message));
     }
-    // The keys of records carry no longer strings.
+    // Record keys cannot hold longer strings.
     let fits = |text: &str| text.len() <= STRING_LENGTH_MAX;
     let fit = fits(&request.group_id)
         && fits(&request.member_id)

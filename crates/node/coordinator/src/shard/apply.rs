@@ -1,4 +1,4 @@
-//! Records: the only thing that changes what is durable.
+//! Applies log records to the shard. This is the only way that persistent state changes.
 
 use super::GroupShard;
 use crate::classic::ClassicGroup;
@@ -35,7 +35,7 @@ impl GroupShard {
                 (Some(loading), None) => {
                     loading.remove(&group);
                 }
-                // The group itself was changed when the record was decided.
+                // The live group was already updated when the record was built.
                 (None, Some(value)) => self.confirm_classic(group, &value),
                 (None, None) => self.forget_classic(&group),
             },
@@ -57,14 +57,14 @@ impl GroupShard {
 
     fn skip(&mut self, offset: Offset, reason: &str) {
         self.skipped_records += 1;
-        // A log of a newer release may be full of them: the first tells enough.
+        // A newer release's log may have many of these, so log only the first.
         if self.skipped_records == 1 {
             warn!(offset = offset.get(), reason, "coordinator record not understood, left alone");
         }
     }
 
-    /// The record of a classic group that serves. The group was changed when the record was decided,
-    /// but for one that was a consumer group until now.
+    /// Applies a classic group's record while serving. The group was already updated when the
+    /// record was built, unless the record downgrades a consumer group.
     fn confirm_classic(&mut self, id: GroupId, value: &GroupMetadataValue) {
         let group = self.classic.get_mut(&id);
         match group.filter(|group| value.members.is_empty() || group.members().next().is_some()) {
@@ -85,7 +85,7 @@ impl GroupShard {
                 return;
             }
             if self.loading.is_none() {
-                // Its offsets had made a simple group.
+                // Replace the simple group that was created for its offsets.
                 self.classic.remove(&id);
             }
         }
@@ -117,14 +117,14 @@ impl GroupShard {
         }
         if is_gone {
             self.share.remove(&id);
-            self.share_asked.remove(&id);
+            self.share_init_requested.remove(&id);
             if self.loading.is_none() && self.offsets.knows(id.as_str()) {
                 self.ensure_known(id);
             }
         }
     }
 
-    /// Offsets without a group make a simple group.
+    /// Creates a simple classic group for offsets that have no group.
     pub(super) fn ensure_known(&mut self, id: GroupId) {
         let is_newer = self.streams.contains_key(&id) || self.consumer.contains_key(&id);
         if !is_newer && !self.share.contains_key(&id) {

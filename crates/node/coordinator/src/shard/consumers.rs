@@ -1,16 +1,17 @@
-//! Consumer groups: which group a request is for, and what its decision sets off.
+//! Routes requests to consumer groups and manages their members' timers.
 
 use super::GroupShard;
 use crate::classic::{join_error, sync_error};
 use crate::cluster::Cluster;
 use crate::consumer::{
-    ConsumerGroup, ConsumerRecord, Ground, Outcome, Refusal, Revocation, upgraded, validate,
+    ConsumerGroup, ConsumerRecord, GroupContext, GroupError, Outcome, Revocation, upgraded,
+    validate,
 };
 use crate::now::Now;
 use crate::record::{self, CoordinatorRecord};
 use crate::request::RequestContext;
 use crate::step::{Action, Reply, ReplyToken, Step, milliseconds};
-use crate::timers::{MemberDuty, TimerAction, TimerKey};
+use crate::timers::{MemberTimeout, TimerAction, TimerKey};
 use keld_types::{ErrorCode, GroupId, MemberId, Offset};
 use keld_wire::Str;
 use keld_wire::messages::consumer_group_describe_response::DescribedGroup;
@@ -24,16 +25,16 @@ use keld_wire::messages::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a member stays that the log has refused to remove.
+/// Backoff before retrying a member's removal after a failed append.
 const REMOVAL_RETRY: Duration = Duration::from_millis(500);
 
 impl GroupShard {
-    /// What the metadata of the cluster says from now on.
+    /// Sets the cluster metadata that later calls use.
     pub fn know(&mut self, cluster: Arc<dyn Cluster>) {
         self.cluster = cluster;
     }
 
-    /// ConsumerGroupHeartbeat: a member joins, reports or leaves.
+    /// Handles ConsumerGroupHeartbeat.
     pub fn consumer_group_heartbeat(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -44,15 +45,15 @@ impl GroupShard {
         self.assert_may_act();
         match self.decide_heartbeat(request, context, now) {
             Ok(response) => {
-                self.reach(now).hold(token, Reply::ConsumerGroupHeartbeat(response));
+                self.ctx(now).hold(token, Reply::ConsumerGroupHeartbeat(response));
             }
-            Err(Refusal { code, message }) => {
+            Err(GroupError { code, message }) => {
                 let refused = ConsumerGroupHeartbeatResponse {
                     error_code: code,
                     error_message: Some(Str::from(message)),
                     ..ConsumerGroupHeartbeatResponse::default()
                 };
-                self.reach(now).reply(token, Reply::ConsumerGroupHeartbeat(refused));
+                self.ctx(now).reply(token, Reply::ConsumerGroupHeartbeat(refused));
             }
         }
         self.step(now)
@@ -63,13 +64,14 @@ impl GroupShard {
         request: &ConsumerGroupHeartbeatRequest,
         context: &RequestContext,
         now: Now,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         validate(request, context.api_version, &self.config.consumer_assignors)?;
         let id = GroupId::new(&*request.group_id);
         let cluster = Arc::clone(&self.cluster);
         if request.member_epoch < 0 {
-            let ground = self.ground(&id, &*cluster, now);
-            let records = ground.ok_or_else(|| self.missing(&id, "Group"))?.leave(request)?;
+            let group_context = self.group_context(&id, &*cluster, now);
+            let records =
+                group_context.ok_or_else(|| self.missing(&id, "Group"))?.leave(request)?;
             self.out.records.extend(records);
             return Ok(ConsumerGroupHeartbeatResponse {
                 member_id: Some(request.member_id.clone()),
@@ -77,19 +79,20 @@ impl GroupShard {
                 ..ConsumerGroupHeartbeatResponse::default()
             });
         }
-        let outcome = match self.ground(&id, &*cluster, now) {
-            Some(ground) => ground.heartbeat(request, context, Vec::new())?,
+        let outcome = match self.group_context(&id, &*cluster, now) {
+            Some(group_context) => group_context.heartbeat(request, context, Vec::new())?,
             None if request.member_epoch > 0 => return Err(self.missing(&id, "Consumer group")),
             None => {
-                let (group, records) = self.founded(&id, &*cluster)?;
+                let (group, records) = self.new_or_upgraded_group(&id, &*cluster)?;
                 let settings = cluster.settings(id.as_str());
                 let (id, group, config) = (&id, &group, &self.config);
-                let ground = Ground { id, group, config, settings, cluster: &*cluster, now };
-                ground.heartbeat(request, context, records)?
+                let group_context =
+                    GroupContext { id, group, config, settings, cluster: &*cluster, now };
+                group_context.heartbeat(request, context, records)?
             }
         };
-        // A classic group gives way: who waits in it joins again, and finds this one.
-        self.with_group(&id, now, |group, reach| group.give_way(reach));
+        // If a classic group is being upgraded, its parked members must rejoin the new group.
+        self.with_group(&id, now, |group, ctx| group.prepare_upgrade(ctx));
         let settings = cluster.settings(id.as_str());
         let response = ConsumerGroupHeartbeatResponse {
             member_id: Some(Str::from(outcome.member.as_str())),
@@ -102,18 +105,18 @@ impl GroupShard {
         Ok(response)
     }
 
-    fn ground<'a>(
+    fn group_context<'a>(
         &'a self,
         id: &'a GroupId,
         cluster: &'a dyn Cluster,
         now: Now,
-    ) -> Option<Ground<'a>> {
+    ) -> Option<GroupContext<'a>> {
         let (group, config) = (self.consumer.get(id)?, &self.config);
         let settings = cluster.settings(id.as_str());
-        Some(Ground { id, group, config, settings, cluster, now })
+        Some(GroupContext { id, group, config, settings, cluster, now })
     }
 
-    fn missing(&self, id: &GroupId, what: &str) -> Refusal {
+    fn missing(&self, id: &GroupId, what: &str) -> GroupError {
         let is_other = self.classic.contains_key(id)
             || self.share.contains_key(id)
             || self.streams.contains_key(id);
@@ -122,16 +125,16 @@ impl GroupShard {
         } else {
             format!("{what} {id} not found.")
         };
-        Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+        GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// The group that a first member joins, with the records that make it: a new one, or what a
-    /// classic group becomes.
-    fn founded(
+    /// Builds the group that a first member joins, with the records that create it. It is new or an
+    /// upgraded classic group.
+    fn new_or_upgraded_group(
         &self,
         id: &GroupId,
         cluster: &dyn Cluster,
-    ) -> Result<(ConsumerGroup, Vec<CoordinatorRecord>), Refusal> {
+    ) -> Result<(ConsumerGroup, Vec<CoordinatorRecord>), GroupError> {
         if self.streams.contains_key(id) || self.share.contains_key(id) {
             return Err(self.missing(id, "Group"));
         }
@@ -152,7 +155,7 @@ impl GroupShard {
         };
         let records = records.map_err(|reason| {
             let message = format!("Cannot upgrade classic group {id} to consumer group {reason}");
-            Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+            GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
         })?;
         for record in &records {
             if let Ok(change) = ConsumerRecord::read(record) {
@@ -162,29 +165,29 @@ impl GroupShard {
         Ok((group, records))
     }
 
-    /// Appends what was decided, and sets the member's deadlines.
+    /// Queues a heartbeat's records and sets the member's timers.
     fn take(&mut self, id: &GroupId, outcome: Outcome, session_timeout_ms: i32, now: Now) {
         let Outcome { member, records, seen, revocation, .. } = outcome;
         self.out.records.extend(records);
         if let Some(group) = self.consumer.get_mut(id) {
             group.seen = seen;
         }
-        self.expect(id, &member, MemberDuty::Heartbeat, session_timeout_ms, now);
+        self.expect(id, &member, MemberTimeout::Heartbeat, session_timeout_ms, now);
         if let Some(revocation) = revocation {
             self.expect_revocation(id, &member, revocation, now);
         }
     }
 
-    /// Gives a member so long for a duty.
+    /// Starts one of a member's timeouts.
     fn expect(
         &mut self,
         id: &GroupId,
         member: &MemberId,
-        duty: MemberDuty,
+        kind: MemberTimeout,
         within_ms: i32,
         now: Now,
     ) {
-        let key = TimerKey::Consumer(id.clone(), member.clone(), duty);
+        let key = TimerKey::Consumer(id.clone(), member.clone(), kind);
         self.schedule(key, milliseconds(within_ms), now);
     }
 
@@ -195,7 +198,7 @@ impl GroupShard {
         revocation: Revocation,
         now: Now,
     ) {
-        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberDuty::Revoke);
+        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberTimeout::Revoke);
         match revocation {
             Revocation::Begins { epoch, timeout_ms } => {
                 let deadline = now.monotonic.saturating_add(milliseconds(timeout_ms));
@@ -205,8 +208,8 @@ impl GroupShard {
         }
     }
 
-    /// Members that were loaded have as long as if they had just reported.
-    pub(super) fn expect_loaded(&mut self, now: Now) {
+    /// Starts the timers of all loaded members, as if each had just sent a heartbeat.
+    pub(super) fn start_loaded_timers(&mut self, now: Now) {
         let cluster = Arc::clone(&self.cluster);
         let loaded: Vec<_> = self
             .consumer
@@ -220,14 +223,14 @@ impl GroupShard {
             })
             .collect();
         for (id, member, session_ms, revocation) in loaded {
-            self.expect(&id, &member, MemberDuty::Heartbeat, session_ms, now);
+            self.expect(&id, &member, MemberTimeout::Heartbeat, session_ms, now);
             if let Some(revocation) = revocation {
                 self.expect_revocation(&id, &member, revocation, now);
             }
         }
     }
 
-    /// A member has not done its duty in time: it is out.
+    /// Removes a member whose timeout has expired.
     pub(super) fn expire_member(
         &mut self,
         id: GroupId,
@@ -236,33 +239,33 @@ impl GroupShard {
         now: Now,
     ) {
         let cluster = Arc::clone(&self.cluster);
-        let Some(ground) = self.ground(&id, &*cluster, now) else { return };
+        let Some(group_context) = self.group_context(&id, &*cluster, now) else { return };
         if let TimerAction::MemberEpoch(epoch) = action {
             let is_there = |it: &Revocation| matches!(it, Revocation::Begins { epoch: now, .. } if now == epoch);
-            if !ground.group.revocation(&member).as_ref().is_some_and(is_there) {
+            if !group_context.group.revocation(&member).as_ref().is_some_and(is_there) {
                 return;
             }
         }
-        let records = ground.fence(std::slice::from_ref(&member));
+        let records = group_context.fence(std::slice::from_ref(&member));
         if !records.is_empty() {
             self.out.records.extend(records);
             self.out.pending.actions.push(Action::RemovedMember(id, member));
         }
     }
 
-    /// The log has refused to remove a member.
+    /// Schedules a retry after a member's removal could not be appended.
     pub(super) fn retry_removal(&mut self, id: GroupId, member: MemberId, now: Now) {
-        self.schedule(TimerKey::Consumer(id, member, MemberDuty::Heartbeat), REMOVAL_RETRY, now);
+        self.schedule(TimerKey::Consumer(id, member, MemberTimeout::Heartbeat), REMOVAL_RETRY, now);
     }
 
-    /// A member that is gone has no duties.
+    /// Cancels all timers of a removed member.
     pub(super) fn release_member(&mut self, id: &GroupId, member: &MemberId) {
-        for duty in MemberDuty::ALL {
-            self.timers.cancel(&TimerKey::Consumer(id.clone(), member.clone(), duty));
+        for kind in MemberTimeout::ALL {
+            self.timers.cancel(&TimerKey::Consumer(id.clone(), member.clone(), kind));
         }
     }
 
-    /// JoinGroup of a consumer group that has members.
+    /// Handles a classic JoinGroup for a non-empty consumer group.
     pub(super) fn join_consumer_group(
         &mut self,
         request: &JoinGroupRequest,
@@ -271,11 +274,11 @@ impl GroupShard {
         now: Now,
     ) {
         let (id, cluster) = (GroupId::new(&*request.group_id), Arc::clone(&self.cluster));
-        let Some(ground) = self.ground(&id, &*cluster, now) else { return };
-        let outcome = match ground.join_classic(request, context) {
+        let Some(group_context) = self.group_context(&id, &*cluster, now) else { return };
+        let outcome = match group_context.join_classic(request, context) {
             Ok(outcome) => outcome,
             Err(refusal) => {
-                return self.reach(now).reply(token, join_error("", refusal.code));
+                return self.ctx(now).reply(token, join_error("", refusal.code));
             }
         };
         let response = JoinGroupResponse {
@@ -285,14 +288,14 @@ impl GroupShard {
             protocol_name: request.protocols.first().map(|protocol| protocol.name.clone()),
             ..JoinGroupResponse::default()
         };
-        self.reach(now).hold(token, Reply::JoinGroup(response));
+        self.ctx(now).hold(token, Reply::JoinGroup(response));
         let member = outcome.member.clone();
         self.take(&id, outcome, request.session_timeout_ms, now);
-        self.timers.cancel(&TimerKey::Consumer(id.clone(), member.clone(), MemberDuty::Join));
-        self.expect(&id, &member, MemberDuty::Sync, request.rebalance_timeout_ms, now);
+        self.timers.cancel(&TimerKey::Consumer(id.clone(), member.clone(), MemberTimeout::Join));
+        self.expect(&id, &member, MemberTimeout::Sync, request.rebalance_timeout_ms, now);
     }
 
-    /// SyncGroup of a consumer group.
+    /// Handles a classic SyncGroup for a consumer group.
     pub(super) fn sync_consumer_group(
         &mut self,
         request: &SyncGroupRequest,
@@ -302,23 +305,23 @@ impl GroupShard {
         let id = GroupId::new(&*request.group_id);
         let member = MemberId::new(&*request.member_id);
         let cluster = Arc::clone(&self.cluster);
-        let Some(ground) = self.ground(&id, &*cluster, now) else { return };
-        match ground.sync_classic(request) {
+        let Some(group_context) = self.group_context(&id, &*cluster, now) else { return };
+        match group_context.sync_classic(request) {
             Ok(response) => {
-                self.reach(now).hold(token, Reply::SyncGroup(response));
+                self.ctx(now).hold(token, Reply::SyncGroup(response));
                 self.keep_classic_session(&id, &member, now);
-                let key = TimerKey::Consumer(id, member, MemberDuty::Sync);
+                let key = TimerKey::Consumer(id, member, MemberTimeout::Sync);
                 self.timers.cancel(&key);
             }
             Err(beat) => {
                 self.expect_join(&id, &member, beat.joins_within_ms, now);
-                self.reach(now).reply(token, sync_error(beat.code));
+                self.ctx(now).reply(token, sync_error(beat.code));
             }
         }
     }
 
-    /// Heartbeat of a member that speaks the classic protocol.
-    pub(super) fn beat_consumer_group(
+    /// Handles a classic Heartbeat for a consumer group.
+    pub(super) fn heartbeat_consumer_group(
         &mut self,
         request: &HeartbeatRequest,
         now: Now,
@@ -326,7 +329,7 @@ impl GroupShard {
         let id = GroupId::new(&*request.group_id);
         let member = MemberId::new(&*request.member_id);
         let cluster = Arc::clone(&self.cluster);
-        let beat = self.ground(&id, &*cluster, now)?.beat_classic(request);
+        let beat = self.group_context(&id, &*cluster, now)?.heartbeat_classic(request);
         if matches!(beat.code, ErrorCode::NONE | ErrorCode::REBALANCE_IN_PROGRESS) {
             self.keep_classic_session(&id, &member, now);
         }
@@ -337,22 +340,21 @@ impl GroupShard {
     fn keep_classic_session(&mut self, id: &GroupId, member: &MemberId, now: Now) {
         let session_ms = self.consumer.get(id).and_then(|group| group.classic_session_ms(member));
         if let Some(session_ms) = session_ms {
-            self.expect(id, member, MemberDuty::Heartbeat, session_ms, now);
+            self.expect(id, member, MemberTimeout::Heartbeat, session_ms, now);
         }
     }
 
-    /// The time to join again counts from the first time that the member was told to.
+    /// Starts the rejoin timeout the first time that the member is told to rejoin.
     fn expect_join(&mut self, id: &GroupId, member: &MemberId, within_ms: Option<i32>, now: Now) {
-        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberDuty::Join);
+        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberTimeout::Join);
         if let Some(within_ms) = within_ms
             && !self.timers.has(&key)
         {
-            self.expect(id, member, MemberDuty::Join, within_ms, now);
+            self.expect(id, member, MemberTimeout::Join, within_ms, now);
         }
     }
 
-    /// LeaveGroup of a consumer group: members of the classic protocol, or whom an administrator
-    /// sends away.
+    /// Handles LeaveGroup for a consumer group, from classic-protocol members or an administrator.
     pub(super) fn leave_consumer_group(
         &mut self,
         id: &GroupId,
@@ -360,8 +362,8 @@ impl GroupShard {
         now: Now,
     ) -> Option<LeaveGroupResponse> {
         let cluster = Arc::clone(&self.cluster);
-        let ground = self.ground(id, &*cluster, now)?;
-        let found: Vec<_> = members.iter().map(|member| ground.leaving(member)).collect();
+        let group_context = self.group_context(id, &*cluster, now)?;
+        let found: Vec<_> = members.iter().map(|member| group_context.leaving(member)).collect();
         let responses = members.iter().zip(&found).map(|(member, found)| MemberResponse {
             member_id: member.member_id.clone(),
             group_instance_id: member.group_instance_id.clone(),
@@ -372,18 +374,18 @@ impl GroupShard {
         let mut leaving: Vec<MemberId> = found.into_iter().flatten().collect();
         leaving.sort();
         leaving.dedup();
-        let records = ground.fence(&leaving);
+        let records = group_context.fence(&leaving);
         self.out.records.extend(records);
         Some(LeaveGroupResponse { members: responses, ..LeaveGroupResponse::default() })
     }
 
-    /// One group as ConsumerGroupDescribe shows it.
+    /// Handles ConsumerGroupDescribe for one group.
     pub fn describe_consumer_group(&self, group_id: &str) -> DescribedGroup {
         let id = GroupId::new(group_id);
         match self.consumer.get(&id) {
             Some(group) => group.described(&id, &self.config.consumer_assignors, &*self.cluster),
             None => {
-                let Refusal { code, message } = self.missing(&id, "Group");
+                let GroupError { code, message } = self.missing(&id, "Group");
                 DescribedGroup {
                     error_code: code,
                     error_message: Some(Str::from(message)),

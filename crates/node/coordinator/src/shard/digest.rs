@@ -1,5 +1,5 @@
-//! The durable state of a shard as text: what must be the same live, replayed, and replayed from
-//! a compacted log.
+//! A shard's persisted state as text. Tests check that it is the same live, after a replay, and
+//! after a replay of the compacted log.
 
 use crate::GroupShard;
 use crate::classic::State;
@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 impl GroupShard {
-    /// Groups, then offsets. `unsettled` groups are in a rebalance: what they were before it is
-    /// not part of the live state, so only their offsets are compared.
+    /// Prints the groups, then the offsets. The live state of an `unsettled` group no longer
+    /// matches its last record, so only its offsets are included.
     ///
-    /// A simple group that has lost its last offset is remembered by the live state only until the
-    /// next sweep, as in Kafka; it holds nothing, so it is left out.
+    /// A simple group without offsets is omitted. As in Kafka, it stays in memory only until the
+    /// next expiry check.
     pub(crate) fn digest(&self, unsettled: &[String]) -> String {
         let mut groups = BTreeMap::new();
         for (id, group) in &self.classic {
@@ -44,17 +44,17 @@ impl GroupShard {
         out
     }
 
-    /// Partitions that two members of a consumer group hold.
+    /// Partitions that several members of a consumer group own at once.
     pub(crate) fn shared_partitions(&self) -> Vec<(TopicId, PartitionIndex)> {
         self.consumer.values().flat_map(ConsumerGroup::shared_partitions).collect()
     }
 
-    /// Tasks that two members of a streams group run at once.
+    /// Tasks that several members of a streams group run at once.
     pub(crate) fn shared_tasks(&self) -> Vec<String> {
         self.streams.values().flat_map(StreamsGroup::shared_tasks).collect()
     }
 
-    /// Classic groups that are in a rebalance, or whose end of members the log has refused so far.
+    /// Classic groups that are rebalancing, or that are empty but could not yet record that.
     pub(crate) fn unsettled(&self) -> Vec<String> {
         let in_rebalance =
             |state| matches!(state, State::PreparingRebalance | State::CompletingRebalance);

@@ -1,7 +1,7 @@
-//! Offsets that go away by themselves: too old, or of topics that are gone.
+//! Removes expired offsets and the offsets of deleted topics.
 //!
-//! One call makes a bounded number of tombstones, as they are appended as one batch; what is left
-//! follows in the next.
+//! Each call produces a bounded number of tombstones, because they are appended as one batch. The
+//! next call continues with the rest.
 
 use super::GroupShard;
 use crate::classic::{ExpiryBase, State};
@@ -12,7 +12,7 @@ use crate::timers::TimerKey;
 use keld_types::{GroupId, TopicId};
 use std::time::Duration;
 
-/// Bytes of tombstones in one batch: well below the smallest sensible `max.message.bytes`.
+/// Maximum bytes of tombstones per batch, well below any sensible `max.message.bytes`.
 const TOMBSTONE_BYTES_MAX: usize = 256 * 1024;
 
 impl GroupShard {
@@ -37,7 +37,7 @@ impl GroupShard {
         if records.is_empty() {
             self.deleted_topics.clear();
         } else {
-            // Once more, for what did not fit, and to see that nothing is left.
+            // Run again for what did not fit, and to confirm that nothing is left.
             self.out.records.extend(records);
             self.schedule(TimerKey::TopicDeletion, Duration::ZERO, now);
         }

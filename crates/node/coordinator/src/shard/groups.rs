@@ -1,8 +1,8 @@
-//! The membership requests: which group they are for, and what if it is not there.
+//! Classic membership requests and group administration, routed by group type.
 
 use super::GroupShard;
 use crate::classic::ClassicGroup;
-use crate::classic::{Joining, join_error, needs_member_id, sync_error};
+use crate::classic::{JoinCall, join_error, needs_member_id, sync_error};
 use crate::now::Now;
 use crate::record;
 use crate::request::{RequestContext, STRING_LENGTH_MAX};
@@ -18,10 +18,10 @@ use keld_wire::messages::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupResponse, SyncGroupRequest,
 };
 
-/// From this version on DescribeGroups says that a group does not exist.
+/// First DescribeGroups version that returns an error for a missing group.
 const DESCRIBE_NOT_FOUND_VERSION: i16 = 6;
 
-/// Which groups ListGroups wants; empty lists want all.
+/// The state and type filters of ListGroups. An empty list matches all.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Filter<'a> {
     states: &'a [Str],
@@ -39,7 +39,7 @@ impl Filter<'_> {
 }
 
 impl GroupShard {
-    /// JoinGroup. The reply comes with this step or, parked, with a later one.
+    /// Handles JoinGroup. The reply is in this step or, if the request is parked, in a later one.
     pub fn join_group(
         &mut self,
         request: &JoinGroupRequest,
@@ -49,14 +49,14 @@ impl GroupShard {
     ) -> Step {
         self.assert_may_act();
         if let Err(error) = self.validate_join(request) {
-            self.reach(now).reply(token, join_error(&request.member_id, error));
+            self.ctx(now).reply(token, join_error(&request.member_id, error));
             return self.step(now);
         }
         let id = GroupId::new(&*request.group_id);
         if self.consumer.get(&id).is_some_and(|group| !group.is_empty()) {
             if needs_member_id(request, context.api_version) {
                 let id = context.member_id(None);
-                self.reach(now).reply(token, join_error(&id, ErrorCode::MEMBER_ID_REQUIRED));
+                self.ctx(now).reply(token, join_error(&id, ErrorCode::MEMBER_ID_REQUIRED));
             } else {
                 self.join_consumer_group(request, context, token, now);
             }
@@ -65,13 +65,13 @@ impl GroupShard {
         let has_members = self.streams.get(&id).is_some_and(|group| !group.is_empty());
         if has_members || self.share.contains_key(&id) {
             let refusal = join_error("", ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-            self.reach(now).reply(token, refusal);
+            self.ctx(now).reply(token, refusal);
             return self.step(now);
         }
         let exists = self.classic.contains_key(&id);
         if !exists && !request.member_id.is_empty() {
             let refusal = join_error(&request.member_id, ErrorCode::UNKNOWN_MEMBER_ID);
-            self.reach(now).reply(token, refusal);
+            self.ctx(now).reply(token, refusal);
             return self.step(now);
         }
         if !exists {
@@ -86,14 +86,14 @@ impl GroupShard {
             self.out.pending.actions.push(Action::NewGroup(id.clone()));
             self.classic.insert(id.clone(), group);
         }
-        self.with_group(&id, now, |group, reach| {
-            group.join(reach, Joining { request, context, token })
+        self.with_group(&id, now, |group, ctx| {
+            group.join(ctx, JoinCall { request, context, token })
         });
         self.step(now)
     }
 
     fn validate_join(&self, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
-        // The records carry strings of at most 32 767 bytes; the newer requests have no such bound.
+        // Records hold strings of at most 32,767 bytes, but newer request versions allow more.
         let fits = |text: &Str| text.len() <= STRING_LENGTH_MAX;
         if request.group_id.is_empty() || !fits(&request.group_id) {
             return Err(ErrorCode::INVALID_GROUP_ID);
@@ -108,10 +108,10 @@ impl GroupShard {
         if fit { Ok(()) } else { Err(ErrorCode::INVALID_REQUEST) }
     }
 
-    /// A group whose first record could not be written must not stay.
+    /// Drops a new group whose first record could not be appended.
     pub(super) fn abandon_new_group(&mut self, id: &GroupId, error: ErrorCode, now: Now) {
-        self.with_group(id, now, |group, reach| {
-            group.refuse_joins(reach, coordinator_error(error));
+        self.with_group(id, now, |group, ctx| {
+            group.refuse_joins(ctx, coordinator_error(error));
         });
         self.classic.remove(id);
         if self.offsets.knows(id.as_str()) {
@@ -119,35 +119,35 @@ impl GroupShard {
         }
     }
 
-    /// SyncGroup. The reply comes with this step or, parked, with a later one.
+    /// Handles SyncGroup. The reply is in this step or, if the request is parked, in a later one.
     pub fn sync_group(&mut self, request: &SyncGroupRequest, token: ReplyToken, now: Now) -> Step {
         self.assert_may_act();
         let id = GroupId::new(&*request.group_id);
         if request.group_id.is_empty() {
-            self.reach(now).reply(token, sync_error(ErrorCode::INVALID_GROUP_ID));
+            self.ctx(now).reply(token, sync_error(ErrorCode::INVALID_GROUP_ID));
         } else if self.classic.contains_key(&id) {
-            self.with_group(&id, now, |group, reach| group.sync(reach, request, token));
+            self.with_group(&id, now, |group, ctx| group.sync(ctx, request, token));
         } else if self.consumer.contains_key(&id) {
             self.sync_consumer_group(request, token, now);
         } else {
-            self.reach(now).reply(token, sync_error(ErrorCode::UNKNOWN_MEMBER_ID));
+            self.ctx(now).reply(token, sync_error(ErrorCode::UNKNOWN_MEMBER_ID));
         }
         self.step(now)
     }
 
-    /// Heartbeat: answered at once.
+    /// Handles Heartbeat and returns its error code immediately.
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> ErrorCode {
         self.assert_may_act();
         if request.group_id.is_empty() {
             return ErrorCode::INVALID_GROUP_ID;
         }
         let id = GroupId::new(&*request.group_id);
-        self.with_group(&id, now, |group, reach| group.heartbeat(reach, request))
-            .or_else(|| self.beat_consumer_group(request, now))
+        self.with_group(&id, now, |group, ctx| group.heartbeat(ctx, request))
+            .or_else(|| self.heartbeat_consumer_group(request, now))
             .unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID)
     }
 
-    /// LeaveGroup, in the form of version 3 and later: a list of members.
+    /// Handles LeaveGroup, given as a list of members as in version 3 and later.
     pub fn leave_group(
         &mut self,
         group_id: &str,
@@ -157,19 +157,19 @@ impl GroupShard {
     ) -> Step {
         self.assert_may_act();
         if group_id.is_empty() {
-            self.reach(now).reply(token, Reply::Error(ErrorCode::INVALID_GROUP_ID));
+            self.ctx(now).reply(token, Reply::Error(ErrorCode::INVALID_GROUP_ID));
             return self.step(now);
         }
         let id = GroupId::new(group_id);
         let response = self
-            .with_group(&id, now, |group, reach| group.leave(reach, members))
+            .with_group(&id, now, |group, ctx| group.leave(ctx, members))
             .or_else(|| self.leave_consumer_group(&id, members, now))
             .unwrap_or_else(|| unknown_members(members));
-        self.reach(now).hold(token, Reply::LeaveGroup(response));
+        self.ctx(now).hold(token, Reply::LeaveGroup(response));
         self.step(now)
     }
 
-    /// Tells the type and the state of each group.
+    /// Calls `see` with the type and state of each group.
     pub fn see_groups(&self, mut see: impl FnMut(&'static str, &'static str)) {
         self.classic.values().for_each(|group| see("classic", group.state().name()));
         self.consumer.values().for_each(|group| see("consumer", group.state()));
@@ -177,7 +177,7 @@ impl GroupShard {
         self.streams.values().for_each(|group| see("streams", group.state()));
     }
 
-    /// The groups of this shard, filtered as ListGroups asks.
+    /// Handles ListGroups for this shard.
     pub fn list_groups(&self, states: &[Str], types: &[Str]) -> Vec<ListedGroup> {
         let filter = Filter { states, types };
         let share = self.share.iter().map(|(id, group)| ListedGroup {
@@ -211,7 +211,7 @@ impl GroupShard {
             .collect()
     }
 
-    /// One group as DescribeGroups shows it.
+    /// Handles DescribeGroups for one group.
     pub fn describe_group(&self, group_id: &str, api_version: i16) -> DescribedGroup {
         if let Some(group) = self.classic.get(group_id) {
             return group.described(api_version);
@@ -235,7 +235,7 @@ impl GroupShard {
         described
     }
 
-    /// DeleteGroups, for the groups of this shard.
+    /// Handles DeleteGroups for this shard's groups.
     pub fn delete_groups(&mut self, group_ids: &[Str], token: ReplyToken, now: Now) -> Step {
         self.assert_may_act();
         let results = group_ids
@@ -246,7 +246,7 @@ impl GroupShard {
                 ..DeletableGroupResult::default()
             })
             .collect();
-        self.reach(now).hold(token, Reply::DeleteGroups(results));
+        self.ctx(now).hold(token, Reply::DeleteGroups(results));
         self.step(now)
     }
 
@@ -257,7 +257,7 @@ impl GroupShard {
                 return Err(ErrorCode::NON_EMPTY_GROUP);
             }
             if share.has_offsets() {
-                // The share coordinator has to forget them first.
+                // The share coordinator must delete the group's state first.
                 return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
             self.out.records.extend(share.tombstones(&id));

@@ -1,8 +1,8 @@
-//! The offset requests.
+//! OffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::GroupShard;
 use crate::classic::Committer;
-use crate::consumer::Committing;
+use crate::consumer::CommitIdentity;
 use crate::now::Now;
 use crate::offsets::CommittedOffset;
 use crate::record;
@@ -28,11 +28,12 @@ use keld_wire::messages::{
 };
 use std::sync::Arc;
 
-/// From this version of OffsetCommit on a missing group is told as such.
+/// First OffsetCommit version that returns `GROUP_ID_NOT_FOUND` for a missing group.
 const COMMIT_NOT_FOUND_VERSION: i16 = 9;
 
 impl GroupShard {
-    /// OffsetCommit. The topics' names and ids are filled in, and the partitions exist.
+    /// Handles OffsetCommit. The caller has filled in topic names and IDs and checked that the
+    /// partitions exist.
     pub fn commit_offsets(
         &mut self,
         request: &OffsetCommitRequest,
@@ -43,7 +44,7 @@ impl GroupShard {
         self.assert_may_act();
         let id = GroupId::new(&*request.group_id);
         if let Err(error) = self.validate_commit(&id, request, context, now) {
-            self.reach(now).reply(token, Reply::Error(error));
+            self.ctx(now).reply(token, Reply::Error(error));
             return self.step(now);
         }
         let expire_timestamp_ms = match request.retention_time_ms {
@@ -86,11 +87,11 @@ impl GroupShard {
             });
         }
         let response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
-        self.reach(now).hold(token, Reply::OffsetCommit(response));
+        self.ctx(now).hold(token, Reply::OffsetCommit(response));
         self.step(now)
     }
 
-    /// Shows every committed offset.
+    /// Calls `see` with every committed offset.
     pub fn see_offsets(&self, mut see: impl FnMut(&GroupId, &TopicName, PartitionIndex, Offset)) {
         for (group, topics) in self.offsets.groups() {
             for (topic, partitions) in topics {
@@ -101,7 +102,7 @@ impl GroupShard {
         }
     }
 
-    /// Counted in UTF-16 units, as Java counts.
+    /// The length is counted in UTF-16 code units, as in Java.
     pub(super) fn is_metadata_too_long(&self, metadata: &str) -> bool {
         let max = self.config.offset_metadata_length_max;
         metadata.len() > max && metadata.encode_utf16().count() > max
@@ -118,7 +119,7 @@ impl GroupShard {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         if let Some(group) = self.consumer.get(id) {
-            let by = Committing {
+            let by = CommitIdentity {
                 member: &request.member_id,
                 epoch: request.generation_id_or_member_epoch,
                 api_version: Some(context.api_version),
@@ -131,7 +132,7 @@ impl GroupShard {
             return group.validate_commit(by, partitions);
         }
         if let Some(group) = self.streams.get(id) {
-            let by = Committing {
+            let by = CommitIdentity {
                 member: &request.member_id,
                 epoch: request.generation_id_or_member_epoch,
                 api_version: Some(context.api_version),
@@ -150,10 +151,9 @@ impl GroupShard {
             instance_id: request.group_instance_id.as_deref(),
             generation,
         };
-        match self.with_group(id, now, |group, reach| group.validate_commit(reach, by)) {
+        match self.with_group(id, now, |group, ctx| group.validate_commit(ctx, by)) {
             Some(result) => result,
-            // An administrator, or a consumer that assigns its partitions itself: its offsets make
-            // a simple group.
+            // An admin client or a manually assigned consumer. Its offsets create a simple group.
             None if generation.get() < 0 => Ok(()),
             None if context.api_version >= COMMIT_NOT_FOUND_VERSION => {
                 Err(ErrorCode::GROUP_ID_NOT_FOUND)
@@ -162,7 +162,7 @@ impl GroupShard {
         }
     }
 
-    /// One group of an OffsetFetch; the topics' names are filled in.
+    /// Handles OffsetFetch for one group. The caller has filled in the topic names.
     pub fn fetch_offsets(
         &mut self,
         request: &OffsetFetchRequestGroup,
@@ -185,7 +185,7 @@ impl GroupShard {
                                 .partition_indexes
                                 .iter()
                                 .map(|index| {
-                                    let place = Place {
+                                    let place = OffsetKey {
                                         group: &request.group_id,
                                         topic: &TopicName::new(&*topic.name),
                                         topic_id: TopicId::new(topic.topic_id),
@@ -203,11 +203,11 @@ impl GroupShard {
                 ..OffsetFetchResponseGroup::default()
             }),
         };
-        self.reach(now).hold(token, reply);
+        self.ctx(now).hold(token, reply);
         self.step(now)
     }
 
-    /// Whether the group is there to have offsets.
+    /// Validates the requesting member and returns whether the group exists.
     fn validate_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<bool, ErrorCode> {
         if let Some(group) = self.consumer.get(&*request.group_id) {
             let member = request.member_id.as_deref();
@@ -230,7 +230,7 @@ impl GroupShard {
                     .keys()
                     .map(|partition| {
                         let topic_id = TopicId::ZERO;
-                        let place = Place { group, topic, topic_id, partition: *partition };
+                        let place = OffsetKey { group, topic, topic_id, partition: *partition };
                         self.fetched(place, true, require_stable)
                     })
                     .collect(),
@@ -241,11 +241,11 @@ impl GroupShard {
 
     fn fetched(
         &self,
-        place: Place<'_>,
+        place: OffsetKey<'_>,
         is_known: bool,
         require_stable: bool,
     ) -> OffsetFetchResponsePartitions {
-        let Place { group, topic, topic_id, partition } = place;
+        let OffsetKey { group, topic, topic_id, partition } = place;
         let mut response = OffsetFetchResponsePartitions {
             partition_index: partition.get(),
             committed_offset: -1,
@@ -262,7 +262,7 @@ impl GroupShard {
             .of_group(group)
             .filter(|_| is_known)
             .and_then(|topics| topics.get(topic)?.get(&partition));
-        // An offset of a topic that had this name before is none of this topic.
+        // Ignore an offset of an earlier topic with the same name.
         let committed = committed.filter(|committed| {
             committed.topic_id == topic_id
                 || committed.topic_id == TopicId::ZERO
@@ -276,7 +276,7 @@ impl GroupShard {
         response
     }
 
-    /// OffsetDelete, for partitions that exist.
+    /// Handles OffsetDelete. The caller has checked that the partitions exist.
     pub fn delete_offsets(
         &mut self,
         request: &OffsetDeleteRequest,
@@ -286,7 +286,7 @@ impl GroupShard {
         self.assert_may_act();
         let id = GroupId::new(&*request.group_id);
         if let Err(error) = self.validate_offset_delete(&id) {
-            self.reach(now).reply(token, Reply::Error(error));
+            self.ctx(now).reply(token, Reply::Error(error));
             return self.step(now);
         }
         let mut topics = Vec::with_capacity(request.topics.len());
@@ -319,7 +319,7 @@ impl GroupShard {
             });
         }
         let response = OffsetDeleteResponse { topics, ..OffsetDeleteResponse::default() };
-        self.reach(now).hold(token, Reply::OffsetDelete(response));
+        self.ctx(now).hold(token, Reply::OffsetDelete(response));
         self.step(now)
     }
 
@@ -342,7 +342,7 @@ impl GroupShard {
 }
 
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct OffsetKey<'a> {
     group: &'a str,
     topic: &'a TopicName,
     topic_id: TopicId,

@@ -1,16 +1,16 @@
-//! Share groups: which group a request is for, and what its decision sets off.
+//! Routes requests to share groups and manages their members' timers.
 //!
-//! The state of what a group reads is the share coordinator's. Where it has to be asked, the caller
-//! gets the request together with the step, sends it once the reply has come, and reports what became
-//! of it.
+//! Delivery state belongs to the share coordinator. When that must be called, the method returns
+//! the request along with the step. The caller sends it after the step's reply arrives and reports
+//! the result.
 
 use super::GroupShard;
 use crate::cluster::Cluster;
-use crate::consumer::Refusal;
+use crate::consumer::GroupError;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::{RequestContext, STRING_LENGTH_MAX};
-use crate::share::{Altered, Deletion, Ground, Outcome, ShareGroup, validate};
+use crate::share::{Deletion, GroupContext, OffsetAlteration, Outcome, ShareGroup, validate};
 use crate::step::{Action, Reply, ReplyToken, Step, milliseconds};
 use crate::timers::TimerKey;
 use keld_types::{
@@ -29,28 +29,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a member stays that the log has refused to remove.
+/// Backoff before retrying a member's removal after a failed append.
 const REMOVAL_RETRY: Duration = Duration::from_millis(500);
 
-/// An answer that holds once the step's reply has come, and what the share coordinator is to be asked
-/// then.
+/// A response that is valid once the step's reply arrives, and a request to then send to the share
+/// coordinator.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShareAnswer<R, Q> {
-    /// What is answered, if nothing goes wrong.
+    /// The response for the client, if nothing fails.
     pub response: R,
-    /// Absent if there is nothing to ask.
+    /// The request for the share coordinator, if one is needed.
     pub request: Option<Q>,
 }
 
-/// What DeleteShareGroupOffsets comes to: topics whose state goes, and the answer for the others.
+/// The DeleteShareGroupOffsets response, with the request that deletes the topics' state.
 pub type ShareOffsetDeletion =
     ShareAnswer<DeleteShareGroupOffsetsResponse, DeleteShareGroupStateRequest>;
 
-/// A topic that a share group has offsets in: its id, its name and the partitions.
+/// The ID, name and partitions of a topic in which a share group has offsets.
 pub type SharedTopic = (TopicId, TopicName, Vec<PartitionIndex>);
 
 impl GroupShard {
-    /// ShareGroupHeartbeat: a member joins, reports or leaves.
+    /// Handles ShareGroupHeartbeat.
     pub fn share_group_heartbeat(
         &mut self,
         request: &ShareGroupHeartbeatRequest,
@@ -60,7 +60,7 @@ impl GroupShard {
     ) -> (Step, ShareAnswer<ShareGroupHeartbeatResponse, InitializeShareGroupStateRequest>) {
         self.assert_may_act();
         let answer = self.decide_share_heartbeat(request, context, now);
-        let answer = answer.unwrap_or_else(|Refusal { code, message }| ShareAnswer {
+        let answer = answer.unwrap_or_else(|GroupError { code, message }| ShareAnswer {
             response: ShareGroupHeartbeatResponse {
                 error_code: code,
                 error_message: Some(Str::from(message)),
@@ -69,9 +69,9 @@ impl GroupShard {
             request: None,
         });
         if answer.response.error_code.is_none() {
-            self.reach(now).hold(token, Reply::Done);
+            self.ctx(now).hold(token, Reply::Done);
         } else {
-            self.reach(now).reply(token, Reply::Done);
+            self.ctx(now).reply(token, Reply::Done);
         }
         (self.step(now), answer)
     }
@@ -81,8 +81,10 @@ impl GroupShard {
         request: &ShareGroupHeartbeatRequest,
         context: &RequestContext,
         now: Now,
-    ) -> Result<ShareAnswer<ShareGroupHeartbeatResponse, InitializeShareGroupStateRequest>, Refusal>
-    {
+    ) -> Result<
+        ShareAnswer<ShareGroupHeartbeatResponse, InitializeShareGroupStateRequest>,
+        GroupError,
+    > {
         validate(request)?;
         let id = GroupId::new(&*request.group_id);
         let cluster = Arc::clone(&self.cluster);
@@ -97,13 +99,13 @@ impl GroupShard {
             self.out.records.extend(records);
             return Ok(ShareAnswer { response, request: None });
         }
-        let report = |ground: Ground<'_>| ground.heartbeat(request, context);
+        let report = |group_context: GroupContext<'_>| group_context.heartbeat(request, context);
         let outcome = match self.with_share_group(&id, &*cluster, now, report) {
             Some(outcome) => outcome?,
             None if request.member_epoch > 0 || self.is_taken(&id) => {
                 return Err(self.no_share_group(&id, "Share group"));
             }
-            None => report(self.share_ground(&id, &ShareGroup::default(), &*cluster, now))?,
+            None => report(self.share_context(&id, &ShareGroup::default(), &*cluster, now))?,
         };
         let Outcome { epoch, assigned, records, settled, initialize } = outcome;
         self.out.records.extend(records);
@@ -111,7 +113,7 @@ impl GroupShard {
             group.settled = settled;
         }
         if let Some(initialize) = &initialize {
-            let asked = self.share_asked.entry(id.clone()).or_default();
+            let asked = self.share_init_requested.entry(id.clone()).or_default();
             let topics = initialize.topics.iter().map(|topic| TopicId::new(topic.topic_id));
             asked.extend(topics.map(|topic| (topic, now.wall_ms)));
         }
@@ -131,17 +133,17 @@ impl GroupShard {
         Ok(ShareAnswer { response, request: initialize })
     }
 
-    fn share_ground<'a>(
+    fn share_context<'a>(
         &'a self,
         id: &'a GroupId,
         group: &'a ShareGroup,
         cluster: &'a dyn Cluster,
         now: Now,
-    ) -> Ground<'a> {
+    ) -> GroupContext<'a> {
         static NEVER: BTreeMap<TopicId, i64> = BTreeMap::new();
         let settings = cluster.share_settings(id.as_str());
-        let asked = self.share_asked.get(id).unwrap_or(&NEVER);
-        Ground { id, group, config: &self.config, settings, cluster, asked, now }
+        let asked = self.share_init_requested.get(id).unwrap_or(&NEVER);
+        GroupContext { id, group, config: &self.config, settings, cluster, asked, now }
     }
 
     fn with_share_group<R>(
@@ -149,30 +151,30 @@ impl GroupShard {
         id: &GroupId,
         cluster: &dyn Cluster,
         now: Now,
-        decide: impl FnOnce(Ground<'_>) -> R,
+        decide: impl FnOnce(GroupContext<'_>) -> R,
     ) -> Option<R> {
         let group = self.share.get(id)?;
-        Some(decide(self.share_ground(id, group, cluster, now)))
+        Some(decide(self.share_context(id, group, cluster, now)))
     }
 
-    /// Whether a group of another type has the name.
+    /// Whether a group of another type has this ID.
     fn is_taken(&self, id: &GroupId) -> bool {
         self.classic.contains_key(id)
             || self.consumer.contains_key(id)
             || self.streams.contains_key(id)
     }
 
-    fn no_share_group(&self, id: &GroupId, what: &str) -> Refusal {
+    fn no_share_group(&self, id: &GroupId, what: &str) -> GroupError {
         let message = if self.is_taken(id) {
             format!("Group {id} is not a share group.")
         } else {
             format!("{what} {id} not found.")
         };
-        Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+        GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Members that were loaded have as long as if they had just reported.
-    pub(super) fn expect_loaded_shares(&mut self, now: Now) {
+    /// Starts the session timers of all loaded members, as if each had just sent a heartbeat.
+    pub(super) fn start_loaded_share_timers(&mut self, now: Now) {
         let cluster = Arc::clone(&self.cluster);
         let loaded = self.share.iter().flat_map(|(id, group)| {
             let session = milliseconds(cluster.share_settings(id.as_str()).session_timeout_ms);
@@ -186,7 +188,7 @@ impl GroupShard {
         }
     }
 
-    /// A member was silent for too long: it is out.
+    /// Removes a member whose session has timed out.
     pub(super) fn expire_share_member(&mut self, id: GroupId, member: MemberId, now: Now) {
         let cluster = Arc::clone(&self.cluster);
         let records = self.with_share_group(&id, &*cluster, now, |it| it.fence(&member));
@@ -197,14 +199,14 @@ impl GroupShard {
         }
     }
 
-    /// The log has refused to remove a member.
+    /// Schedules a retry after a member's removal could not be appended.
     pub(super) fn retry_share_removal(&mut self, id: GroupId, member: MemberId, now: Now) {
         self.schedule(TimerKey::Share(id, member), REMOVAL_RETRY, now);
     }
 
-    /// What became of the request that came with a heartbeat or with
-    /// [`alter_share_offsets`](Self::alter_share_offsets). Refused with GROUP_ID_NOT_FOUND if the
-    /// group is gone: then nobody needs that state.
+    /// Reports the result of a state initialization requested by a heartbeat or by
+    /// [`alter_share_offsets`](Self::alter_share_offsets). Fails with `GROUP_ID_NOT_FOUND` if the
+    /// group was deleted, in which case the state is not needed.
     pub fn share_states_begun(
         &mut self,
         group_id: &str,
@@ -215,15 +217,15 @@ impl GroupShard {
     ) -> Step {
         self.assert_may_act();
         let id = GroupId::new(group_id);
-        if let Some(asked) = self.share_asked.get_mut(&id) {
+        if let Some(asked) = self.share_init_requested.get_mut(&id) {
             for it in done.iter().chain(failed) {
                 asked.remove(&it.topic_id);
             }
         }
-        self.note(&id, |ground| ground.begun(done, failed), token, now)
+        self.note(&id, |group_context| group_context.begun(done, failed), token, now)
     }
 
-    /// The share coordinator has no state of these topics any more.
+    /// Reports that the share coordinator has deleted the state of `topics`.
     pub fn share_states_deleted(
         &mut self,
         group_id: &str,
@@ -232,13 +234,18 @@ impl GroupShard {
         now: Now,
     ) -> Step {
         self.assert_may_act();
-        self.note(&GroupId::new(group_id), |ground| ground.without_topics(topics), token, now)
+        self.note(
+            &GroupId::new(group_id),
+            |group_context| group_context.without_topics(topics),
+            token,
+            now,
+        )
     }
 
     fn note(
         &mut self,
         id: &GroupId,
-        decide: impl FnOnce(Ground<'_>) -> Option<CoordinatorRecord>,
+        decide: impl FnOnce(GroupContext<'_>) -> Option<CoordinatorRecord>,
         token: ReplyToken,
         now: Now,
     ) -> Step {
@@ -246,16 +253,16 @@ impl GroupShard {
         match self.with_share_group(id, &*cluster, now, decide) {
             Some(record) => {
                 self.out.records.extend(record);
-                self.reach(now).hold(token, Reply::Done);
+                self.ctx(now).hold(token, Reply::Done);
             }
             None => {
-                self.reach(now).reply(token, Reply::Error(ErrorCode::GROUP_ID_NOT_FOUND));
+                self.ctx(now).reply(token, Reply::Error(ErrorCode::GROUP_ID_NOT_FOUND));
             }
         }
         self.step(now)
     }
 
-    /// AlterShareGroupOffsets. A group that there is not is made.
+    /// Handles AlterShareGroupOffsets, creating the group if it does not exist.
     pub fn alter_share_offsets(
         &mut self,
         request: &AlterShareGroupOffsetsRequest,
@@ -265,20 +272,20 @@ impl GroupShard {
         self.assert_may_act();
         let id = GroupId::new(&*request.group_id);
         let cluster = Arc::clone(&self.cluster);
-        let alter = |ground: Ground<'_>| ground.alter(&request.topics);
+        let alter = |group_context: GroupContext<'_>| group_context.alter(&request.topics);
         let altered = if id.as_str().is_empty() || id.as_str().len() > STRING_LENGTH_MAX {
-            Err(Refusal::new(ErrorCode::INVALID_GROUP_ID, "The group id is invalid."))
+            Err(GroupError::new(ErrorCode::INVALID_GROUP_ID, "The group id is invalid."))
         } else if let Some(altered) = self.with_share_group(&id, &*cluster, now, alter) {
             altered
         } else if self.is_taken(&id) {
             Err(self.no_share_group(&id, "Group"))
         } else {
-            alter(self.share_ground(&id, &ShareGroup::default(), &*cluster, now))
+            alter(self.share_context(&id, &ShareGroup::default(), &*cluster, now))
         };
         match altered {
-            Ok(Altered { records, topics, request }) => {
+            Ok(OffsetAlteration { records, topics, request }) => {
                 self.out.records.extend(records);
-                self.reach(now).hold(token, Reply::Done);
+                self.ctx(now).hold(token, Reply::Done);
                 let response = AlterShareGroupOffsetsResponse {
                     responses: topics,
                     ..AlterShareGroupOffsetsResponse::default()
@@ -286,8 +293,8 @@ impl GroupShard {
                 let request = Some(request).filter(|request| !request.topics.is_empty());
                 (self.step(now), ShareAnswer { response, request })
             }
-            Err(Refusal { code, message }) => {
-                self.reach(now).reply(token, Reply::Done);
+            Err(GroupError { code, message }) => {
+                self.ctx(now).reply(token, Reply::Done);
                 let response = AlterShareGroupOffsetsResponse {
                     error_code: code,
                     error_message: Some(Str::from(message)),
@@ -298,7 +305,7 @@ impl GroupShard {
         }
     }
 
-    /// DeleteShareGroupOffsets.
+    /// Handles DeleteShareGroupOffsets.
     pub fn delete_share_offsets(
         &mut self,
         group_id: &str,
@@ -306,18 +313,20 @@ impl GroupShard {
         token: ReplyToken,
         now: Now,
     ) -> (Step, ShareOffsetDeletion) {
-        self.delete_share_states(group_id, token, now, |ground| ground.delete_offsets(topics))
+        self.delete_share_states(group_id, token, now, |group_context| {
+            group_context.delete_offsets(topics)
+        })
     }
 
-    /// The first half of DeleteGroups, for a share group: its state goes. Without a request there is
-    /// none, or the response says why it stays.
+    /// The first phase of DeleteGroups for a share group: deletes its state. No request is returned
+    /// if there is no state or the response has an error.
     pub fn delete_share_group_state(
         &mut self,
         group_id: &str,
         token: ReplyToken,
         now: Now,
     ) -> (Step, ShareOffsetDeletion) {
-        self.delete_share_states(group_id, token, now, |ground| ground.delete_all())
+        self.delete_share_states(group_id, token, now, |group_context| group_context.delete_all())
     }
 
     fn delete_share_states(
@@ -325,7 +334,7 @@ impl GroupShard {
         group_id: &str,
         token: ReplyToken,
         now: Now,
-        decide: impl FnOnce(Ground<'_>) -> Result<Deletion, Refusal>,
+        decide: impl FnOnce(GroupContext<'_>) -> Result<Deletion, GroupError>,
     ) -> (Step, ShareOffsetDeletion) {
         self.assert_may_act();
         let id = GroupId::new(group_id);
@@ -334,7 +343,7 @@ impl GroupShard {
         match decided.unwrap_or_else(|| Err(self.no_share_group(&id, "Group"))) {
             Ok(Deletion { records, refused, topics, request }) => {
                 self.out.records.extend(records);
-                self.reach(now).hold(token, Reply::Done);
+                self.ctx(now).hold(token, Reply::Done);
                 let deleted =
                     topics.iter().map(|(id, name)| DeleteShareGroupOffsetsResponseTopic {
                         topic_name: Str::from(name.as_str()),
@@ -348,8 +357,8 @@ impl GroupShard {
                 let request = Some(request).filter(|request| !request.topics.is_empty());
                 (self.step(now), ShareAnswer { response, request })
             }
-            Err(Refusal { code, message }) => {
-                self.reach(now).reply(token, Reply::Done);
+            Err(GroupError { code, message }) => {
+                self.ctx(now).reply(token, Reply::Done);
                 let response = DeleteShareGroupOffsetsResponse {
                     error_code: code,
                     error_message: Some(Str::from(message)),
@@ -360,27 +369,29 @@ impl GroupShard {
         }
     }
 
-    /// Whether there is such a share group.
+    /// Whether a share group with this ID exists.
     pub fn has_share_group(&self, group_id: &str) -> bool {
         self.share.contains_key(group_id)
     }
 
-    /// The partitions that a group has offsets in; why not, if it is no share group.
+    /// The partitions in which a share group has offsets, or an error if there is no such share
+    /// group.
     pub fn shared_topics(&self, group_id: &str) -> Result<Vec<SharedTopic>, (ErrorCode, String)> {
         let Some(group) = self.share.get(group_id) else {
-            let Refusal { code, message } = self.no_share_group(&GroupId::new(group_id), "Group");
+            let GroupError { code, message } =
+                self.no_share_group(&GroupId::new(group_id), "Group");
             return Err((code, message));
         };
         Ok(group.shared_topics())
     }
 
-    /// One group as ShareGroupDescribe shows it.
+    /// Handles ShareGroupDescribe for one group.
     pub fn describe_share_group(&self, group_id: &str) -> DescribedGroup {
         let id = GroupId::new(group_id);
         match self.share.get(&id) {
             Some(group) => group.described(&id, &*self.cluster),
             None => {
-                let Refusal { code, message } = self.no_share_group(&id, "Group");
+                let GroupError { code, message } = self.no_share_group(&id, "Group");
                 DescribedGroup {
                     error_code: code,
                     error_message: Some(Str::from(message)),
@@ -391,14 +402,14 @@ impl GroupShard {
         }
     }
 
-    /// The records that note that topics are gone, and their state with them.
+    /// Builds the records that remove deleted `topics` from all share groups.
     pub(super) fn without_shared_topics(
         &self,
         topics: &BTreeSet<TopicId>,
         now: Now,
     ) -> Vec<CoordinatorRecord> {
         let notes = self.share.iter().filter_map(|(id, group)| {
-            self.share_ground(id, group, &*self.cluster, now).without_topics(topics)
+            self.share_context(id, group, &*self.cluster, now).without_topics(topics)
         });
         notes.collect()
     }

@@ -1,14 +1,14 @@
-//! Streams groups: which group a request is for, and what its decision sets off.
+//! Routes requests to streams groups and manages their members' timers.
 
 use super::GroupShard;
 use crate::cluster::Cluster;
-use crate::consumer::Refusal;
+use crate::consumer::GroupError;
 use crate::now::Now;
 use crate::record::{self, CoordinatorRecord};
 use crate::request::RequestContext;
 use crate::step::{Action, Reply, ReplyToken, Step, milliseconds};
-use crate::streams::{Ground, Outcome, StreamsGroup, StreamsRecord, validate};
-use crate::timers::{MemberDuty, TimerAction, TimerKey};
+use crate::streams::{GroupContext, Outcome, StreamsGroup, StreamsRecord, validate};
+use crate::timers::{MemberTimeout, TimerAction, TimerKey};
 use keld_types::{ErrorCode, GroupId, MemberId, Offset};
 use keld_wire::Str;
 use keld_wire::messages::create_topics_request::CreatableTopic;
@@ -16,11 +16,11 @@ use keld_wire::messages::streams_group_describe_response::DescribedGroup;
 use keld_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use std::sync::Arc;
 
-/// A response, and the internal topics that are to be made.
+/// A heartbeat response and the internal topics to create.
 type Answer = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
 
 impl GroupShard {
-    /// StreamsGroupHeartbeat: a member joins, reports or leaves.
+    /// Handles StreamsGroupHeartbeat.
     pub fn streams_group_heartbeat(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
@@ -31,15 +31,15 @@ impl GroupShard {
         self.assert_may_act();
         match self.decide_streams_heartbeat(request, context, now) {
             Ok((response, topics)) => {
-                self.reach(now).hold(token, Reply::StreamsGroupHeartbeat(response, topics));
+                self.ctx(now).hold(token, Reply::StreamsGroupHeartbeat(response, topics));
             }
-            Err(Refusal { code, message }) => {
+            Err(GroupError { code, message }) => {
                 let refused = StreamsGroupHeartbeatResponse {
                     error_code: code,
                     error_message: Some(Str::from(message)),
                     ..StreamsGroupHeartbeatResponse::default()
                 };
-                self.reach(now).reply(token, Reply::StreamsGroupHeartbeat(refused, Vec::new()));
+                self.ctx(now).reply(token, Reply::StreamsGroupHeartbeat(refused, Vec::new()));
             }
         }
         self.step(now)
@@ -50,14 +50,14 @@ impl GroupShard {
         request: &StreamsGroupHeartbeatRequest,
         context: &RequestContext,
         now: Now,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, GroupError> {
         validate(request)?;
         let id = GroupId::new(&*request.group_id);
         let cluster = Arc::clone(&self.cluster);
         if request.member_epoch < 0 {
-            let ground = self.streams_ground(&id, &*cluster, now);
-            let ground = ground.ok_or_else(|| self.no_streams_group(&id, "Group"))?;
-            let records = ground.leave(request)?;
+            let group_context = self.streams_context(&id, &*cluster, now);
+            let group_context = group_context.ok_or_else(|| self.no_streams_group(&id, "Group"))?;
+            let records = group_context.leave(request)?;
             self.out.records.extend(records);
             let response = StreamsGroupHeartbeatResponse {
                 member_id: request.member_id.clone(),
@@ -67,36 +67,36 @@ impl GroupShard {
             };
             return Ok((response, Vec::new()));
         }
-        let outcome = match self.streams_ground(&id, &*cluster, now) {
-            Some(ground) => ground.heartbeat(request, context, Vec::new())?,
+        let outcome = match self.streams_context(&id, &*cluster, now) {
+            Some(group_context) => group_context.heartbeat(request, context, Vec::new())?,
             None if request.member_epoch > 0 => {
                 return Err(self.no_streams_group(&id, "Streams group"));
             }
             None => {
-                let records = self.room_for_streams(&id)?;
+                let records = self.claim_id_for_streams(&id)?;
                 let settings = cluster.streams_settings(id.as_str());
                 let (group, is_delayed) = (StreamsGroup::default(), false);
                 let (id, group, cluster) = (&id, &group, &*cluster);
-                let ground = Ground { id, group, settings, cluster, is_delayed, now };
-                ground.heartbeat(request, context, records)?
+                let group_context = GroupContext { id, group, settings, cluster, is_delayed, now };
+                group_context.heartbeat(request, context, records)?
             }
         };
         Ok(self.take_streams(&id, outcome, &*cluster, now))
     }
 
-    fn streams_ground<'a>(
+    fn streams_context<'a>(
         &'a self,
         id: &'a GroupId,
         cluster: &'a dyn Cluster,
         now: Now,
-    ) -> Option<Ground<'a>> {
+    ) -> Option<GroupContext<'a>> {
         let group = self.streams.get(id)?;
         let settings = cluster.streams_settings(id.as_str());
         let is_delayed = self.timers.has(&TimerKey::StreamsDelay(id.clone()));
-        Some(Ground { id, group, settings, cluster, is_delayed, now })
+        Some(GroupContext { id, group, settings, cluster, is_delayed, now })
     }
 
-    fn no_streams_group(&self, id: &GroupId, what: &str) -> Refusal {
+    fn no_streams_group(&self, id: &GroupId, what: &str) -> GroupError {
         let is_other = self.classic.contains_key(id)
             || self.consumer.contains_key(id)
             || self.share.contains_key(id);
@@ -105,11 +105,12 @@ impl GroupShard {
         } else {
             format!("{what} {id} not found.")
         };
-        Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+        GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// What has to go before a streams group takes a name.
-    fn room_for_streams(&self, id: &GroupId) -> Result<Vec<CoordinatorRecord>, Refusal> {
+    /// Checks that a new streams group can take `id`, and returns the tombstone of an empty classic
+    /// group that has it.
+    fn claim_id_for_streams(&self, id: &GroupId) -> Result<Vec<CoordinatorRecord>, GroupError> {
         if self.consumer.contains_key(id) || self.share.contains_key(id) {
             return Err(self.no_streams_group(id, "Group"));
         }
@@ -122,7 +123,7 @@ impl GroupShard {
         }
     }
 
-    /// Appends what was decided, and sets the deadlines.
+    /// Queues a heartbeat's records and sets the timers.
     fn take_streams(
         &mut self,
         id: &GroupId,
@@ -133,7 +134,7 @@ impl GroupShard {
         let settings = cluster.streams_settings(id.as_str());
         self.out.records.extend(outcome.records);
         if let Some(group) = self.streams.get_mut(id) {
-            group.heard = outcome.heard;
+            group.soft_state = outcome.soft_state;
         }
         self.expect_streams_member(id, &outcome.member, settings.session_timeout_ms, now);
         if let Some(revocation) = outcome.revocation {
@@ -153,7 +154,7 @@ impl GroupShard {
         session_ms: i32,
         now: Now,
     ) {
-        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberDuty::Heartbeat);
+        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberTimeout::Heartbeat);
         self.schedule(key, milliseconds(session_ms), now);
     }
 
@@ -164,7 +165,7 @@ impl GroupShard {
         revocation: Option<(i32, i32)>,
         now: Now,
     ) {
-        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberDuty::Revoke);
+        let key = TimerKey::Consumer(id.clone(), member.clone(), MemberTimeout::Revoke);
         match revocation {
             Some((epoch, timeout_ms)) => {
                 let deadline = now.monotonic.saturating_add(milliseconds(timeout_ms));
@@ -174,8 +175,8 @@ impl GroupShard {
         }
     }
 
-    /// Members that were loaded have as long as if they had just reported.
-    pub(super) fn expect_loaded_streams(&mut self, now: Now) {
+    /// Starts the timers of all loaded members, as if each had just sent a heartbeat.
+    pub(super) fn start_loaded_streams_timers(&mut self, now: Now) {
         let cluster = Arc::clone(&self.cluster);
         let loaded: Vec<_> = self
             .streams
@@ -195,7 +196,7 @@ impl GroupShard {
         }
     }
 
-    /// A member has not done its duty in time: it is out.
+    /// Removes a member whose timeout has expired.
     pub(super) fn expire_streams_member(
         &mut self,
         id: GroupId,
@@ -204,24 +205,24 @@ impl GroupShard {
         now: Now,
     ) {
         let cluster = Arc::clone(&self.cluster);
-        let Some(ground) = self.streams_ground(&id, &*cluster, now) else { return };
+        let Some(group_context) = self.streams_context(&id, &*cluster, now) else { return };
         if let TimerAction::MemberEpoch(epoch) = action
-            && ground.group.revocation(&member).is_none_or(|(now, _)| now != *epoch)
+            && group_context.group.revocation(&member).is_none_or(|(now, _)| now != *epoch)
         {
             return;
         }
-        let records = ground.fence(&member);
+        let records = group_context.fence(&member);
         if !records.is_empty() {
             self.out.records.extend(records);
             self.out.pending.actions.push(Action::RemovedMember(id, member));
         }
     }
 
-    /// The first assignment of a group has waited for more members.
+    /// Computes a group's first assignment when the initial rebalance delay ends.
     pub(super) fn assign_delayed_streams(&mut self, id: &GroupId, now: Now) {
         let cluster = Arc::clone(&self.cluster);
-        if let Some(ground) = self.streams_ground(id, &*cluster, now) {
-            let records = ground.assign_delayed();
+        if let Some(group_context) = self.streams_context(id, &*cluster, now) {
+            let records = group_context.assign_delayed();
             self.out.records.extend(records);
         }
     }
@@ -232,7 +233,7 @@ impl GroupShard {
                 return;
             }
             if self.loading.is_none() {
-                // Its offsets had made a simple group.
+                // Replace the simple group that was created for its offsets.
                 self.classic.remove(&id);
             }
         }
@@ -252,13 +253,13 @@ impl GroupShard {
         }
     }
 
-    /// One group as StreamsGroupDescribe shows it.
+    /// Handles StreamsGroupDescribe for one group.
     pub fn describe_streams_group(&self, group_id: &str) -> DescribedGroup {
         let id = GroupId::new(group_id);
         match self.streams.get(&id) {
             Some(group) => group.described(&id),
             None => {
-                let Refusal { code, message } = self.no_streams_group(&id, "Group");
+                let GroupError { code, message } = self.no_streams_group(&id, "Group");
                 DescribedGroup {
                     error_code: code,
                     error_message: Some(Str::from(message)),

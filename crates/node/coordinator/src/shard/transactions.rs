@@ -1,16 +1,16 @@
-//! Offsets that a transaction commits.
+//! Transactional offset commits.
 //!
-//! They are appended by the driver, as a batch of the producer's transaction, and so is the marker
-//! that ends it; the shard is told where they stand.
+//! The driver appends them as a batch of the producer's transaction, and later appends the marker.
+//! It reports the log offsets of both to the shard.
 
 use super::GroupShard;
 use crate::classic::Committer;
-use crate::consumer::{Committing, ConsumerGroup};
-use crate::machine::Machine;
+use crate::consumer::{CommitIdentity, ConsumerGroup};
 use crate::now::Now;
 use crate::offsets::CommittedOffset;
 use crate::record::{self, CoordinatorRecord};
 use crate::request::STRING_LENGTH_MAX;
+use crate::state_machine::Machine;
 use crate::step::{Pending, Reply, ReplyToken, Step, coordinator_error};
 use crate::streams::StreamsGroup;
 use keld_types::{
@@ -23,20 +23,21 @@ use keld_wire::messages::txn_offset_commit_response::{
 use keld_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use std::sync::Arc;
 
-/// From this version of TxnOffsetCommit on topics are named by id, and members of consumer groups and
-/// groups that are missing have codes of their own.
+/// First TxnOffsetCommit version with topic IDs and the errors `STALE_MEMBER_EPOCH` and
+/// `GROUP_ID_NOT_FOUND`.
 const TOPIC_ID_VERSION: i16 = 6;
 
-/// Offsets that may be committed with a transaction, and what is answered then.
+/// The validated records of a TxnOffsetCommit, and the response to send once they are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct StagedOffsets {
-    /// To be appended together; none when every offset was refused.
+    /// Records to append atomically. Empty if every offset was rejected.
     pub records: Vec<CoordinatorRecord>,
     response: TxnOffsetCommitResponse,
 }
 
 impl GroupShard {
-    /// TxnOffsetCommit. The topics' names are filled in, and the partitions exist.
+    /// Validates a TxnOffsetCommit and builds its records. The caller has filled in the topic names
+    /// and checked that the partitions exist.
     pub fn stage_offsets(
         &self,
         request: &TxnOffsetCommitRequest,
@@ -88,7 +89,8 @@ impl GroupShard {
         Ok(StagedOffsets { records, response })
     }
 
-    /// Older clients say nothing of a member; those that do are fenced with their group (KIP-447).
+    /// Fences the request by group membership (KIP-447), unless it has no member identity, as from
+    /// older clients.
     fn validate_staging(
         &self,
         id: &GroupId,
@@ -104,7 +106,7 @@ impl GroupShard {
         }
         if let Some(group) = self.consumer.get(id) {
             return validate_consumer(group, request, topic_id).map_err(|error| match error {
-                // Earlier versions know no member epochs.
+                // Earlier versions have no member epochs.
                 ErrorCode::STALE_MEMBER_EPOCH if api_version < TOPIC_ID_VERSION => {
                     ErrorCode::ILLEGAL_GENERATION
                 }
@@ -113,7 +115,7 @@ impl GroupShard {
         }
         if let Some(group) = self.streams.get(id) {
             return validate_streams(group, request).map_err(|error| match error {
-                // Earlier versions know no member epochs.
+                // Earlier versions have no member epochs.
                 ErrorCode::STALE_MEMBER_EPOCH if api_version < TOPIC_ID_VERSION => {
                     ErrorCode::ILLEGAL_GENERATION
                 }
@@ -133,7 +135,7 @@ impl GroupShard {
         }
     }
 
-    /// The staged records stand in the log from `base_offset` on, in a transaction of `producer`.
+    /// Reports that the staged records were appended at `base_offset` in `producer`'s transaction.
     pub fn staged(
         &mut self,
         staged: StagedOffsets,
@@ -156,7 +158,7 @@ impl GroupShard {
         self.hold_until(last_offset, token, Reply::TxnOffsetCommit(staged.response), now)
     }
 
-    /// The marker that ends a producer's transaction stands in the log.
+    /// Reports that a producer's transaction marker was appended at offset `marker`.
     pub fn transaction_ended(
         &mut self,
         producer: ProducerId,
@@ -170,9 +172,9 @@ impl GroupShard {
         self.hold_until(marker, token, Reply::Done, now)
     }
 
-    /// What the driver could not append.
+    /// Fails a request whose records the driver could not append.
     pub fn refuse(&mut self, error: ErrorCode, token: ReplyToken, now: Now) -> Step {
-        self.reach(now).reply(token, Reply::Error(coordinator_error(error)));
+        self.ctx(now).reply(token, Reply::Error(coordinator_error(error)));
         self.step(now)
     }
 
@@ -199,7 +201,7 @@ fn validate_consumer(
     if epoch < 0 && names_nobody {
         return Ok(());
     }
-    let by = Committing { member: &request.member_id, epoch, api_version: None };
+    let by = CommitIdentity { member: &request.member_id, epoch, api_version: None };
     let partitions = request.topics.iter().flat_map(|topic| {
         let id = topic_id(&topic.name);
         topic.partitions.iter().map(move |it| (id, PartitionIndex::new(it.partition_index)))
@@ -216,7 +218,7 @@ fn validate_streams(
     if epoch < 0 && names_nobody {
         return Ok(());
     }
-    let by = Committing { member: &request.member_id, epoch, api_version: None };
+    let by = CommitIdentity { member: &request.member_id, epoch, api_version: None };
     let partitions = request
         .topics
         .iter()

@@ -1,18 +1,18 @@
-//! The target assignment: which partitions each member is to read.
+//! Computes a share group's target assignment.
 
-use super::ground::Ground;
+use super::context::GroupContext;
 use super::member::About;
 use super::record;
 use super::state::ByTopic;
-use crate::assignor::{Assignment, Reader, assign_shared, is_due_again};
+use crate::assignor::{Assignment, Subscriber, assign_shared, is_due_again};
 use crate::consumer::AssignmentEpoch;
 use crate::record::CoordinatorRecord;
 use keld_types::{MemberId, PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-impl Ground<'_> {
-    /// Whether it is time for another assignment: many members that come at once are assigned to
+impl GroupContext<'_> {
+    /// Whether the assignment interval allows a new assignment. It batches members that join
     /// together.
     pub(super) fn may_assign(&self) -> bool {
         let made = self.group.assignment.map(|known| known.made_at_ms);
@@ -22,7 +22,7 @@ impl Ground<'_> {
         })
     }
 
-    /// Whether there are partitions that can be read and that nobody is to read, or the reverse.
+    /// Whether a subscribed topic's assigned partitions differ from its initialized ones.
     pub(super) fn has_unassigned(&self) -> bool {
         let Some(state) = self.group.state().filter(|_| !self.group.is_empty()) else {
             return false;
@@ -31,20 +31,20 @@ impl Ground<'_> {
         for (topic, partitions) in self.group.targets.values().flatten() {
             assigned.entry(*topic).or_default().extend(partitions);
         }
-        let about = || self.group.members.values().filter_map(|member| member.about.as_ref());
+        let info = || self.group.members.values().filter_map(|member| member.info.as_ref());
         let mut topics = state.initialized.iter();
         topics.any(|(id, topic)| {
-            about().any(|it| it.topics.contains(&topic.name))
+            info().any(|it| it.topics.contains(&topic.name))
                 && assigned.get(id) != Some(&topic.partitions)
         })
     }
 
-    /// Makes an assignment for a group epoch, of what the share coordinator has begun with, and the
-    /// records of what it changes. `about` is what the member says now.
+    /// Assigns the initialized partitions for `epoch` and pushes records for the changes. `info` is
+    /// the current metadata of `member`.
     pub(super) fn assign(
         &self,
         member: &MemberId,
-        about: &About,
+        info: &About,
         epoch: i32,
         records: &mut Vec<CoordinatorRecord>,
     ) -> BTreeMap<MemberId, Assignment> {
@@ -54,26 +54,26 @@ impl Ground<'_> {
             .group
             .members
             .iter()
-            .filter_map(|(id, member)| Some((id, member.about.as_ref()?)))
+            .filter_map(|(id, member)| Some((id, member.info.as_ref()?)))
             .collect();
-        members.insert(member, about);
+        members.insert(member, info);
         let none = Assignment::new();
         let before = |id: &MemberId| self.group.targets.get(id);
-        let mut readers: Vec<Reader<'_>> = Vec::with_capacity(members.len());
+        let mut readers: Vec<Subscriber<'_>> = Vec::with_capacity(members.len());
         let mut previous: Option<&About> = None;
-        for (id, about) in &members {
+        for (id, info) in &members {
             let topics = match readers.last() {
-                Some(last) if previous.is_some_and(|it| it.topics == about.topics) => {
+                Some(last) if previous.is_some_and(|it| it.topics == info.topics) => {
                     Arc::clone(&last.topics)
                 }
                 _other => {
-                    let topics = about.topics.iter();
+                    let topics = info.topics.iter();
                     let topics = topics.filter_map(|name| self.cluster.topic(name.as_str()));
                     Arc::new(topics.map(|topic| topic.id).collect())
                 }
             };
-            previous = Some(about);
-            readers.push(Reader { topics, before: before(id).unwrap_or(&none) });
+            previous = Some(info);
+            readers.push(Subscriber { topics, before: before(id).unwrap_or(&none) });
         }
         let partitions: BTreeMap<TopicId, &BTreeSet<PartitionIndex>> =
             ready.iter().map(|(id, topic)| (*id, &topic.partitions)).collect();

@@ -1,4 +1,4 @@
-//! A share group as ListGroups and ShareGroupDescribe show it.
+//! ListGroups and ShareGroupDescribe for share groups.
 
 use super::ShareGroup;
 use crate::cluster::Cluster;
@@ -8,7 +8,7 @@ use keld_wire::messages::share_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
 
-/// The only assignor there is.
+/// Name of the only share group assignor.
 const ASSIGNOR: &str = "simple";
 
 impl ShareGroup {
@@ -19,9 +19,9 @@ impl ShareGroup {
 
     pub(crate) fn described(&self, id: &GroupId, cluster: &dyn Cluster) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let about = member.about.clone().unwrap_or_default();
+            let info = member.info.clone().unwrap_or_default();
             let current = member.current.clone().unwrap_or_default();
-            // Those of topics that are gone are left out.
+            // Deleted topics are omitted.
             let topics = current.assigned.iter().filter_map(|(id, partitions)| {
                 let topic = cluster.topic_by_id(*id)?;
                 Some(TopicPartitions {
@@ -32,13 +32,13 @@ impl ShareGroup {
                 })
             });
             let topics = topics.collect();
-            let names = about.topics.iter().map(|topic| Str::from(topic.as_str()));
+            let names = info.topics.iter().map(|topic| Str::from(topic.as_str()));
             Member {
                 member_id: Str::from(id.as_str()),
-                rack_id: about.rack_id.as_deref().map(Str::from),
+                rack_id: info.rack_id.as_deref().map(Str::from),
                 member_epoch: current.epoch,
-                client_id: Str::from(&*about.client_id),
-                client_host: Str::from(&*about.client_host),
+                client_id: Str::from(&*info.client_id),
+                client_host: Str::from(&*info.client_host),
                 subscribed_topic_names: names.collect(),
                 assignment: Assignment { topic_partitions: topics, ..Assignment::default() },
                 ..Member::default()

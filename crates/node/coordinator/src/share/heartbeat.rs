@@ -1,11 +1,11 @@
-//! ShareGroupHeartbeat: a member joins, reports, or leaves.
+//! ShareGroupHeartbeat, with which members join, stay in and leave the group.
 
-use super::ground::Ground;
+use super::context::GroupContext;
 use super::member::{About, Current};
 use super::record;
 use super::state::{ByTopic, Partitions};
 use crate::assignor::Assignment;
-use crate::consumer::{AssignmentEpoch, GroupEpoch, Refusal};
+use crate::consumer::{AssignmentEpoch, GroupEpoch, GroupError};
 use crate::record::CoordinatorRecord;
 use crate::request::{RequestContext, STRING_LENGTH_MAX};
 use keld_types::{ErrorCode, MemberId, Offset, PartitionIndex, TopicId, TopicName};
@@ -16,27 +16,27 @@ use keld_wire::messages::initialize_share_group_state_request::{
 use keld_wire::messages::{InitializeShareGroupStateRequest, ShareGroupHeartbeatRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest id that a member may choose: a UUID with its hyphens.
+/// Maximum length of a client-generated member ID: a hyphenated UUID.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
 
-/// What comes of a report.
+/// The result of processing a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The epoch that the member is in now.
+    /// The member's new epoch.
     pub(crate) epoch: i32,
-    /// What it may read now, if it is to be told.
+    /// The member's assignment, if the response must include it.
     pub(crate) assigned: Option<Assignment>,
-    /// To be appended together.
+    /// Records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// What was found to be settled.
+    /// The new value for `ShareGroup::settled`.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
-    /// What the share coordinator is to begin with, once the records are committed.
+    /// The request to send to the share coordinator once the records are committed.
     pub(crate) initialize: Option<InitializeShareGroupStateRequest>,
 }
 
-/// Refuses what no member may say, in Kafka's words and order.
-pub(crate) fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
-    let refuse = |message: &str| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+/// Validates a request, with Kafka's checks and messages in Kafka's order.
+pub(crate) fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
+    let refuse = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
     let is_blank = |text: &str| text.trim().is_empty();
     let id = &request.member_id;
     if id.is_empty() || id.encode_utf16().count() > MEMBER_ID_LENGTH_MAX {
@@ -58,20 +58,20 @@ pub(crate) fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refus
     if request.member_epoch < -1 {
         return refuse("MemberEpoch is invalid.");
     }
-    // The keys of records carry no longer strings.
+    // Record keys cannot hold longer strings.
     if request.group_id.len() > STRING_LENGTH_MAX {
         return refuse("A name is too long.");
     }
     Ok(())
 }
 
-impl Ground<'_> {
-    /// A member that joins, with epoch 0, or reports.
+impl GroupContext<'_> {
+    /// Handles a join (epoch 0) or a regular heartbeat.
     pub(crate) fn heartbeat(
         &self,
         request: &ShareGroupHeartbeatRequest,
         context: &RequestContext,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<Outcome, GroupError> {
         let group = self.group;
         let id = MemberId::new(&*request.member_id);
         self.check_size(&id)?;
@@ -80,15 +80,15 @@ impl Ground<'_> {
             known => known.cloned().unwrap_or_default(),
         };
         let (before, current) =
-            (member.about.unwrap_or_default(), member.current.unwrap_or_default());
+            (member.info.unwrap_or_default(), member.current.unwrap_or_default());
         check_epoch(&current, request.member_epoch)?;
-        let told = before.told(request, context);
+        let updated = before.updated_from(request, context);
         let is_new = !group.has_member(&id);
-        // Who joins, or says everything because an answer was lost, is told everything.
+        // A join, or a full request after a lost response, gets the full assignment.
         let is_full = request.member_epoch == 0 || request.subscribed_topic_names.is_some();
         let version = self.cluster.topics_version();
         let now = Some((group.last_offset, version));
-        let is_idle = !is_new && told.is_none() && group.settled == now;
+        let is_idle = !is_new && updated.is_none() && group.settled == now;
         if is_idle && current.epoch == group.assignment_epoch() {
             return Ok(Outcome {
                 epoch: current.epoch,
@@ -100,15 +100,15 @@ impl Ground<'_> {
         }
 
         let mut records = Vec::new();
-        let about = told.as_ref().unwrap_or(&before);
-        if is_new || told.is_some() {
-            records.push(record::member(self.id, &id, about));
+        let info = updated.as_ref().unwrap_or(&before);
+        if is_new || updated.is_some() {
+            records.push(record::member(self.id, &id, info));
         }
-        let read = self.topics_read(&id, Some(about));
+        let read = self.topics_read(&id, Some(info));
         let metadata_hash = self.metadata_hash(&read);
         let mut epoch = group.group_epoch();
         let is_new_epoch = group.epoch.is_none_or(|known| known.metadata_hash != metadata_hash)
-            || about.topics != before.topics
+            || info.topics != before.topics
             || (group.assignment_epoch() >= epoch && self.has_unassigned());
         if is_new_epoch {
             epoch = epoch.saturating_add(1);
@@ -119,21 +119,21 @@ impl Ground<'_> {
         let mut targets = BTreeMap::new();
         if epoch > target_epoch && self.may_assign() {
             target_epoch = epoch;
-            targets = self.assign(&id, about, epoch, &mut records);
+            targets = self.assign(&id, info, epoch, &mut records);
         }
         let none = Assignment::new();
         let target = targets.get(&id).or_else(|| group.targets.get(&id)).unwrap_or(&none);
         let next = if current.epoch != target_epoch {
-            let assigned = self.only_read(target, about);
+            let assigned = self.only_read(target, info);
             Current { epoch: target_epoch, previous_epoch: current.epoch, assigned }
         } else {
-            Current { assigned: self.only_read(&current.assigned, about), ..current.clone() }
+            Current { assigned: self.only_read(&current.assigned, info), ..current.clone() }
         };
         if next != current {
             records.push(record::current(self.id, &id, &next));
         }
         let is_reassigned = is_full || next.assigned != current.assigned;
-        let initialize = self.begin_states(&read, epoch, &mut records);
+        let initialize = self.initialize_states(&read, epoch, &mut records);
         let waits = group.state().is_some_and(|state| !state.initializing.is_empty());
         let is_settled =
             records.is_empty() && initialize.is_none() && !waits && epoch <= target_epoch;
@@ -146,11 +146,11 @@ impl Ground<'_> {
         })
     }
 
-    /// A member leaves.
+    /// Handles a member leaving the group.
     pub(crate) fn leave(
         &self,
         request: &ShareGroupHeartbeatRequest,
-    ) -> Result<Vec<CoordinatorRecord>, Refusal> {
+    ) -> Result<Vec<CoordinatorRecord>, GroupError> {
         let id = MemberId::new(&*request.member_id);
         if !self.group.has_member(&id) {
             return Err(self.unknown_member(&id));
@@ -158,8 +158,8 @@ impl Ground<'_> {
         Ok(self.fence(&id))
     }
 
-    /// Removes a member. The next report of another one finds a new group epoch, and has its
-    /// partitions assigned.
+    /// Builds the records that remove a member and bump the group epoch, so that the next heartbeat
+    /// reassigns its partitions.
     pub(crate) fn fence(&self, member: &MemberId) -> Vec<CoordinatorRecord> {
         if !self.group.has_member(member) {
             return Vec::new();
@@ -173,24 +173,26 @@ impl Ground<'_> {
             record::group(self.id, GroupEpoch { epoch, metadata_hash }),
         ];
         if self.group.members.len() == 1 {
-            // Nobody is left to assign to: that is done, and whoever comes need not wait.
+            // The group is now empty. A timestamp of 0 lets the next member be assigned
+            // immediately.
             let nobody = AssignmentEpoch { epoch, made_at_ms: 0 };
             records.push(record::assignment(self.id, nobody));
         }
         records
     }
 
-    /// Of an assignment what the member reads now; the target may be older than its subscription.
-    fn only_read(&self, assigned: &Assignment, about: &About) -> Assignment {
+    /// Restricts an assignment to the member's subscribed topics. The target may predate the
+    /// subscription.
+    fn only_read(&self, assigned: &Assignment, info: &About) -> Assignment {
         let is_read = |id: TopicId| {
-            self.cluster.topic_by_id(id).is_some_and(|topic| about.topics.contains(&topic.name))
+            self.cluster.topic_by_id(id).is_some_and(|topic| info.topics.contains(&topic.name))
         };
         let kept = assigned.iter().filter(|(topic, _)| is_read(**topic));
         kept.map(|(topic, partitions)| (*topic, partitions.clone())).collect()
     }
 
-    /// Has the share coordinator begin with what is read and has no state yet.
-    fn begin_states(
+    /// Builds the request that initializes subscribed partitions which have no share state yet.
+    fn initialize_states(
         &self,
         read: &BTreeSet<&TopicName>,
         epoch: i32,
@@ -207,7 +209,7 @@ impl Ground<'_> {
             records.push(record::state(self.id, &state));
         }
         let topics = news.into_iter().map(|(id, topic)| {
-            // What is added to a topic that the group reads is read from its beginning.
+            // Partitions added to an already consumed topic start at offset 0.
             let start_offset = if known.initialized.contains_key(&id) { 0 } else { -1 };
             let partitions = topic.partitions.iter().map(|index| PartitionData {
                 partition: index.get(),
@@ -235,7 +237,7 @@ impl Ground<'_> {
             let of = |topics: &ByTopic| topics.get(&topic.id).map(|it| it.partitions.clone());
             let initialized = state.and_then(|it| of(&it.initialized)).unwrap_or_default();
             let mut known = initialized;
-            if self.asked.get(&topic.id).is_some_and(|at| !self.is_long_ago(*at)) {
+            if self.asked.get(&topic.id).is_some_and(|at| !self.has_timed_out(*at)) {
                 known.extend(state.and_then(|it| of(&it.initializing)).unwrap_or_default());
             }
             let all = (0..topic.partitions).map(PartitionIndex::new);
@@ -247,15 +249,15 @@ impl Ground<'_> {
         news
     }
 
-    /// Whether an answer of the share coordinator is not to be expected any more.
-    fn is_long_ago(&self, asked_at_ms: i64) -> bool {
+    /// Whether an initialization requested at `asked_at_ms` has timed out.
+    fn has_timed_out(&self, asked_at_ms: i64) -> bool {
         let passed_ms = self.now.wall_ms.saturating_sub(asked_at_ms);
         passed_ms < 0 || passed_ms >= self.config.share_initialize_retry_ms
     }
 }
 
-/// Refuses who is in none of the two epochs that the group knows of it.
-fn check_epoch(current: &Current, epoch: i32) -> Result<(), Refusal> {
+/// Fences a member whose epoch is neither its current nor its previous one.
+fn check_epoch(current: &Current, epoch: i32) -> Result<(), GroupError> {
     let (known, previous) = (current.epoch, current.previous_epoch);
     if epoch == 0 || epoch == known || (epoch < known && epoch == previous) {
         return Ok(());
@@ -272,5 +274,5 @@ fn check_epoch(current: &Current, epoch: i32) -> Result<(), Refusal> {
              member must abandon all its partitions and rejoin."
         )
     };
-    Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
+    Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
 }

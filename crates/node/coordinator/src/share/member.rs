@@ -1,4 +1,4 @@
-//! One member: what it says of itself, and what it reads.
+//! A share group member: its metadata and its assignment.
 
 use crate::assignor::Assignment;
 use crate::request::RequestContext;
@@ -7,20 +7,20 @@ use keld_wire::messages::ShareGroupHeartbeatRequest;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A member as two records have it. Never without both.
+/// A member's metadata and current assignment, each from its own record. At least one is set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    pub(super) about: Option<About>,
+    pub(super) info: Option<About>,
     pub(super) current: Option<Current>,
 }
 
 impl Member {
     pub(super) fn is_gone(&self) -> bool {
-        self.about.is_none() && self.current.is_none()
+        self.info.is_none() && self.current.is_none()
     }
 }
 
-/// What a member says of itself. All copies: requests are slices of large buffers.
+/// A member's metadata and subscription. Copied from requests, to avoid pinning large read buffers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct About {
     pub(super) rack_id: Option<Arc<str>>,
@@ -38,13 +38,14 @@ impl Default for About {
 }
 
 impl About {
-    /// What is known after a heartbeat, if that changes anything. What it does not mention stays.
-    pub(super) fn told(
+    /// Returns the metadata updated from a heartbeat, or `None` if nothing changed. Omitted fields
+    /// keep their values.
+    pub(super) fn updated_from(
         &self,
         request: &ShareGroupHeartbeatRequest,
         context: &RequestContext,
     ) -> Option<Self> {
-        let told = Self {
+        let updated = Self {
             rack_id: request.rack_id.as_deref().map(Arc::from).or_else(|| self.rack_id.clone()),
             client_id: context.client_id.clone(),
             client_host: context.client_host.clone(),
@@ -53,15 +54,15 @@ impl About {
                 None => self.topics.clone(),
             },
         };
-        Some(told).filter(|told| told != self)
+        Some(updated).filter(|updated| updated != self)
     }
 }
 
-/// A member's epoch and partitions.
+/// A member's epoch and current assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Current {
     pub(super) epoch: i32,
-    /// The epoch before: the answer that brought the new one may have been lost.
+    /// The previous epoch, still accepted in case the response with the new one was lost.
     pub(super) previous_epoch: i32,
     pub(super) assigned: Assignment,
 }

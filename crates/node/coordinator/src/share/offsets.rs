@@ -1,10 +1,10 @@
-//! The offsets of a share group, which are the share coordinator's: what it is to be asked, and what the
-//! group notes before and after.
+//! Alters and deletes a share group's offsets. The share coordinator stores them, so this builds
+//! its requests and the group records written before and after.
 
-use super::ground::Ground;
+use super::context::GroupContext;
 use super::record;
 use super::state::{ByTopic, Partitions, StatePartitions, add};
-use crate::consumer::Refusal;
+use crate::consumer::GroupError;
 use crate::record::CoordinatorRecord;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 use keld_wire::Str;
@@ -24,38 +24,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 
-/// Where a group is to begin anew.
+/// The plan for an AlterShareGroupOffsets request.
 #[derive(Debug, Default)]
-pub(crate) struct Altered {
-    /// To be appended together.
+pub(crate) struct OffsetAlteration {
+    /// Records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// What is answered if the share coordinator does it.
+    /// The response entries if the share coordinator succeeds.
     pub(crate) topics: Vec<AlterShareGroupOffsetsResponseTopic>,
-    /// What it is to be asked, once the records are committed.
+    /// The request to send to the share coordinator once the records are committed.
     pub(crate) request: InitializeShareGroupStateRequest,
 }
 
-/// What a group no longer needs.
+/// The plan for deleting a share group's state of some topics.
 #[derive(Debug, Default)]
 pub(crate) struct Deletion {
-    /// To be appended together.
+    /// Records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// Topics of which there is nothing to delete.
+    /// Error entries for topics that have nothing to delete.
     pub(crate) refused: Vec<DeleteShareGroupOffsetsResponseTopic>,
-    /// The others.
+    /// The topics whose state is deleted.
     pub(crate) topics: BTreeMap<TopicId, TopicName>,
-    /// What the share coordinator is to be asked, once the records are committed.
+    /// The request to send to the share coordinator once the records are committed.
     pub(crate) request: DeleteShareGroupStateRequest,
 }
 
-impl Ground<'_> {
+impl GroupContext<'_> {
     /// AlterShareGroupOffsets.
     pub(crate) fn alter(
         &self,
         topics: &[AlterShareGroupOffsetsRequestTopic],
-    ) -> Result<Altered, Refusal> {
+    ) -> Result<OffsetAlteration, GroupError> {
         self.check_empty()?;
-        let mut altered = Altered::default();
+        let mut altered = OffsetAlteration::default();
         altered.request.group_id = Str::from(self.id.as_str());
         let mut news = ByTopic::new();
         for asked in topics {
@@ -106,8 +106,7 @@ impl Ground<'_> {
         Ok(altered)
     }
 
-    /// The share coordinator has begun with some partitions, and not with others. The record that notes
-    /// it, if that is news.
+    /// Builds the record for the result of a state initialization, if it changes anything.
     pub(crate) fn begun(
         &self,
         done: &[TopicIdPartition],
@@ -120,8 +119,8 @@ impl Ground<'_> {
         (state != *known).then(|| record::state(self.id, &state))
     }
 
-    /// DeleteShareGroupOffsets: all of these topics.
-    pub(crate) fn delete_offsets(&self, topics: &[Str]) -> Result<Deletion, Refusal> {
+    /// Plans DeleteShareGroupOffsets for all partitions of `topics`.
+    pub(crate) fn delete_offsets(&self, topics: &[Str]) -> Result<Deletion, GroupError> {
         self.check_empty()?;
         let state = self.group.state().cloned().unwrap_or_default();
         let mut deletion = Deletion::default();
@@ -157,8 +156,8 @@ impl Ground<'_> {
         self.delete(deletion, &deleted, &state)
     }
 
-    /// DeleteGroups: the whole state.
-    pub(crate) fn delete_all(&self) -> Result<Deletion, Refusal> {
+    /// Plans the deletion of all of the group's state, for DeleteGroups.
+    pub(crate) fn delete_all(&self) -> Result<Deletion, GroupError> {
         self.check_empty()?;
         let state = self.group.state().cloned().unwrap_or_default();
         let mut deleted = state.initialized.clone();
@@ -168,7 +167,7 @@ impl Ground<'_> {
             let partitions = Partitions { name: topic.name, partitions };
             add(&mut deleted, &ByTopic::from([(topic.id, partitions)]));
         }
-        // Of topics that are gone there is no state.
+        // Deleted topics have no state left.
         deleted.retain(|id, _| self.cluster.topic_by_id(*id).is_some());
         let state = StatePartitions { initializing: ByTopic::new(), ..state };
         self.delete(Deletion::default(), &deleted, &state)
@@ -179,7 +178,7 @@ impl Ground<'_> {
         mut deletion: Deletion,
         deleted: &ByTopic,
         known: &StatePartitions,
-    ) -> Result<Deletion, Refusal> {
+    ) -> Result<Deletion, GroupError> {
         deletion.request.group_id = Str::from(self.id.as_str());
         deletion.topics = deleted.iter().map(|(id, it)| (*id, it.name.clone())).collect();
         let topics = deleted.iter().map(|(id, topic)| DeleteStateData {
@@ -204,21 +203,21 @@ impl Ground<'_> {
         Ok(deletion)
     }
 
-    /// Notes that there is no state of these topics any more, if that is news.
+    /// Builds the record that drops `topics` from the group's state, if it changes anything.
     pub(crate) fn without_topics(&self, topics: &BTreeSet<TopicId>) -> Option<CoordinatorRecord> {
         let known = self.group.state()?;
         let state = known.without(topics);
         (state != *known).then(|| record::state(self.id, &state))
     }
 
-    fn check_empty(&self) -> Result<(), Refusal> {
+    fn check_empty(&self) -> Result<(), GroupError> {
         if self.group.is_empty() {
             return Ok(());
         }
-        Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, "The group is not empty."))
+        Err(GroupError::new(ErrorCode::NON_EMPTY_GROUP, "The group is not empty."))
     }
 
-    /// By topic, but for those that are gone.
+    /// Groups partitions by topic, omitting deleted topics.
     fn by_topic(&self, partitions: &[TopicIdPartition]) -> ByTopic {
         let mut topics = ByTopic::new();
         for it in partitions {

@@ -1,13 +1,13 @@
-//! The records of share groups, as Kafka writes them.
+//! Share group records, in Kafka's format.
 //!
 //! | type | key | value |
 //! |---|---|---|
-//! | 10 | group, member | what the member says of itself |
-//! | 11 | group | its epoch, and the hash of the topics it reads |
-//! | 12 | group | the epoch of the target assignment, and when it was made |
-//! | 13 | group, member | the member's target |
-//! | 14 | group, member | the member's epoch and partitions |
-//! | 15 | group | the partitions of which the share coordinator keeps state |
+//! | 10 | group, member | member metadata and subscription |
+//! | 11 | group | group epoch and metadata hash of the subscribed topics |
+//! | 12 | group | target assignment epoch and timestamp |
+//! | 13 | group, member | the member's target assignment |
+//! | 14 | group, member | the member's epoch and current assignment |
+//! | 15 | group | the partitions that have state in the share coordinator |
 
 use super::member::{About, Current};
 use super::state::{ByTopic, Partitions, StatePartitions};
@@ -32,7 +32,7 @@ use keld_wire::coordinator_records::{
 use keld_wire::{Decode, Str};
 use std::sync::Arc;
 
-/// What a record says of a group; `None` removes it.
+/// A parsed share group record. `None` is a tombstone.
 #[derive(Clone, Debug)]
 pub(crate) enum ShareRecord {
     Group(Option<GroupEpoch>),
@@ -44,7 +44,7 @@ pub(crate) enum ShareRecord {
 }
 
 impl ShareRecord {
-    /// The member that it is about.
+    /// The member that the record applies to, if any.
     pub(crate) fn member(&self) -> Option<&MemberId> {
         match self {
             Self::Member(id, _) | Self::Target(id, _) | Self::Current(id, _) => Some(id),
@@ -52,7 +52,7 @@ impl ShareRecord {
         }
     }
 
-    /// Whether it takes something away: what is not there needs no group for that.
+    /// Whether the record is a tombstone, which must not create a missing group.
     pub(crate) fn is_removal(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
@@ -64,7 +64,7 @@ impl ShareRecord {
         }
     }
 
-    /// Reads a record of one of these types.
+    /// Parses a share group record.
     pub(crate) fn read(record: &CoordinatorRecord) -> Result<Self, String> {
         let mut key = record.key.clone();
         let record_type = key.try_get_i16().map_err(|_| "key too short".to_owned())?;
@@ -74,7 +74,7 @@ impl ShareRecord {
         Ok(match record_type {
             kind::SHARE_MEMBER => {
                 let value: Option<ShareGroupMemberMetadataValue> = read(value, "share member")?;
-                Self::Member(member()?, value.map(|value| read_about(&value)))
+                Self::Member(member()?, value.map(|value| read_info(&value)))
             }
             kind::SHARE_METADATA => {
                 let value: Option<ShareGroupMetadataValue> = read(value, "share group epoch")?;
@@ -138,7 +138,7 @@ fn read<T: Decode>(value: Option<&Bytes>, what: &str) -> Result<Option<T>, Strin
     decode(body, version, what).map(Some)
 }
 
-fn read_about(value: &ShareGroupMemberMetadataValue) -> About {
+fn read_info(value: &ShareGroupMemberMetadataValue) -> About {
     About {
         rack_id: value.rack_id.as_deref().map(Arc::from),
         client_id: Arc::from(&*value.client_id),
@@ -183,7 +183,7 @@ fn group_key(group: &GroupId) -> Bytes {
     encode(kind::SHARE_METADATA, &key, 0)
 }
 
-/// The group's epoch.
+/// Builds the group epoch record.
 pub(super) fn group(group: &GroupId, epoch: GroupEpoch) -> CoordinatorRecord {
     let value = ShareGroupMetadataValue {
         epoch: epoch.epoch,
@@ -206,13 +206,13 @@ fn member_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::SHARE_MEMBER, &key, 0)
 }
 
-/// What a member says of itself.
-pub(super) fn member(group: &GroupId, member: &MemberId, about: &About) -> CoordinatorRecord {
+/// Builds a member's metadata record.
+pub(super) fn member(group: &GroupId, member: &MemberId, info: &About) -> CoordinatorRecord {
     let value = ShareGroupMemberMetadataValue {
-        rack_id: about.rack_id.as_deref().map(text),
-        client_id: text(&about.client_id),
-        client_host: text(&about.client_host),
-        subscribed_topic_names: about.topics.iter().map(|topic| text(topic.as_str())).collect(),
+        rack_id: info.rack_id.as_deref().map(text),
+        client_id: text(&info.client_id),
+        client_host: text(&info.client_host),
+        subscribed_topic_names: info.topics.iter().map(|topic| text(topic.as_str())).collect(),
         ..ShareGroupMemberMetadataValue::default()
     };
     CoordinatorRecord { key: member_key(group, member), value: Some(encode(0, &value, 0)) }
@@ -230,7 +230,7 @@ fn assignment_key(group: &GroupId) -> Bytes {
     encode(kind::SHARE_TARGET_METADATA, &key, 0)
 }
 
-/// The target assignment is complete for this epoch.
+/// Builds the record that marks the target assignment complete for `epoch`.
 pub(super) fn assignment(group: &GroupId, epoch: AssignmentEpoch) -> CoordinatorRecord {
     let value = ShareGroupTargetAssignmentMetadataValue {
         assignment_epoch: epoch.epoch,
@@ -253,7 +253,7 @@ fn target_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::SHARE_TARGET_MEMBER, &key, 0)
 }
 
-/// What a member is to have.
+/// Builds a member's target assignment record.
 pub(super) fn target(group: &GroupId, member: &MemberId, target: &Assignment) -> CoordinatorRecord {
     let topics = target.iter().map(|(topic, partitions)| TopicPartition {
         topic_id: topic.uuid(),
@@ -280,7 +280,7 @@ fn current_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::SHARE_CURRENT_MEMBER, &key, 0)
 }
 
-/// What a member has.
+/// Builds a member's current assignment record.
 pub(super) fn current(group: &GroupId, member: &MemberId, current: &Current) -> CoordinatorRecord {
     let topics = current.assigned.iter().map(|(topic, partitions)| TopicPartitions {
         topic_id: topic.uuid(),
@@ -308,7 +308,7 @@ fn state_key(group: &GroupId) -> Bytes {
     encode(kind::SHARE_STATE_PARTITION, &key, 0)
 }
 
-/// The partitions of which there is state, or will be.
+/// Builds the record of the group's initializing, initialized and deleting partitions.
 pub(super) fn state(group: &GroupId, state: &StatePartitions) -> CoordinatorRecord {
     let topics = |topics: &ByTopic| {
         let topics = topics.iter().map(|(id, topic)| TopicPartitionsInfo {

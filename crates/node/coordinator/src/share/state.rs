@@ -1,30 +1,32 @@
-//! The partitions of which the share coordinator keeps state for a group.
+//! Tracks which of a share group's partitions have state in the share coordinator.
 
 use keld_types::{PartitionIndex, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Partitions of a topic.
+/// A topic name with a set of its partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Partitions {
     pub(crate) name: TopicName,
     pub(crate) partitions: BTreeSet<PartitionIndex>,
 }
 
-/// Partitions by topic; no topic without one.
+/// Partitions by topic ID. No topic has an empty set.
 pub(crate) type ByTopic = BTreeMap<TopicId, Partitions>;
 
+/// The lifecycle of a share group's partitions in the share coordinator.
+///
 /// ```text
 /// (nothing) → initializing → initialized → deleting → (nothing)
 /// ```
 ///
-/// A partition that is initialized can be initializing as well: the group is set to other offsets.
+/// An initialized partition is also initializing while its offset is being reset.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct StatePartitions {
-    /// The share coordinator was asked to begin.
+    /// Partitions whose initialization was requested.
     pub(crate) initializing: ByTopic,
-    /// It has begun: these can be read.
+    /// Partitions that are initialized and can be assigned.
     pub(crate) initialized: ByTopic,
-    /// It was asked to forget them.
+    /// Topics whose state deletion was requested.
     pub(crate) deleting: BTreeMap<TopicId, TopicName>,
 }
 
@@ -34,13 +36,13 @@ impl StatePartitions {
         self.deleting.retain(|topic, _| !news.contains_key(topic));
     }
 
-    /// These have begun.
+    /// Marks partitions as initialized.
     pub(super) fn finish(&mut self, done: &ByTopic) {
         self.abandon(done);
         add(&mut self.initialized, done);
     }
 
-    /// These could not begin.
+    /// Removes partitions from the initializing set.
     pub(super) fn abandon(&mut self, failed: &ByTopic) {
         for (topic, failed) in failed {
             if let Some(known) = self.initializing.get_mut(topic) {
@@ -50,7 +52,7 @@ impl StatePartitions {
         self.initializing.retain(|_, known| !known.partitions.is_empty());
     }
 
-    /// Forgets topics that are gone.
+    /// Returns the state without `topics`.
     pub(super) fn without(&self, topics: &BTreeSet<TopicId>) -> Self {
         let mut rest = self.clone();
         rest.initializing.retain(|topic, _| !topics.contains(topic));
@@ -60,7 +62,7 @@ impl StatePartitions {
     }
 }
 
-/// Adds partitions.
+/// Merges `news` into `to`.
 pub(super) fn add(to: &mut ByTopic, news: &ByTopic) {
     for (topic, Partitions { name, partitions }) in news {
         if partitions.is_empty() {

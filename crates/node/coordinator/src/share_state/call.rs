@@ -1,96 +1,96 @@
-//! What is asked of the state of a share partition, and what is answered.
+//! Per-partition requests to the share coordinator, and their results.
 //!
-//! The five APIs of the share coordinator all name partitions of one group and say one thing of each;
-//! here it is the same type for all of them.
+//! All five share coordinator APIs list partitions of one group, so they share one request type and
+//! one result type.
 
 use keld_types::{ErrorCode, GroupId, Offset, TopicIdPartition};
 use keld_wire::Str;
 use std::fmt;
 
-/// A partition as one group reads it.
+/// Identifies a share partition: a topic partition as consumed by one share group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct SharePartition {
-    /// The group.
+    /// The share group's ID.
     pub group: GroupId,
-    /// What it reads.
+    /// The topic partition.
     pub partition: TopicIdPartition,
 }
 
 impl fmt::Display for SharePartition {
-    /// `group:topicId:partition`, the key by which its coordinator is found.
+    /// Formats `group:topicId:partition`, the key that locates the share coordinator.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.group, self.partition)
     }
 }
 
-/// Records in a row that have come equally far.
+/// A range of records with the same delivery state and delivery count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StateBatch {
-    /// The first of them.
+    /// The first offset of the range.
     pub first_offset: Offset,
-    /// The last.
+    /// The last offset of the range, inclusive.
     pub last_offset: Offset,
-    /// What became of them, by the numbers of those who deliver.
+    /// The delivery state ID, as defined by the partition leader.
     pub delivery_state: i8,
-    /// How often they were delivered.
+    /// The delivery count.
     pub delivery_count: i16,
 }
 
-/// What is asked of one share partition.
+/// A share coordinator operation on one share partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateCall {
-    /// InitializeShareGroupState: the group begins here, or begins anew.
+    /// InitializeShareGroupState: creates or resets the state.
     Initialize {
-        /// The group's epoch.
+        /// The group epoch, which becomes the state epoch.
         state_epoch: i32,
-        /// Where it begins; −1 leaves that to who delivers.
+        /// The start offset, or -1 to let the partition leader choose it.
         start_offset: Offset,
     },
-    /// ReadShareGroupState, by a leader of the partition. Leaders before it are fenced from then on.
+    /// ReadShareGroupState, sent by the partition leader. Fences earlier leaders.
     Read {
-        /// The leader's epoch.
+        /// The partition's leader epoch.
         leader_epoch: i32,
     },
-    /// ReadShareGroupStateSummary, by anybody.
+    /// ReadShareGroupStateSummary, which fences nothing.
     ReadSummary,
-    /// WriteShareGroupState, by the leader that has read.
+    /// WriteShareGroupState, sent by the leader that has read the state.
     Write {
-        /// The epoch that it has read.
+        /// The state epoch that the leader read.
         state_epoch: i32,
-        /// The leader's epoch.
+        /// The partition's leader epoch.
         leader_epoch: i32,
-        /// All before it is done with.
+        /// The start offset. All earlier records are finished.
         start_offset: Offset,
-        /// How many records from there on are done with; −1 if that is not known.
+        /// The number of finished records from `start_offset` on, or -1 if unknown.
         delivery_complete_count: i32,
-        /// What has changed since the last write.
+        /// The ranges that changed since the last write.
         batches: Vec<StateBatch>,
     },
     /// DeleteShareGroupState.
     Delete,
 }
 
-/// The answer for one share partition; what was not asked for has no meaning.
+/// The result for one share partition. Fields that the operation does not return are meaningless.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StateAnswer {
-    /// Whether it was done.
+    /// The error code, or `NONE` on success.
     pub error_code: ErrorCode,
-    /// Why not.
+    /// The error message, if the operation failed.
     pub error_message: Option<Str>,
-    /// The epoch of the group that it was initialised in.
+    /// The group epoch in which the state was initialized.
     pub state_epoch: i32,
-    /// The epoch of the last leader that has read it.
+    /// The epoch of the last leader that read the state.
     pub leader_epoch: i32,
-    /// Where the group is; −1 when that is not known.
+    /// The share partition start offset, or -1 if unknown.
     pub start_offset: Offset,
-    /// How many records from there on are done with; −1 when that is not known.
+    /// The number of finished records from `start_offset` on, or -1 if unknown.
     pub delivery_complete_count: i32,
-    /// The records from there on that were delivered.
+    /// The state of the delivered records from `start_offset` on.
     pub batches: Vec<StateBatch>,
 }
 
 impl StateAnswer {
-    /// Done, and there is nothing to tell.
+    /// A successful result without data.
     pub fn done() -> Self {
         Self {
             error_code: ErrorCode::NONE,
@@ -103,7 +103,7 @@ impl StateAnswer {
         }
     }
 
-    /// Not done.
+    /// A failed result.
     pub fn refused(error_code: ErrorCode, message: impl Into<String>) -> Self {
         let error_message = Some(Str::from(message.into()));
         Self { error_code, error_message, ..Self::done() }

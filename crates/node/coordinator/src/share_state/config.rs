@@ -1,13 +1,14 @@
-//! The options of the coordinator.
+//! The share coordinator's configuration.
 
 use std::time::Duration;
 
-/// What a [`crate::ShareStateShard`] needs to know of the broker's configuration.
+/// The broker configuration that a [`crate::ShareStateShard`] uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareStateConfig {
     /// `share.coordinator.snapshot.update.records.per.snapshot`.
     pub updates_per_snapshot: i32,
-    /// `share.coordinator.write.timeout.ms`: how long a request waits until what it wrote is committed.
+    /// `share.coordinator.write.timeout.ms`: how long a request waits for its records to be
+    /// committed.
     pub write_timeout: Duration,
     /// `share.coordinator.cold.partition.snapshot.interval.ms`.
     pub cold_snapshot_interval: Duration,

@@ -1,18 +1,18 @@
-//! When a shard does something by itself.
+//! The schedule of the share coordinator's background work.
 
 use super::config::ShareStateConfig;
 use crate::now::Now;
 use std::time::Duration;
 
-/// How long a removal that the log has refused waits before it is tried again.
+/// Backoff before retrying a deletion after a failed append.
 const DELETION_RETRY: Duration = Duration::from_secs(10);
 
-/// When to look next.
+/// When each background task is next due.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
-    /// For states that stand still.
+    /// The next snapshot of cold (unchanged) share partitions.
     pub(super) cold: Duration,
-    /// For those of deleted topics.
+    /// The next removal of deleted topics' state.
     pub(super) deletion: Duration,
 }
 
@@ -21,8 +21,8 @@ impl Deadlines {
         self.cold = now.monotonic.saturating_add(config.cold_snapshot_interval);
     }
 
-    /// What was due is due again after a while.
-    pub(super) fn put_off(&mut self, config: &ShareStateConfig, now: Now) {
+    /// Postpones the tasks that are due.
+    pub(super) fn postpone(&mut self, config: &ShareStateConfig, now: Now) {
         if self.cold <= now.monotonic {
             self.begin(config, now);
         }

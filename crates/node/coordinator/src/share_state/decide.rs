@@ -1,35 +1,35 @@
-//! What comes of a request for one share partition. Deciding changes nothing.
+//! Evaluates a request for one share partition without changing any state.
 //!
-//! Two epochs fence. The state epoch is the group's: whoever began before the group was set anew is
-//! out. The leader epoch is that of the partition: its former leaders are out once the next has read.
+//! Two epochs fence stale writers. The state epoch fences those that read the state before it was
+//! reset. The leader epoch fences former partition leaders once the next leader has read the state.
 
 use super::call::{StateAnswer, StateCall};
 use super::deliveries::Deliveries;
 use super::state::{ShareState, Snapshot, Update};
 use keld_types::{ErrorCode, Offset};
 
-/// What is to be written.
+/// The record to write for a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Decision {
     Snapshot(Snapshot),
     Update(Update),
-    Forget,
+    Delete,
 }
 
-/// An answer, and what has to be committed before it holds.
+/// A result, and the record that must be committed before it is returned.
 pub(super) type Decided = (StateAnswer, Option<Decision>);
 
-/// What surrounds a request.
+/// The share partition's state and the settings that a request is evaluated against.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ground<'a> {
+pub(super) struct PartitionContext<'a> {
     pub(super) state: Option<&'a ShareState>,
-    /// Whether there is such a partition.
+    /// Whether the topic partition exists.
     pub(super) exists: bool,
     pub(super) updates_per_snapshot: i32,
     pub(super) now_ms: i64,
 }
 
-impl Ground<'_> {
+impl PartitionContext<'_> {
     pub(super) fn decide(self, call: StateCall) -> Decided {
         let decided = match call {
             StateCall::Initialize { state_epoch, start_offset } => {
@@ -54,7 +54,7 @@ impl Ground<'_> {
             state_epoch,
             leader_epoch: 0,
             start_offset,
-            // Nothing is delivered yet, or nobody knows.
+            // Nothing has been delivered yet. Without a start offset the count is unknown.
             delivery_complete_count: if start_offset == Offset::NONE { -1 } else { 0 },
             created_ms: self.now_ms,
             written_ms: self.now_ms,
@@ -72,7 +72,7 @@ impl Ground<'_> {
         if known.now.leader_epoch == leader_epoch {
             return Ok((answer, None));
         }
-        // Leaders before this one are fenced from here on.
+        // Record the new leader epoch, which fences earlier leaders.
         let update = Update {
             snapshot_epoch: known.now.snapshot_epoch,
             leader_epoch,
@@ -92,7 +92,7 @@ impl Ground<'_> {
 
     fn delete(self) -> Result<Decided, StateAnswer> {
         self.check_exists()?;
-        Ok((StateAnswer::done(), self.state.map(|_| Decision::Forget)))
+        Ok((StateAnswer::done(), self.state.map(|_| Decision::Delete)))
     }
 
     fn write(self, call: StateCall) -> Result<Decided, StateAnswer> {
@@ -121,7 +121,7 @@ impl Ground<'_> {
             snapshot_epoch: known.now.snapshot_epoch,
             leader_epoch: known.now.leader_epoch,
             start_offset: next_start,
-            // Of two counts from the same offset the greater is the later one.
+            // For the same start offset, the higher count is the more recent one.
             delivery_complete_count: match start_offset.cmp(&known_start) {
                 std::cmp::Ordering::Less => known_count,
                 std::cmp::Ordering::Equal => delivery_complete_count.max(known_count),
@@ -132,7 +132,7 @@ impl Ground<'_> {
         Ok((StateAnswer::done(), Some(self.next_record(known, update))))
     }
 
-    /// An update, or all there is when many updates stand since the last snapshot.
+    /// Returns an update record, or a snapshot once enough updates have accumulated.
     fn next_record(self, known: &ShareState, update: Update) -> Decision {
         if known.updates < self.updates_per_snapshot {
             return Decision::Update(update);

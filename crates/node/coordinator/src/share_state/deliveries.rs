@@ -1,25 +1,25 @@
-//! How often records were delivered, and what became of them.
+//! Delivery counts and states of a share partition's records, stored as ranges.
 
 use super::call::StateBatch;
 use keld_types::Offset;
 use std::collections::BTreeMap;
 
-/// How far a record has come. The greater of two is the later: the count only grows, and so does the
-/// state while it stands still.
+/// A record's delivery count and state. The greater of two is the more recent: the count only
+/// grows, and so does the state for a given count.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Delivery {
     count: i16,
     state: i8,
 }
 
-/// Ranges of offsets by their beginning, each with its end (exclusive) and what holds for all of it.
+/// Maps the first offset of each range to its exclusive end and its delivery state.
 ///
-/// Ranges do not overlap, and two that touch differ: the same deliveries are always the same map.
+/// Ranges do not overlap and adjacent ranges differ, so equal contents always give equal maps.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Deliveries(BTreeMap<i64, (i64, Delivery)>);
 
 impl Deliveries {
-    /// Takes what a request or a record says. Refuses what is no range of offsets.
+    /// Builds the ranges from state batches. Fails on an invalid offset range.
     pub(super) fn of(
         batches: impl IntoIterator<Item = StateBatch>,
         start_offset: Offset,
@@ -36,7 +36,7 @@ impl Deliveries {
         Ok(deliveries)
     }
 
-    /// Adds later ones.
+    /// Merges in more recent deliveries.
     pub(super) fn merge(&mut self, later: &Self) {
         for (first, (end, delivery)) in &later.0 {
             self.put(*first, *end, *delivery);
@@ -44,7 +44,8 @@ impl Deliveries {
     }
 
     fn put(&mut self, first: i64, end: i64, new: Delivery) {
-        // What it overlaps or touches is cut anew; the ends of those ranges stay as they are.
+        // Re-split the ranges that the new one overlaps or touches. Their outer parts keep their
+        // state.
         let before =
             self.0.range(..first).next_back().filter(|(_, (before_end, _))| *before_end >= first);
         let from = before.map_or(first, |(before_first, _)| *before_first);
@@ -68,7 +69,7 @@ impl Deliveries {
         self.0.extend(pieces.into_iter().map(|(first, end, delivery)| (first, (end, delivery))));
     }
 
-    /// Forgets what is before an offset, if there is one.
+    /// Drops all state below `start_offset`.
     pub(super) fn forget_before(&mut self, start_offset: Offset) {
         let start = start_offset.get();
         while let Some(first) = self.0.first_entry().filter(|first| *first.key() < start) {

@@ -1,11 +1,11 @@
-//! The records of `__share_group_state`, as Kafka writes them.
+//! The records of `__share_group_state`, in Kafka's format.
 //!
 //! | type | value |
 //! |---|---|
-//! | 0 | a snapshot: the whole state; absent: the share partition is forgotten |
-//! | 1 | an update: what has changed since the record before |
+//! | 0 | a snapshot of the whole state, or a tombstone that deletes the share partition |
+//! | 1 | an update with the changes since the previous record |
 //!
-//! Both keys name group, topic id and partition; all messages are of version 0.
+//! Both keys hold the group, topic ID and partition. All messages are version 0.
 
 use super::call::{SharePartition, StateBatch};
 use super::deliveries::Deliveries;
@@ -22,22 +22,22 @@ use keld_wire::{Decode, Str};
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 
-/// What a record says of a share partition.
+/// A parsed `__share_group_state` record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Change {
     Snapshot(Snapshot),
     Update(Update),
-    Forgotten,
+    Deleted,
 }
 
-/// Reads a record; says why when it cannot be understood.
+/// Parses a record, or returns the reason it is not understood.
 pub(super) fn parse(record: &CoordinatorRecord) -> Result<(SharePartition, Change), String> {
     let mut key = record.key.clone();
     match key.try_get_i16() {
         Ok(SNAPSHOT) => {
             let key: ShareSnapshotKey = decode(key, 0, "snapshot key")?;
             let of = share_partition(&key.group_id, key.topic_id, key.partition);
-            let Some(value) = &record.value else { return Ok((of, Change::Forgotten)) };
+            let Some(value) = &record.value else { return Ok((of, Change::Deleted)) };
             Ok((of, Change::Snapshot(read_snapshot(value)?)))
         }
         Ok(UPDATE) => {
@@ -133,7 +133,7 @@ pub(super) fn snapshot(of: &SharePartition, snapshot: &Snapshot) -> CoordinatorR
     CoordinatorRecord { key: snapshot_key(of), value: Some(encode(0, &value, 0)) }
 }
 
-/// Forgets a share partition.
+/// Builds the tombstone that deletes a share partition.
 pub(super) fn tombstone(of: &SharePartition) -> CoordinatorRecord {
     CoordinatorRecord { key: snapshot_key(of), value: None }
 }

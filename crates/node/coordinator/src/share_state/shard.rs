@@ -1,32 +1,32 @@
-//! One partition of `__share_group_state`: its share partitions, and the order of things.
+//! The share coordinator for one partition of `__share_group_state`.
 //!
-//! Decisions are taken on what is in the log, committed or not, and every answer waits until all it
-//! was decided on is committed.
+//! Requests are evaluated against everything in the log, committed or not. Each reply waits until
+//! the state it was based on is committed.
 
 use super::call::{SharePartition, StateAnswer, StateCall};
 use super::config::ShareStateConfig;
 use super::deadlines::Deadlines;
-use super::decide::{Decision, Ground, invalid};
+use super::decide::{Decision, PartitionContext, invalid};
 use super::record::{self, Change};
 use super::state::ShareState;
-use crate::machine::Machine;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::STRING_LENGTH_MAX;
+use crate::state_machine::Machine;
 use crate::step::{ReplyToken, Step, coordinator_error};
 use keld_types::{ErrorCode, GroupId, Offset, ProducerId, TopicId, TopicIdPartition, TopicName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tracing::warn;
 
-/// The answer to one request.
+/// The share coordinator's reply to one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ShareStateReply {
-    /// For each partition that was named, in that order.
+    /// One result per requested partition, in request order.
     Answers(Vec<(TopicIdPartition, StateAnswer)>),
-    /// All records before this offset say nothing that later ones do not.
+    /// All records before this offset are redundant and can be deleted.
     Redundant(Offset),
-    /// The request failed as a whole.
+    /// The whole request failed.
     Error(ErrorCode),
 }
 
@@ -36,39 +36,39 @@ impl From<ErrorCode> for ShareStateReply {
     }
 }
 
-/// What a call to a [`ShareStateShard`] wants done.
+/// The records and replies produced by a call to a [`ShareStateShard`].
 pub type ShareStateStep = Step<ShareStateReply>;
 
-/// The state of one partition of `__share_group_state`.
+/// The share partitions stored in one partition of `__share_group_state`.
 ///
 /// ```text
 /// loading --finish_loading--> serving --give_up--> (drop it)
 /// ```
 ///
 /// Invariants:
-/// - what a share partition is, its newest snapshot and the updates after it say;
-/// - between a step with records and `appended` or `append_failed` there is no other call.
+/// - A share partition's state is its newest snapshot plus the updates after it.
+/// - After a step with records, the next call is `appended` or `append_failed`.
 #[derive(Debug)]
 pub struct ShareStateShard {
     pub(super) config: ShareStateConfig,
     pub(super) states: BTreeMap<SharePartition, ShareState>,
     pub(super) deadlines: Deadlines,
-    /// Topics whose states have not all been removed yet.
+    /// Deleted topics whose state has not been fully removed yet.
     pub(super) deleted_topics: BTreeSet<TopicId>,
     is_loading: bool,
-    /// The newest record.
+    /// The offset of the newest record.
     last_offset: Option<Offset>,
-    pub(super) writing: Writing,
+    pub(super) writing: PendingWrite,
     replies: Vec<(ReplyToken, ShareStateReply)>,
-    appending: Option<Writing>,
-    /// In the order of the log, and of the deadlines.
+    appending: Option<PendingWrite>,
+    /// Appends that await commit, in log order, which is also deadline order.
     uncommitted: VecDeque<Uncommitted>,
     skipped_records: u64,
 }
 
-/// Records that are being made, and who waits for them.
+/// The current step's records, and the replies that wait for them.
 #[derive(Debug, Default)]
-pub(super) struct Writing {
+pub(super) struct PendingWrite {
     pub(super) records: Vec<CoordinatorRecord>,
     held: Vec<(ReplyToken, ShareStateReply)>,
 }
@@ -77,7 +77,7 @@ pub(super) struct Writing {
 struct Uncommitted {
     last_offset: Offset,
     held: Vec<(ReplyToken, ShareStateReply)>,
-    /// Nobody waits longer.
+    /// When the wait times out.
     deadline: Duration,
 }
 
@@ -88,7 +88,7 @@ impl Machine for ShareStateShard {
         self.apply(record, offset);
     }
 
-    /// Its log has no transactions.
+    /// This topic has no transactional records.
     fn replay_marker(&mut self, _: ProducerId, _: bool) {}
 
     fn finish_loading(&mut self, now: Now) -> ShareStateStep {
@@ -112,11 +112,11 @@ impl Machine for ShareStateShard {
 
     fn fire(&mut self, now: Now) -> Option<ShareStateStep> {
         self.assert_may_act();
-        if self.refuse_late(now) || self.sweep(now) { Some(self.step()) } else { None }
+        if self.fail_timed_out(now) || self.sweep(now) { Some(self.step()) } else { None }
     }
 
     fn appended(&mut self, base_offset: Offset, now: Now) -> ShareStateStep {
-        let Some(Writing { records, held }) = self.appending.take() else {
+        let Some(PendingWrite { records, held }) = self.appending.take() else {
             return ShareStateStep::default();
         };
         let mut offset = base_offset;
@@ -129,13 +129,13 @@ impl Machine for ShareStateShard {
     }
 
     fn append_failed(&mut self, error: ErrorCode, now: Now) -> ShareStateStep {
-        let Some(Writing { held, .. }) = self.appending.take() else {
+        let Some(PendingWrite { held, .. }) = self.appending.take() else {
             return ShareStateStep::default();
         };
         let refused = ShareStateReply::Error(coordinator_error(error));
         self.replies.extend(held.into_iter().map(|(token, _)| (token, refused.clone())));
-        // Work that goes on by itself must not spin on a log that refuses.
-        self.deadlines.put_off(&self.config, now);
+        // Back off background work, so that it does not spin while appends fail.
+        self.deadlines.postpone(&self.config, now);
         self.step()
     }
 
@@ -170,7 +170,7 @@ impl Machine for ShareStateShard {
 }
 
 impl ShareStateShard {
-    /// An empty shard, ready to replay its log.
+    /// Creates an empty shard, ready to replay its log.
     pub fn new(config: ShareStateConfig) -> Self {
         Self {
             config,
@@ -179,7 +179,7 @@ impl ShareStateShard {
             deleted_topics: BTreeSet::new(),
             is_loading: true,
             last_offset: None,
-            writing: Writing::default(),
+            writing: PendingWrite::default(),
             replies: Vec::new(),
             appending: None,
             uncommitted: VecDeque::new(),
@@ -187,8 +187,8 @@ impl ShareStateShard {
         }
     }
 
-    /// One request for partitions of a group; `exists` says which partitions there are. What is
-    /// written of them stands in the log together or not at all.
+    /// Handles a request for partitions of one group. `exists` tells which topic partitions exist.
+    /// The resulting records are appended atomically.
     pub fn ask(
         &mut self,
         group: &GroupId,
@@ -217,7 +217,7 @@ impl ShareStateShard {
         self.step()
     }
 
-    /// Asks for the offset before which no record is needed any more.
+    /// Requests the offset before which all records are redundant.
     pub fn redundant(&mut self, token: ReplyToken, now: Now) -> ShareStateStep {
         self.assert_may_act();
         let oldest = self.states.values().map(|state| state.snapshot_at).min();
@@ -233,22 +233,22 @@ impl ShareStateShard {
         exists: bool,
         now: Now,
     ) -> StateAnswer {
-        let ground = Ground {
+        let partition_context = PartitionContext {
             state: self.states.get(of),
             exists,
             updates_per_snapshot: self.config.updates_per_snapshot,
             now_ms: now.wall_ms,
         };
-        let (answer, decision) = ground.decide(call);
+        let (answer, decision) = partition_context.decide(call);
         self.writing.records.extend(decision.map(|decision| match decision {
             Decision::Snapshot(snapshot) => record::snapshot(of, &snapshot),
             Decision::Update(update) => record::update(of, &update),
-            Decision::Forget => record::tombstone(of),
+            Decision::Delete => record::tombstone(of),
         }));
         answer
     }
 
-    /// Answers once all that was appended up to now, this step included, is committed.
+    /// Sends a reply once all records appended so far, including this step's, are committed.
     fn hold(&mut self, token: ReplyToken, reply: ShareStateReply, now: Now) {
         if !self.writing.records.is_empty() {
             self.writing.held.push((token, reply));
@@ -269,16 +269,16 @@ impl ShareStateShard {
         self.uncommitted.push_back(Uncommitted { last_offset, held, deadline });
     }
 
-    /// Refuses those whose records were not committed in time; what those say stays. Returns whether
-    /// there was anybody.
-    fn refuse_late(&mut self, now: Now) -> bool {
+    /// Fails requests whose records were not committed in time. The records stay applied. Returns
+    /// whether any request failed.
+    fn fail_timed_out(&mut self, now: Now) -> bool {
         let refused = coordinator_error(ErrorCode::REQUEST_TIMED_OUT);
         let before = self.replies.len();
         for late in self.uncommitted.iter_mut().take_while(|it| it.deadline <= now.monotonic) {
             let held = std::mem::take(&mut late.held).into_iter();
             self.replies.extend(held.map(|(token, _)| (token, ShareStateReply::Error(refused))));
         }
-        // Whoever comes waits for the last of them all the same.
+        // Keep the last entry, so that later requests still wait for the uncommitted records.
         while self.uncommitted.len() > 1 && self.uncommitted[0].held.is_empty() {
             self.uncommitted.pop_front();
         }
@@ -290,7 +290,7 @@ impl ShareStateShard {
         assert!(!self.is_loading, "the shard is still loading");
     }
 
-    /// Finishes the step that was being made.
+    /// Returns the step that the current call has built.
     fn step(&mut self) -> ShareStateStep {
         let writing = std::mem::take(&mut self.writing);
         let records = writing.records.clone();
@@ -307,17 +307,18 @@ impl ShareStateShard {
                 self.states.insert(of, ShareState::new(snapshot, offset));
             }
             Ok((of, Change::Update(update))) => {
-                // One without its snapshot is of a share partition that was forgotten later.
+                // An update without its snapshot belongs to a share partition that was deleted
+                // later.
                 if let Some(state) = self.states.get_mut(&of) {
                     state.apply(&update);
                 }
             }
-            Ok((of, Change::Forgotten)) => {
+            Ok((of, Change::Deleted)) => {
                 self.states.remove(&of);
             }
             Err(reason) => {
                 self.skipped_records += 1;
-                // A log of a newer release may be full of them: the first tells enough.
+                // A newer release's log may have many of these, so log only the first.
                 if self.skipped_records == 1 {
                     let offset = offset.get();
                     warn!(offset, reason, "share state record not understood, left alone");

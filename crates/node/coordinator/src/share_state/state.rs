@@ -1,44 +1,44 @@
-//! One share partition, as its records add up.
+//! The stored state of one share partition, built from its records.
 
 use super::call::StateAnswer;
 use super::deliveries::Deliveries;
 use keld_types::Offset;
 
-/// The whole state, as one record has it.
+/// A share partition's complete state, as stored in a snapshot record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Snapshot {
-    /// Counts the snapshots of the share partition.
+    /// Incremented for each snapshot of the share partition.
     pub(super) snapshot_epoch: i32,
     pub(super) state_epoch: i32,
     pub(super) leader_epoch: i32,
     pub(super) start_offset: Offset,
     pub(super) delivery_complete_count: i32,
     pub(super) created_ms: i64,
-    /// Differs from the other if this only repeats the state of an idle share partition.
+    /// Differs from `created_ms` if the snapshot only rewrites an idle share partition.
     pub(super) written_ms: i64,
     pub(super) deliveries: Deliveries,
 }
 
-/// What has changed since the record before.
+/// The changes since the previous record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Update {
-    /// That of the snapshot it adds to.
+    /// The epoch of the snapshot that this update applies to.
     pub(super) snapshot_epoch: i32,
-    /// −1 leaves it as it is.
+    /// -1 leaves the leader epoch unchanged.
     pub(super) leader_epoch: i32,
-    /// −1 leaves it as it is.
+    /// -1 leaves the start offset unchanged.
     pub(super) start_offset: Offset,
     pub(super) delivery_complete_count: i32,
     pub(super) deliveries: Deliveries,
 }
 
-/// A snapshot, and the updates since.
+/// A share partition's latest snapshot with the later updates applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ShareState {
     pub(super) now: Snapshot,
-    /// Updates since the snapshot.
+    /// The number of updates since the snapshot.
     pub(super) updates: i32,
-    /// Where the snapshot stands: all older records of this share partition are redundant.
+    /// The snapshot's log offset. All older records of this share partition are redundant.
     pub(super) snapshot_at: Offset,
 }
 

@@ -1,5 +1,5 @@
-//! What happens by itself: states of deleted topics go, and those that stand still are written anew,
-//! so that what stands before them in the log can be deleted.
+//! Background work of the share coordinator: removes the state of deleted topics, and snapshots
+//! idle share partitions again so that the log before them can be deleted.
 
 use super::record;
 use super::shard::ShareStateShard;
@@ -7,19 +7,19 @@ use super::state::Snapshot;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 
-/// Records of one step grow to this; what is left is done in the next. Well below the smallest
-/// batch that a topic is likely to allow.
+/// Maximum bytes of records per step, well below any likely batch size limit. The next step
+/// continues with the rest.
 const RECORDS_LENGTH_MAX: usize = 256 * 1024;
 
 impl ShareStateShard {
-    /// Does what one deadline that has passed asks for. Returns whether one had.
+    /// Runs one due task. Returns whether any was due.
     pub(super) fn sweep(&mut self, now: Now) -> bool {
         if !self.deleted_topics.is_empty() && self.deadlines.deletion <= now.monotonic {
-            self.forget_deleted_topics();
+            self.remove_deleted_topics();
             return true;
         }
         if !self.states.is_empty() && self.deadlines.cold <= now.monotonic {
-            if self.repeat_cold_states(now) {
+            if self.snapshot_cold_states(now) {
                 self.deadlines.begin(&self.config, now);
             }
             return true;
@@ -27,8 +27,8 @@ impl ShareStateShard {
         false
     }
 
-    /// As much as fits into a step; the next one sees that nothing is left.
-    fn forget_deleted_topics(&mut self) {
+    /// Writes as many tombstones as fit in one step. A later step finds that none are left.
+    fn remove_deleted_topics(&mut self) {
         let deleted = &self.deleted_topics;
         let gone = self.states.keys().filter(|of| deleted.contains(&of.partition.topic_id));
         let mut length = 0;
@@ -43,11 +43,11 @@ impl ShareStateShard {
         self.writing.records.extend(records);
     }
 
-    /// Returns whether that was all.
-    fn repeat_cold_states(&mut self, now: Now) -> bool {
+    /// Snapshots idle share partitions again. Returns `false` if more remain.
+    fn snapshot_cold_states(&mut self, now: Now) -> bool {
         let is_repeated = |it: &Snapshot| it.created_ms != it.written_ms;
         if self.states.values().all(|state| is_repeated(&state.now)) {
-            // Nobody is in the way of anybody else.
+            // All share partitions are idle, so new snapshots would free no log space.
             return true;
         }
         let interval = i64::try_from(self.config.cold_snapshot_interval.as_millis());

@@ -1,23 +1,24 @@
-//! The target assignment: which tasks each member is to have.
+//! Computes a streams group's target assignment.
 
-use super::ground::Ground;
-use super::member::{About, Current};
+use super::context::GroupContext;
+use super::member::{CurrentAssignment, MemberInfo};
 use super::record::{self, AssignmentEpoch};
 use super::sticky::{self, Worker};
 use super::task::Tasks;
-use super::topics::Found;
+use super::topics::ResolvedTopology;
 use crate::assignor::is_due_again;
 use crate::record::CoordinatorRecord;
 use keld_types::MemberId;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// A member that a decision changes: who it is, what it says, where it stands, and the id that it
-/// replaces.
-pub(super) type Changed<'a> = (&'a MemberId, &'a About, &'a Current, Option<&'a MemberId>);
+/// The member that the current request changes: its ID, metadata, current assignment and replaced
+/// ID.
+pub(super) type Changed<'a> =
+    (&'a MemberId, &'a MemberInfo, &'a CurrentAssignment, Option<&'a MemberId>);
 
-impl Ground<'_> {
-    /// Whether it is time for another assignment: many members that come at once are assigned to
+impl GroupContext<'_> {
+    /// Whether the assignment interval allows a new assignment. It batches members that join
     /// together.
     pub(super) fn may_assign(&self) -> bool {
         let made_at_ms = self.group.assignment.map_or(0, |known| known.made_at_ms);
@@ -25,11 +26,11 @@ impl Ground<'_> {
         made_at_ms == 0 || is_due_again(self.now, made_at_ms, interval_ms, self.group.targets.len())
     }
 
-    /// Makes an assignment for a group epoch, and the records of what it changes.
+    /// Computes the target assignment for `epoch` and pushes records for the changes.
     pub(super) fn assign(
         &self,
         changed: Option<Changed<'_>>,
-        found: &Found,
+        found: &ResolvedTopology,
         epoch: i32,
         records: &mut Vec<CoordinatorRecord>,
     ) -> BTreeMap<MemberId, Tasks> {
@@ -37,23 +38,23 @@ impl Ground<'_> {
         let is_other = |id: &MemberId| {
             changed.is_none_or(|(changed, _, _, replaced)| id != changed && Some(id) != replaced)
         };
-        let mut members: Vec<(&MemberId, Cow<'_, About>, Cow<'_, Current>)> = group
+        let mut members: Vec<(&MemberId, Cow<'_, MemberInfo>, Cow<'_, CurrentAssignment>)> = group
             .members
             .iter()
             .filter(|(id, _)| is_other(id))
-            .map(|(id, member)| (id, member.about(), member.current()))
+            .map(|(id, member)| (id, member.info(), member.current()))
             .collect();
-        if let Some((id, about, current, _)) = changed {
-            members.push((id, Cow::Borrowed(about), Cow::Borrowed(current)));
+        if let Some((id, info, current, _)) = changed {
+            members.push((id, Cow::Borrowed(info), Cow::Borrowed(current)));
             members.sort_by_key(|(id, _, _)| *id);
         }
         let workers: Vec<Worker<'_>> = members
             .iter()
-            .map(|(id, about, current)| Worker {
-                process: &about.process_id,
+            .map(|(id, info, current)| Worker {
+                process: &info.process_id,
                 active: &current.assigned.active,
                 standby: &current.assigned.standby,
-                progress: group.heard.progress.get(*id).map(|progress| &**progress),
+                progress: group.soft_state.progress.get(*id).map(|progress| &**progress),
             })
             .collect();
         let assigned = if found.is_ready() {
@@ -77,7 +78,7 @@ impl Ground<'_> {
         targets
     }
 
-    /// The assignment that was to wait for more members.
+    /// Computes the assignment that the initial rebalance delay postponed.
     pub(crate) fn assign_delayed(&self) -> Vec<CoordinatorRecord> {
         let group = self.group;
         let Some(topology) = group.topology.as_deref().filter(|_| !group.is_empty()) else {

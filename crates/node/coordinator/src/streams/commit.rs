@@ -1,21 +1,21 @@
-//! Who may commit and fetch offsets.
+//! Validation of offset commits and fetches in streams groups.
 
 use super::StreamsGroup;
 use super::task::Task;
 use super::topology::Topics as _;
-use crate::consumer::Committing;
+use crate::consumer::CommitIdentity;
 use keld_types::ErrorCode;
 use std::sync::Arc;
 
-/// From this version of OffsetCommit on a member's epoch is understood.
+/// First OffsetCommit version that supports member epochs.
 const EPOCH_VERSION: i16 = 9;
 
 impl StreamsGroup {
-    /// Whether offsets of these partitions may be committed. A member that does not know its newest
-    /// epoch yet may commit for tasks that it has had since the one that it knows.
+    /// Validates an offset commit. A member with a stale epoch may commit for tasks that it has
+    /// owned since that epoch.
     pub(crate) fn validate_commit<'a>(
         &self,
-        by: Committing<'_>,
+        by: CommitIdentity<'_>,
         mut partitions: impl Iterator<Item = (&'a str, i32)>,
     ) -> Result<(), ErrorCode> {
         if by.epoch < 0 && self.is_empty() {
@@ -40,7 +40,7 @@ impl StreamsGroup {
         if may_commit { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
     }
 
-    /// Whether offsets may be fetched: by anybody who says nothing of himself, and by members in their
+    /// Validates an offset fetch. It must have either no member identity or the member's current
     /// epoch.
     pub(crate) fn validate_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member.is_none() && epoch < 0 {

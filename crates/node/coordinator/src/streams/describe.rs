@@ -1,4 +1,4 @@
-//! A streams group as ListGroups and StreamsGroupDescribe show it.
+//! ListGroups and StreamsGroupDescribe for streams groups.
 
 use super::StreamsGroup;
 use super::member::Member;
@@ -10,7 +10,7 @@ use keld_wire::coordinator_records::streams_group_topology_value as stored;
 use keld_wire::messages::streams_group_describe_response as described;
 use std::collections::BTreeMap;
 
-/// The assignor that all groups use.
+/// Name of the only streams group assignor.
 const ASSIGNOR: &str = "sticky";
 
 impl StreamsGroup {
@@ -48,9 +48,9 @@ impl StreamsGroup {
         }
     }
 
-    /// The topology, with the partitions of its internal topics where they are known.
+    /// Describes the topology, with the partition counts of its internal topics if known.
     fn topology(&self, topology: &Topology) -> described::Topology {
-        let found = self.heard.topics.as_ref().map(|(_, found)| found);
+        let found = self.soft_state.topics.as_ref().map(|(_, found)| found);
         let partitions = found.filter(|found| found.is_ready()).map(|found| &found.partitions);
         let info = |info: &stored::TopicInfo| described::TopicInfo {
             name: info.name.clone(),
@@ -92,13 +92,13 @@ impl StreamsGroup {
     }
 
     fn member(&self, id: &MemberId, member: &Member) -> described::Member {
-        let (about, current) = (member.about(), member.current());
-        let endpoint = about.endpoint.as_ref().map(|(host, port)| described::Endpoint {
+        let (info, current) = (member.info(), member.current());
+        let endpoint = info.endpoint.as_ref().map(|(host, port)| described::Endpoint {
             host: Str::from(&**host),
             port: *port,
             ..described::Endpoint::default()
         });
-        let progress = self.heard.progress.get(id);
+        let progress = self.soft_state.progress.get(id);
         let target = self.targets.get(id).map(|target| described::Assignment {
             active_tasks: tasks(&target.active),
             standby_tasks: tasks(&target.standby),
@@ -108,14 +108,14 @@ impl StreamsGroup {
         described::Member {
             member_id: Str::from(id.as_str()),
             member_epoch: current.epoch,
-            instance_id: about.instance_id.as_deref().map(Str::from),
-            rack_id: about.rack_id.as_deref().map(Str::from),
-            client_id: Str::from(&*about.client_id),
-            client_host: Str::from(&*about.client_host),
-            topology_epoch: about.topology_epoch,
-            process_id: Str::from(&*about.process_id),
+            instance_id: info.instance_id.as_deref().map(Str::from),
+            rack_id: info.rack_id.as_deref().map(Str::from),
+            client_id: Str::from(&*info.client_id),
+            client_host: Str::from(&*info.client_host),
+            topology_epoch: info.topology_epoch,
+            process_id: Str::from(&*info.process_id),
             user_endpoint: endpoint,
-            client_tags: about.tags.iter().map(|(key, value)| key_value(key, value)).collect(),
+            client_tags: info.tags.iter().map(|(key, value)| key_value(key, value)).collect(),
             task_offsets: progress.map(|it| offsets(&it.offsets)).unwrap_or_default(),
             task_end_offsets: progress.map(|it| offsets(&it.ends)).unwrap_or_default(),
             assignment: described::Assignment {

@@ -1,14 +1,15 @@
-//! Members that go, by their own will or because they were silent, and groups that are deleted.
+//! Removes members that leave or time out, and deletes streams groups.
 
 use super::StreamsGroup;
-use super::ground::Ground;
+use super::context::GroupContext;
 use super::record::{self, AssignmentEpoch, GroupEpoch};
 use crate::record::CoordinatorRecord;
 use keld_types::{GroupId, MemberId};
 
-impl Ground<'_> {
-    /// Removes a member. The next report of another one finds a new group epoch, and has its tasks
-    /// assigned; where none is left, the first to come is assigned to at once.
+impl GroupContext<'_> {
+    /// Builds the records that remove a member and bump the group epoch, so that the next heartbeat
+    /// reassigns its tasks. If the group becomes empty, the next member skips the assignment
+    /// interval.
     pub(crate) fn fence(&self, member: &MemberId) -> Vec<CoordinatorRecord> {
         let group = self.group;
         if !group.has_member(member) {
@@ -26,7 +27,7 @@ impl Ground<'_> {
 }
 
 impl StreamsGroup {
-    /// Removes every record of the group, in Kafka's order: members before the group.
+    /// Tombstones for all of the group's records, in Kafka's order: members before the group.
     pub(crate) fn tombstones(&self, id: &GroupId) -> Vec<CoordinatorRecord> {
         let members = self.members.keys().chain(self.targets.keys());
         let mut records: Vec<CoordinatorRecord> =

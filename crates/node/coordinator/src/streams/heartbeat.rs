@@ -1,14 +1,14 @@
-//! StreamsGroupHeartbeat: a member joins, reports, or leaves.
+//! StreamsGroupHeartbeat, with which members join, stay in and leave the group.
 
-use super::ground::Ground;
-use super::member::{About, Current, Member};
+use super::context::GroupContext;
+use super::member::{CurrentAssignment, Member, MemberInfo};
 use super::reconcile::Reconciliation;
 use super::record::{self, GroupEpoch};
-use super::task::{HeldTasks, Holders, Task, TaskSet, Tasks, by_subtopology};
-use super::topics::Found;
-use super::topology::{Topology, inputs, taken};
-use super::{AWAY, Heard, topics};
-use crate::consumer::Refusal;
+use super::task::{HeldTasks, Task, TaskOwners, TaskSet, Tasks, by_subtopology};
+use super::topics::ResolvedTopology;
+use super::topology::{Topology, inputs, to_stored};
+use super::{STATIC_LEAVE_EPOCH, SoftState, topics};
+use crate::consumer::GroupError;
 use crate::record::CoordinatorRecord;
 use crate::request::RequestContext;
 use keld_types::{ErrorCode, MemberId};
@@ -21,82 +21,82 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Codes of a group's status; `topics::Obstacle` has the others.
+/// Status codes of the heartbeat response. `topics::TopicProblem` defines the others.
 const STALE_TOPOLOGY: i8 = 0;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
 const MISSING_CLIENT_TAGS: i8 = 6;
 
-/// From this version on members understand all of these codes.
+/// First request version that supports the `MISSING_CLIENT_TAGS` status.
 const TAGS_VERSION: i16 = 1;
 
-/// What comes of a report.
+/// The result of processing a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) member: MemberId,
     pub(crate) response: StreamsGroupHeartbeatResponse,
-    /// Internal topics to be made.
+    /// Internal topics to create.
     pub(crate) topics: Vec<CreatableTopic>,
-    /// To be appended together.
+    /// Records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// What was heard, and found.
-    pub(crate) heard: Heard,
-    /// The group was empty: its first assignment is to wait for more members.
+    /// The group's updated in-memory state.
+    pub(crate) soft_state: SoftState,
+    /// Whether to start the initial rebalance delay, because the group was empty.
     pub(crate) begins_delay: bool,
-    /// If that changes: the epoch that the member has to leave in so many milliseconds; `None` inside
-    /// when there is nothing to give up.
+    /// A change to the revocation timer: `Some(Some((epoch, timeout_ms)))` starts it and
+    /// `Some(None)` cancels it.
     pub(crate) revocation: Option<Option<(i32, i32)>>,
 }
 
-/// A member that reports, as it is before its report.
-struct Entrant<'a> {
+/// The member that sent a heartbeat, in its state before that heartbeat.
+struct HeartbeatMember<'a> {
     id: MemberId,
-    about: Cow<'a, About>,
-    current: Cow<'a, Current>,
-    /// The id that it had until now: a static member in a new process.
+    info: Cow<'a, MemberInfo>,
+    current: Cow<'a, CurrentAssignment>,
+    /// The previous member ID, if this is a restarted static member.
     replaces: Option<&'a MemberId>,
 }
 
-impl<'a> Entrant<'a> {
+impl<'a> HeartbeatMember<'a> {
     fn new(id: MemberId) -> Self {
-        let (about, current) = (About::default(), Current::default());
-        Self { id, about: Cow::Owned(about), current: Cow::Owned(current), replaces: None }
+        let (info, current) = (MemberInfo::default(), CurrentAssignment::default());
+        Self { id, info: Cow::Owned(info), current: Cow::Owned(current), replaces: None }
     }
 
     fn known(id: MemberId, member: &'a Member) -> Self {
-        Self { id, about: member.about(), current: member.current(), replaces: None }
+        Self { id, info: member.info(), current: member.current(), replaces: None }
     }
 }
 
-impl Ground<'_> {
-    /// A member that joins, with epoch 0, or reports. `records` stand before those of the decision.
+impl GroupContext<'_> {
+    /// Handles a join (epoch 0) or a regular heartbeat. New records are appended after `records`.
     pub(crate) fn heartbeat(
         &self,
         request: &StreamsGroupHeartbeatRequest,
         context: &RequestContext,
         mut records: Vec<CoordinatorRecord>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<Outcome, GroupError> {
         let (group, joins) = (self.group, request.member_epoch == 0);
         let owned = owned(request);
-        let entrant = self.entrant(request, owned.as_ref(), &mut records)?;
-        let id = &entrant.id;
-        let about = entrant.about.told(request, context);
-        if about != *entrant.about {
-            records.push(record::member(self.id, id, &about));
+        let sender = self.sender(request, owned.as_ref(), &mut records)?;
+        let id = &sender.id;
+        let info = sender.info.updated_from(request, context);
+        if info != *sender.info {
+            records.push(record::member(self.id, id, &info));
         }
-        let mut is_news = about.matters(&entrant.about);
+        let mut is_news = info.needs_reassignment(&sender.info);
         let (topology, is_first) = self.topology(request)?;
         if is_first {
             records.push(record::topology(self.id, &topology));
         }
-        let mut heard = group.heard.clone();
-        let found = self.found(&topology, is_first, &mut heard)?;
+        let mut soft_state = group.soft_state.clone();
+        let found = self.found(&topology, is_first, &mut soft_state)?;
         if found.is_ready() {
             check_tasks(&found, owned.as_ref())?;
         }
-        hear_progress(request, id, &mut heard)?;
-        if request.shutdown_application && heard.shutdown.is_none() {
-            heard.shutdown = Some(id.clone());
+        record_task_offsets(request, id, &mut soft_state)?;
+        if request.shutdown_application && soft_state.shutdown.is_none() {
+            soft_state.shutdown = Some(id.clone());
         }
 
         let known = group.epoch.clone().unwrap_or_default();
@@ -113,16 +113,16 @@ impl Ground<'_> {
         }
 
         let mut status = Vec::new();
-        if about.topology_epoch < topology.epoch && !is_first {
+        if info.topology_epoch < topology.epoch && !is_first {
             let detail = format!(
                 "The member's topology epoch {} is behind the group's topology epoch {}.",
-                about.topology_epoch, topology.epoch
+                info.topology_epoch, topology.epoch
             );
             status.push((STALE_TOPOLOGY, detail));
         }
         let begins_delay = group.is_empty() && self.settings.initial_delay_ms > 0;
         let before = |of: &MemberId| group.targets.get(of).cloned().unwrap_or_default();
-        let known_target = || before(entrant.replaces.unwrap_or(id));
+        let known_target = || before(sender.replaces.unwrap_or(id));
         let (target_epoch, target) = if self.is_delayed || begins_delay {
             let detail = "Assignment delayed due to the configured initial rebalance delay.";
             status.push((ASSIGNMENT_DELAYED, detail.to_owned()));
@@ -134,66 +134,67 @@ impl Ground<'_> {
             status.push((ASSIGNMENT_DELAYED, detail.to_owned()));
             (group.assignment_epoch(), known_target())
         } else {
-            let changed = (id, &about, &*entrant.current, entrant.replaces);
+            let changed = (id, &info, &*sender.current, sender.replaces);
             let mut targets = self.assign(Some(changed), &found, next.epoch, &mut records);
             (next.epoch, targets.remove(id).unwrap_or_default())
         };
 
         let mut revocation = None;
-        let current = if entrant.current.is_reconciled_to(target_epoch) {
-            entrant.current.clone().into_owned()
+        let current = if sender.current.is_reconciled_to(target_epoch) {
+            sender.current.clone().into_owned()
         } else {
             let members: Vec<_> =
-                group.members.values().map(|it| (it.about(), it.current())).collect();
-            let mut holders = Holders::default();
-            for (about, current) in &members {
-                holders.note(&about.process_id, &current.assigned);
-                holders.note(&about.process_id, &current.revoking);
+                group.members.values().map(|it| (it.info(), it.current())).collect();
+            let mut holders = TaskOwners::default();
+            for (info, current) in &members {
+                holders.note(&info.process_id, &current.assigned);
+                holders.note(&info.process_id, &current.revoking);
             }
             let reconciliation = Reconciliation {
-                current: &entrant.current,
-                process: &about.process_id,
+                current: &sender.current,
+                process: &info.process_id,
                 target_epoch,
                 target: &target,
                 owned: owned.as_ref(),
                 holders: &holders,
             };
             let current = reconciliation.next()?;
-            if current != *entrant.current {
+            if current != *sender.current {
                 records.push(record::current(self.id, id, &current));
                 let revokes = current.state == super::MemberState::UnrevokedTasks;
-                let limit = (current.epoch, about.rebalance_timeout_ms);
+                let limit = (current.epoch, info.rebalance_timeout_ms);
                 revocation = Some(revokes.then_some(limit));
             }
             current
         };
 
-        let is_reassigned = current.assigned != entrant.current.assigned;
-        if about.endpoint != entrant.about.endpoint || (is_reassigned && about.endpoint.is_some()) {
-            heard.endpoints_epoch = heard.endpoints_epoch.wrapping_add(1);
+        let is_reassigned = current.assigned != sender.current.assigned;
+        if info.endpoint != sender.info.endpoint || (is_reassigned && info.endpoint.is_some()) {
+            soft_state.endpoints_epoch = soft_state.endpoints_epoch.wrapping_add(1);
         }
-        let endpoints = (heard.endpoints_epoch != request.endpoint_information_epoch).then(|| {
-            let gone = entrant.replaces;
-            let others = group.members.iter().filter(|(it, _)| *it != id && Some(*it) != gone);
-            let others = others.map(|(_, it)| (it.about(), it.current()));
-            let own = (Cow::Borrowed(&about), Cow::Borrowed(&current));
-            let all = others.chain([own]);
-            all.filter_map(|(about, current)| {
-                self.answers(&about, &current.assigned, &topology, &found)
-            })
-            .collect()
-        });
-        if let Some(obstacle) = &found.obstacle {
-            status.push((obstacle.code, obstacle.detail.clone()));
+        let endpoints =
+            (soft_state.endpoints_epoch != request.endpoint_information_epoch).then(|| {
+                let gone = sender.replaces;
+                let others = group.members.iter().filter(|(it, _)| *it != id && Some(*it) != gone);
+                let others = others.map(|(_, it)| (it.info(), it.current()));
+                let own = (Cow::Borrowed(&info), Cow::Borrowed(&current));
+                let all = others.chain([own]);
+                all.filter_map(|(info, current)| {
+                    self.endpoint_partitions(&info, &current.assigned, &topology, &found)
+                })
+                .collect()
+            });
+        if let Some(problem) = &found.problem {
+            status.push((problem.code, problem.detail.clone()));
         }
-        if let Some(who) = &heard.shutdown {
+        if let Some(who) = &soft_state.shutdown {
             let detail = format!(
                 "Streams group member {who} encountered a fatal error and requested a shutdown for the \
                  entire application."
             );
             status.push((SHUTDOWN_APPLICATION, detail));
         }
-        let is_missing = |tag: &&String| !about.tags.contains_key(tag.as_str());
+        let is_missing = |tag: &&String| !info.tags.contains_key(tag.as_str());
         let missing: Vec<&str> =
             self.settings.tags.iter().filter(is_missing).map(String::as_str).collect();
         if context.api_version >= TAGS_VERSION && !missing.is_empty() {
@@ -213,19 +214,23 @@ impl Ground<'_> {
             task_offset_interval_ms: self.settings.task_offset_interval_ms,
             acceptable_recovery_lag: self.settings.acceptable_recovery_lag,
             status: Some(
-                status.into_iter().map(|(code, detail)| told_status(code, &detail)).collect(),
+                status.into_iter().map(|(code, detail)| response_status(code, &detail)).collect(),
             ),
-            active_tasks: is_told.then(|| told_tasks(assigned.active.keys())),
-            standby_tasks: is_told.then(|| told_tasks(&assigned.standby)),
-            warmup_tasks: is_told.then(|| told_tasks(&assigned.warmup)),
-            // A group that is new has no record yet.
-            endpoint_information_epoch: if group.is_gone() { 0 } else { heard.endpoints_epoch },
+            active_tasks: is_told.then(|| response_tasks(assigned.active.keys())),
+            standby_tasks: is_told.then(|| response_tasks(&assigned.standby)),
+            warmup_tasks: is_told.then(|| response_tasks(&assigned.warmup)),
+            // A new group has no record yet.
+            endpoint_information_epoch: if group.is_gone() {
+                0
+            } else {
+                soft_state.endpoints_epoch
+            },
             partitions_by_user_endpoint: endpoints,
             ..StreamsGroupHeartbeatResponse::default()
         };
         let topics = found.missing.clone();
-        let member = entrant.id;
-        Ok(Outcome { member, response, topics, records, heard, begins_delay, revocation })
+        let member = sender.id;
+        Ok(Outcome { member, response, topics, records, soft_state, begins_delay, revocation })
     }
 
     fn assignment_configs(&self) -> BTreeMap<Arc<str>, Arc<str>> {
@@ -239,51 +244,51 @@ impl Ground<'_> {
         configs
     }
 
-    /// The group's topology, and whether this request brings it.
+    /// Returns the group's topology, and whether this request is the first to supply it.
     fn topology(
         &self,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<(Arc<Topology>, bool), Refusal> {
+    ) -> Result<(Arc<Topology>, bool), GroupError> {
         match (&request.topology, &self.group.topology) {
             (None, Some(known)) => Ok((Arc::clone(known), false)),
             (None, None) => {
                 let message = "The topology is null and the group topology is also null.";
-                Err(Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, message))
+                Err(GroupError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message))
             }
-            (Some(told), None) => Ok((Arc::new(taken(told)?), true)),
+            (Some(told), None) => Ok((Arc::new(to_stored(told)?), true)),
             (Some(told), Some(known)) => {
-                if known.epoch > told.epoch || **known == taken(told)? {
+                if known.epoch > told.epoch || **known == to_stored(told)? {
                     return Ok((Arc::clone(known), false));
                 }
                 let message = "Topology updates are not supported yet.";
-                Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
+                Err(GroupError::new(ErrorCode::INVALID_REQUEST, message))
             }
         }
     }
 
-    /// What the topology finds, looked for only when topics have changed.
+    /// Resolves the topology against the cluster's topics. Cached until the topics change.
     fn found(
         &self,
         topology: &Topology,
         is_first: bool,
-        heard: &mut Heard,
-    ) -> Result<Arc<Found>, Refusal> {
+        soft_state: &mut SoftState,
+    ) -> Result<Arc<ResolvedTopology>, GroupError> {
         let version = self.cluster.topics_version();
-        match &heard.topics {
+        match &soft_state.topics {
             Some((seen, found)) if *seen == version && !is_first => return Ok(Arc::clone(found)),
             Some(_) | None => {}
         }
         let found = Arc::new(topics::find(topology, self.cluster)?);
-        heard.topics = (!is_first).then(|| (version, Arc::clone(&found)));
+        soft_state.topics = (!is_first).then(|| (version, Arc::clone(&found)));
         Ok(found)
     }
 
-    fn entrant<'a>(
+    fn sender<'a>(
         &'a self,
         request: &StreamsGroupHeartbeatRequest,
         owned: Option<&Tasks>,
         records: &mut Vec<CoordinatorRecord>,
-    ) -> Result<Entrant<'a>, Refusal> {
+    ) -> Result<HeartbeatMember<'a>, GroupError> {
         let id = MemberId::new(&*request.member_id);
         let (group, epoch) = (self.group, request.member_epoch);
         let Some(instance_id) = request.instance_id.as_deref() else {
@@ -293,49 +298,49 @@ impl Ground<'_> {
             return match group.members.get(&id) {
                 Some(member) => {
                     check_epoch(&member.current(), epoch, owned)?;
-                    Ok(Entrant::known(id, member))
+                    Ok(HeartbeatMember::known(id, member))
                 }
-                None if epoch == 0 => Ok(Entrant::new(id)),
+                None if epoch == 0 => Ok(HeartbeatMember::new(id)),
                 None => Err(self.unknown_member(&id)),
             };
         };
         if epoch != 0 {
             let member = self.known_static_member(&id, instance_id)?;
             check_epoch(&member.current(), epoch, owned)?;
-            return Ok(Entrant::known(id, member));
+            return Ok(HeartbeatMember::known(id, member));
         }
         let Some((former, member)) = group.static_member(instance_id) else {
             self.check_size(&id)?;
             let member = group.members.get(&id);
             return Ok(member.map_or_else(
-                || Entrant::new(id.clone()),
-                |member| Entrant::known(id.clone(), member),
+                || HeartbeatMember::new(id.clone()),
+                |member| HeartbeatMember::known(id.clone(), member),
             ));
         };
         let current = member.current();
-        if current.epoch != AWAY {
+        if current.epoch != STATIC_LEAVE_EPOCH {
             let message = format!(
                 "Static member {id} with instance id {instance_id} cannot join the group because the \
                  instance id is owned by {former} member."
             );
-            return Err(Refusal::new(ErrorCode::UNRELEASED_INSTANCE_ID, message));
+            return Err(GroupError::new(ErrorCode::UNRELEASED_INSTANCE_ID, message));
         }
-        let about = member.about();
-        let current = Current { epoch: 0, previous_epoch: 0, ..current.into_owned() };
+        let info = member.info();
+        let current = CurrentAssignment { epoch: 0, previous_epoch: 0, ..current.into_owned() };
         let none = Tasks::default();
         records.extend(record::member_tombstones(self.id, former));
-        records.push(record::member(self.id, &id, &about));
+        records.push(record::member(self.id, &id, &info));
         records.push(record::target(self.id, &id, group.targets.get(former).unwrap_or(&none)));
         records.push(record::current(self.id, &id, &current));
         let replaces = Some(former).filter(|former| **former != id);
-        Ok(Entrant { id, about, current: Cow::Owned(current), replaces })
+        Ok(HeartbeatMember { id, info, current: Cow::Owned(current), replaces })
     }
 
-    /// The static member that says it is this one.
-    fn known_static_member(&self, id: &MemberId, instance_id: &str) -> Result<&Member, Refusal> {
+    /// Looks up a static member and checks that `id` still owns the instance ID.
+    fn known_static_member(&self, id: &MemberId, instance_id: &str) -> Result<&Member, GroupError> {
         let Some((known, member)) = self.group.static_member(instance_id) else {
             let message = format!("Instance id {instance_id} is unknown.");
-            return Err(Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
+            return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
         };
         if known == id {
             return Ok(member);
@@ -343,14 +348,14 @@ impl Ground<'_> {
         let message = format!(
             "Static member {id} with instance id {instance_id} was fenced by member {known}."
         );
-        Err(Refusal::new(ErrorCode::FENCED_INSTANCE_ID, message))
+        Err(GroupError::new(ErrorCode::FENCED_INSTANCE_ID, message))
     }
 
-    /// A member leaves: for good (−1), or, a static one, until its process is back (−2).
+    /// Handles a leave: permanent (epoch -1), or temporary for a static member (epoch -2).
     pub(crate) fn leave(
         &self,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<Vec<CoordinatorRecord>, Refusal> {
+    ) -> Result<Vec<CoordinatorRecord>, GroupError> {
         let id = MemberId::new(&*request.member_id);
         let Some(instance_id) = request.instance_id.as_deref() else {
             if !self.group.has_member(&id) {
@@ -359,28 +364,29 @@ impl Ground<'_> {
             return Ok(self.fence(&id));
         };
         let member = self.known_static_member(&id, instance_id)?;
-        if request.member_epoch != AWAY {
+        if request.member_epoch != STATIC_LEAVE_EPOCH {
             return Ok(self.fence(&id));
         }
-        let mut current = Current {
-            epoch: AWAY,
+        let mut current = CurrentAssignment {
+            epoch: STATIC_LEAVE_EPOCH,
             revoking: HeldTasks::default(),
             ..member.current().into_owned()
         };
-        // The next process gets them anew, whatever epoch it is in.
+        // Reset the assignment epochs, so that they are valid for whatever epoch the next process
+        // has.
         current.assigned.active.values_mut().for_each(|since| *since = 0);
         Ok(vec![record::current(self.id, &id, &current)])
     }
 
-    /// Where an application answers queries, and of which partitions.
-    fn answers(
+    /// A member's interactive query endpoint with the partitions that it serves.
+    fn endpoint_partitions(
         &self,
-        about: &About,
+        info: &MemberInfo,
         assigned: &HeldTasks,
         topology: &Topology,
-        found: &Found,
+        found: &ResolvedTopology,
     ) -> Option<response::EndpointToPartitions> {
-        let (host, port) = about.endpoint.as_ref()?;
+        let (host, port) = info.endpoint.as_ref()?;
         let partitions = |tasks: BTreeMap<&str, Vec<i32>>| {
             let read = tasks.into_iter().flat_map(|(id, tasks)| {
                 let subtopology =
@@ -416,9 +422,13 @@ impl Ground<'_> {
     }
 }
 
-/// Refuses who is not in the epoch that the group knows. The epoch before is accepted from a member
-/// that holds nothing it may not: the answer that told it of the next one was lost.
-fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
+/// Fences a member with the wrong epoch. The previous epoch is accepted if the member owns only
+/// assigned tasks, since the response with the new epoch may have been lost.
+fn check_epoch(
+    current: &CurrentAssignment,
+    epoch: i32,
+    owned: Option<&Tasks>,
+) -> Result<(), GroupError> {
     let known = current.epoch;
     if epoch == 0 || epoch == known {
         return Ok(());
@@ -433,10 +443,10 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(
         "The streams group member has a {which} member epoch ({epoch}) than the one known by the group \
          coordinator ({known}). The member must abandon all its partitions and rejoin."
     );
-    Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
+    Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
 }
 
-/// What a member says it has, if it says all of it.
+/// The tasks that a member reports owning, if it reports all three kinds.
 fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     let set = |groups: &Option<Vec<request::TaskIds>>| -> Option<TaskSet> {
         let tasks = groups.as_ref()?.iter().flat_map(|group| {
@@ -453,9 +463,9 @@ fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     })
 }
 
-/// Refuses tasks that the topology does not have.
-fn check_tasks(found: &Found, owned: Option<&Tasks>) -> Result<(), Refusal> {
-    let refuse = |message| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+/// Rejects owned tasks that are not in the topology.
+fn check_tasks(found: &ResolvedTopology, owned: Option<&Tasks>) -> Result<(), GroupError> {
+    let refuse = |message| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
     for task in owned.into_iter().flat_map(Tasks::all) {
         let (id, partition) = (&task.subtopology, task.partition);
         let Some(subtopology) = found.subtopologies.get(id) else {
@@ -472,11 +482,11 @@ fn check_tasks(found: &Found, owned: Option<&Tasks>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn hear_progress(
+fn record_task_offsets(
     request: &StreamsGroupHeartbeatRequest,
     id: &MemberId,
-    heard: &mut Heard,
-) -> Result<(), Refusal> {
+    soft_state: &mut SoftState,
+) -> Result<(), GroupError> {
     let read = |told: &[request::TaskOffset]| {
         let mut offsets = BTreeMap::new();
         for it in told {
@@ -487,7 +497,7 @@ fn hear_progress(
                     "Task offsets contain a duplicate entry for subtopology {} and partition {}.",
                     it.subtopology_id, it.partition
                 );
-                return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+                return Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
             }
         }
         Ok(offsets)
@@ -495,23 +505,24 @@ fn hear_progress(
     if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
         return Ok(());
     }
-    let mut progress = heard.progress.get(id).map(|known| (**known).clone()).unwrap_or_default();
+    let mut progress =
+        soft_state.progress.get(id).map(|known| (**known).clone()).unwrap_or_default();
     if let Some(told) = &request.task_offsets {
         progress.offsets = read(told)?;
     }
     if let Some(told) = &request.task_end_offsets {
         progress.ends = read(told)?;
     }
-    heard.progress.insert(id.clone(), Arc::new(progress));
+    soft_state.progress.insert(id.clone(), Arc::new(progress));
     Ok(())
 }
 
-fn told_status(status_code: i8, detail: &str) -> response::Status {
+fn response_status(status_code: i8, detail: &str) -> response::Status {
     let status_detail = Str::from(detail);
     response::Status { status_code, status_detail, ..response::Status::default() }
 }
 
-fn told_tasks<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<response::TaskIds> {
+fn response_tasks<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<response::TaskIds> {
     let groups = by_subtopology(tasks).into_iter();
     let groups = groups.map(|(subtopology, partitions)| response::TaskIds {
         subtopology_id: Str::from(subtopology),

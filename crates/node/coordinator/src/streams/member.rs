@@ -1,4 +1,4 @@
-//! One member: what it says of itself, and where it stands on its way to the target assignment.
+//! A streams group member: its metadata and its reconciliation state.
 
 use super::task::HeldTasks;
 use crate::request::RequestContext;
@@ -7,45 +7,47 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A member as two records have it. Never without both.
+/// A member's metadata and current assignment, each from its own record. At least one is set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    pub(crate) about: Option<About>,
-    pub(crate) current: Option<Current>,
+    pub(crate) info: Option<MemberInfo>,
+    pub(crate) current: Option<CurrentAssignment>,
 }
 
 impl Member {
     pub(super) fn is_gone(&self) -> bool {
-        self.about.is_none() && self.current.is_none()
+        self.info.is_none() && self.current.is_none()
     }
 
-    pub(super) fn about(&self) -> Cow<'_, About> {
-        self.about.as_ref().map_or_else(|| Cow::Owned(About::default()), Cow::Borrowed)
+    pub(super) fn info(&self) -> Cow<'_, MemberInfo> {
+        self.info.as_ref().map_or_else(|| Cow::Owned(MemberInfo::default()), Cow::Borrowed)
     }
 
-    pub(super) fn current(&self) -> Cow<'_, Current> {
-        self.current.as_ref().map_or_else(|| Cow::Owned(Current::default()), Cow::Borrowed)
+    pub(super) fn current(&self) -> Cow<'_, CurrentAssignment> {
+        self.current
+            .as_ref()
+            .map_or_else(|| Cow::Owned(CurrentAssignment::default()), Cow::Borrowed)
     }
 }
 
-/// What a member says of itself. All copies: requests are slices of large buffers.
+/// A member's metadata. Copied from requests, to avoid pinning large read buffers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct About {
-    /// Static members have one.
+pub(crate) struct MemberInfo {
+    /// `group.instance.id`, set for static members.
     pub(crate) instance_id: Option<Arc<str>>,
     pub(crate) rack_id: Option<Arc<str>>,
     pub(crate) client_id: Arc<str>,
     pub(crate) client_host: Arc<str>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) topology_epoch: i32,
-    /// Which process it is a thread of.
+    /// The application process that this member is a thread of.
     pub(crate) process_id: Arc<str>,
-    /// Where the application answers queries.
+    /// The interactive query endpoint.
     pub(crate) endpoint: Option<(Arc<str>, u16)>,
     pub(crate) tags: BTreeMap<Arc<str>, Arc<str>>,
 }
 
-impl Default for About {
+impl Default for MemberInfo {
     fn default() -> Self {
         Self {
             instance_id: None,
@@ -61,10 +63,10 @@ impl Default for About {
     }
 }
 
-impl About {
-    /// What is known after a heartbeat. What it does not mention stays; but who joins says all of where
-    /// queries are answered.
-    pub(super) fn told(
+impl MemberInfo {
+    /// Returns the metadata updated from a heartbeat. Omitted fields keep their values, except that
+    /// a join always replaces the endpoint.
+    pub(super) fn updated_from(
         &self,
         request: &StreamsGroupHeartbeatRequest,
         context: &RequestContext,
@@ -99,9 +101,9 @@ impl About {
         }
     }
 
-    /// Whether tasks have to be assigned anew for the difference. A static member that came back as it
-    /// was needs no new assignment.
-    pub(super) fn matters(&self, before: &Self) -> bool {
+    /// Whether the change from `before` requires a new assignment. A static member that rejoins
+    /// unchanged does not.
+    pub(super) fn needs_reassignment(&self, before: &Self) -> bool {
         if self.instance_id.is_none() {
             return self != before;
         }
@@ -112,7 +114,7 @@ impl About {
     }
 }
 
-/// Where a member stands on its way to the target.
+/// A member's progress in reconciling toward its target assignment.
 ///
 /// ```text
 /// Stable → UnrevokedTasks → Stable, UnreleasedTasks
@@ -121,30 +123,30 @@ impl About {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MemberState {
-    /// It has all of its epoch's target.
+    /// The member owns the whole target assignment of its epoch.
     Stable,
-    /// It has to give up tasks before it can go on to the next epoch.
+    /// The member must revoke tasks before it can advance to the next epoch.
     UnrevokedTasks,
-    /// It waits for tasks that others have not given up yet.
+    /// The member waits for tasks that others have not revoked yet.
     UnreleasedTasks,
-    /// A state of some newer version.
+    /// A state written by a newer version.
     Unknown,
 }
 
-/// A member's epoch and tasks.
+/// A member's epoch and current tasks.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Current {
+pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
-    /// The epoch before: the answer that brought the new one may have been lost.
+    /// The previous epoch, still accepted in case the response with the new one was lost.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    /// What it works on.
+    /// The tasks assigned to the member.
     pub(crate) assigned: HeldTasks,
-    /// What it has to give up.
+    /// The tasks that the member must revoke.
     pub(crate) revoking: HeldTasks,
 }
 
-impl Default for Current {
+impl Default for CurrentAssignment {
     fn default() -> Self {
         Self {
             epoch: 0,
@@ -156,8 +158,8 @@ impl Default for Current {
     }
 }
 
-impl Current {
-    /// Whether there is nothing left to do for that target.
+impl CurrentAssignment {
+    /// Whether the member is fully reconciled to `target_epoch`.
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }

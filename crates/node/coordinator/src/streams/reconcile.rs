@@ -1,26 +1,27 @@
-//! A member's way to its target: first it gives up what it is no longer to have, then it gets what
-//! others have given up. What only changes its role with the member, changes it at once.
+//! Reconciles a member toward its target assignment. The member first revokes the tasks it loses,
+//! then receives those that others have released. A task that only changes role on the same member
+//! changes immediately.
 
-use super::member::{Current, MemberState};
-use super::task::{HeldTasks, Holders, Task, TaskSet, Tasks};
-use crate::consumer::Refusal;
+use super::member::{CurrentAssignment, MemberState};
+use super::task::{HeldTasks, Task, TaskOwners, TaskSet, Tasks};
+use crate::consumer::GroupError;
 use keld_types::ErrorCode;
 
-/// What decides a member's next step.
+/// The inputs for computing a member's next assignment.
 pub(super) struct Reconciliation<'a> {
-    pub(super) current: &'a Current,
+    pub(super) current: &'a CurrentAssignment,
     /// The process that the member is a thread of.
     pub(super) process: &'a str,
     pub(super) target_epoch: i32,
     pub(super) target: &'a Tasks,
-    /// What the member says it holds, if it does.
+    /// The tasks that the member reports owning, if it reports them.
     pub(super) owned: Option<&'a Tasks>,
-    pub(super) holders: &'a Holders<'a>,
+    pub(super) holders: &'a TaskOwners<'a>,
 }
 
 impl Reconciliation<'_> {
-    /// The member's next state; the same if it cannot go on yet.
-    pub(super) fn next(&self) -> Result<Current, Refusal> {
+    /// The member's next state, which is unchanged if it cannot advance yet.
+    pub(super) fn next(&self) -> Result<CurrentAssignment, GroupError> {
         let current = self.current;
         Ok(match current.state {
             MemberState::Stable if current.epoch == self.target_epoch => current.clone(),
@@ -31,20 +32,20 @@ impl Reconciliation<'_> {
                 if self.owned.is_none_or(|owned| !owned.is_empty()) {
                     let message = "The streams group member is in a unknown state. The member must \
                                    abandon all its tasks and rejoin.";
-                    return Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message));
+                    return Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message));
                 }
                 self.toward_target(self.target_epoch)
             }
         })
     }
 
-    /// Whether the member still holds some of these, as far as it says.
+    /// Whether the member may still own any of `held`. Assumed if it reported nothing.
     fn owns(&self, held: &HeldTasks) -> bool {
         self.owned.is_none_or(|owned| owned.overlaps(held))
     }
 
-    /// One step from an epoch toward the target's.
-    fn toward_target(&self, epoch: i32) -> Current {
+    /// Advances the member one step from `epoch` toward the target.
+    fn toward_target(&self, epoch: i32) -> CurrentAssignment {
         let (held, target) = (&self.current.assigned, self.target);
         let mut kept = HeldTasks::default();
         let mut revoking = HeldTasks::default();
@@ -81,7 +82,7 @@ impl Reconciliation<'_> {
             kept.standby.insert(task.clone());
             revoking.warmup.remove(task);
         }
-        // A copy is kept until its task can run.
+        // Keep a standby or warmup task until it can be promoted to active.
         revoking.standby.retain(|task| !target.active.contains(task));
         revoking.warmup.retain(|task| !target.active.contains(task));
         let revokes = !revoking.is_empty() && self.owns(&revoking);
@@ -93,12 +94,12 @@ impl Reconciliation<'_> {
         let previous_epoch = self.current.epoch;
         if revokes {
             let state = MemberState::UnrevokedTasks;
-            return Current { epoch, previous_epoch, state, assigned: kept, revoking };
+            return CurrentAssignment { epoch, previous_epoch, state, assigned: kept, revoking };
         }
         kept.active.extend(active.into_iter().map(|task| (task, self.target_epoch)));
         kept.standby.extend(standby);
         kept.warmup.extend(warmup);
-        Current {
+        CurrentAssignment {
             epoch: self.target_epoch,
             previous_epoch,
             state: if waits { MemberState::UnreleasedTasks } else { MemberState::Stable },
@@ -107,7 +108,7 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Nobody else may run it, nor may another thread of this process have its state.
+    /// Whether the task is active on any member, or another thread of this process holds its state.
     fn is_active_taken(&self, task: &Task) -> bool {
         self.holders.runner(task).is_some()
             || self.is_standby_elsewhere(task)
@@ -127,7 +128,7 @@ impl Reconciliation<'_> {
             || self.holders.has_warmup(task, self.process)
     }
 
-    /// Whether another thread of this process has the copy.
+    /// Whether another thread of this process has the task as a standby.
     fn is_standby_elsewhere(&self, task: &Task) -> bool {
         let own = &self.current.assigned.standby;
         self.holders.has_standby(task, self.process) && !own.contains(task)

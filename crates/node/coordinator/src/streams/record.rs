@@ -1,16 +1,16 @@
-//! The records of streams groups, as Kafka 4.4 writes them.
+//! Streams group records, in the format of Kafka 4.4.
 //!
 //! | type | key | value |
 //! |---|---|---|
-//! | 17 | group | its epoch, the hash of its topics, the topology that they fit, options of assignments |
-//! | 19 | group, member | what the member says of itself |
-//! | 20 | group | the epoch of the target assignment, and when it was made |
-//! | 21 | group, member | the member's target |
-//! | 22 | group, member | the member's epoch and tasks |
+//! | 17 | group | group epoch, metadata hash, validated topology epoch, assignment configs |
+//! | 19 | group, member | member metadata |
+//! | 20 | group | target assignment epoch and timestamp |
+//! | 21 | group, member | the member's target assignment |
+//! | 22 | group, member | the member's epoch and current tasks |
 //! | 23 | group | the topology |
 
-use super::member::{About, Current, MemberState};
-use super::task::{HeldTasks, Holding, Task, TaskSet, Tasks, by_subtopology};
+use super::member::{CurrentAssignment, MemberInfo, MemberState};
+use super::task::{ActiveTasks, HeldTasks, Task, TaskSet, Tasks, by_subtopology};
 use super::topology::Topology;
 use crate::record::{CoordinatorRecord, decode, encode, first_string, kind, value_version};
 use bytes::{Buf, Bytes};
@@ -30,27 +30,27 @@ use keld_wire::{Decode, Encode, Str};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a record says of a group; `None` removes it.
+/// A parsed streams group record. `None` is a tombstone.
 #[derive(Clone, Debug)]
 pub(crate) enum StreamsRecord {
     Group(Option<GroupEpoch>),
-    Member(MemberId, Option<About>),
+    Member(MemberId, Option<MemberInfo>),
     Assignment(Option<AssignmentEpoch>),
     Target(MemberId, Option<Tasks>),
-    Current(MemberId, Option<Current>),
+    CurrentAssignment(MemberId, Option<CurrentAssignment>),
     Topology(Option<Arc<Topology>>),
 }
 
-/// How often the group has changed, and what that counts.
+/// A streams group's epoch, and the inputs whose change bumps it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupEpoch {
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
-    /// The topology whose topics are as they have to be; −1 for none.
+    /// The epoch of the topology whose topics are all in place, or -1.
     pub(crate) validated_topology: i32,
-    /// What the last assignment went by.
+    /// The configs that the last assignment used.
     pub(crate) configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// Of descriptions that Kafka's plugins keep.
+    /// The stored and failed topology description epochs, which Kafka's plugins maintain.
     pub(crate) descriptions: (i32, i32),
 }
 
@@ -66,36 +66,36 @@ impl Default for GroupEpoch {
     }
 }
 
-/// Which group epoch the target assignment was made for, and when.
+/// The group epoch that the target assignment was computed for, and when.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AssignmentEpoch {
     pub(crate) epoch: i32,
-    /// 0 if the next may be made at once.
+    /// 0 exempts the next assignment from the assignment interval.
     pub(crate) made_at_ms: i64,
 }
 
 impl StreamsRecord {
-    /// The member that it is about.
+    /// The member that the record applies to, if any.
     pub(crate) fn member(&self) -> Option<&MemberId> {
         match self {
-            Self::Member(id, _) | Self::Target(id, _) | Self::Current(id, _) => Some(id),
+            Self::Member(id, _) | Self::Target(id, _) | Self::CurrentAssignment(id, _) => Some(id),
             Self::Group(_) | Self::Assignment(_) | Self::Topology(_) => None,
         }
     }
 
-    /// Whether it takes something away: what is not there needs no group for that.
+    /// Whether the record is a tombstone, which must not create a missing group.
     pub(crate) fn is_removal(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
             Self::Member(_, value) => value.is_none(),
             Self::Assignment(value) => value.is_none(),
             Self::Target(_, value) => value.is_none(),
-            Self::Current(_, value) => value.is_none(),
+            Self::CurrentAssignment(_, value) => value.is_none(),
             Self::Topology(value) => value.is_none(),
         }
     }
 
-    /// Reads a record of one of these types.
+    /// Parses a streams group record.
     pub(crate) fn read(record: &CoordinatorRecord) -> Result<Self, String> {
         let mut key = record.key.clone();
         let record_type = key.try_get_i16().map_err(|_| "key too short".to_owned())?;
@@ -109,7 +109,7 @@ impl StreamsRecord {
             }
             kind::STREAMS_MEMBER => {
                 let value: Option<StreamsGroupMemberMetadataValue> = read(value, "member")?;
-                Self::Member(member()?, value.map(|value| read_about(&value)))
+                Self::Member(member()?, value.map(|value| read_info(&value)))
             }
             kind::STREAMS_TARGET_METADATA => {
                 let value: Option<StreamsGroupTargetAssignmentMetadataValue> =
@@ -132,10 +132,11 @@ impl StreamsRecord {
             kind::STREAMS_CURRENT_MEMBER => {
                 let value: Option<StreamsGroupCurrentMemberAssignmentValue> =
                     read(value, "current assignment")?;
-                Self::Current(member()?, value.map(|value| read_current(&value)))
+                Self::CurrentAssignment(member()?, value.map(|value| read_current(&value)))
             }
             kind::STREAMS_TOPOLOGY => {
-                // Kept as it is read: a copy, not a slice of a large read.
+                // The decoded topology borrows these bytes, so copy them out of the large read
+                // buffer.
                 let value = value.map(|value| Bytes::copy_from_slice(value));
                 let value: Option<Topology> = read(value.as_ref(), "topology")?;
                 Self::Topology(value.map(|mut topology| {
@@ -169,10 +170,10 @@ fn read_epoch(value: &StreamsGroupMetadataValue) -> GroupEpoch {
     }
 }
 
-fn read_about(value: &StreamsGroupMemberMetadataValue) -> About {
+fn read_info(value: &StreamsGroupMemberMetadataValue) -> MemberInfo {
     let shared = |text: &Option<Str>| text.as_deref().map(Arc::from);
     let tags = value.client_tags.iter();
-    About {
+    MemberInfo {
         instance_id: shared(&value.instance_id),
         rack_id: shared(&value.rack_id),
         client_id: Arc::from(&*value.client_id),
@@ -200,8 +201,8 @@ fn read_set(groups: &[current_value::TaskIds]) -> TaskSet {
     groups.iter().flat_map(|group| tasks(&group.subtopology_id, &group.partitions)).collect()
 }
 
-/// Tasks whose record does not say since when they are held are so since the member's epoch.
-fn read_holding(groups: &[current_value::TaskIds], member_epoch: i32) -> Holding {
+/// Reads active tasks. Without per-task assignment epochs, the member epoch is used.
+fn read_holding(groups: &[current_value::TaskIds], member_epoch: i32) -> ActiveTasks {
     let held = groups.iter().flat_map(|group| {
         let epochs = group.assignment_epochs.as_deref().unwrap_or_default();
         let epochs = if epochs.len() == group.partitions.len() { epochs } else { &[] };
@@ -211,8 +212,8 @@ fn read_holding(groups: &[current_value::TaskIds], member_epoch: i32) -> Holding
     held.collect()
 }
 
-fn read_current(value: &StreamsGroupCurrentMemberAssignmentValue) -> Current {
-    Current {
+fn read_current(value: &StreamsGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
+    CurrentAssignment {
         epoch: value.member_epoch,
         previous_epoch: value.previous_member_epoch,
         state: match value.state {
@@ -252,7 +253,7 @@ fn removed(key: Bytes) -> CoordinatorRecord {
     CoordinatorRecord { key, value: None }
 }
 
-/// The group's epoch.
+/// Builds the group epoch record.
 pub(super) fn group(group: &GroupId, epoch: &GroupEpoch) -> CoordinatorRecord {
     let configs = epoch.configs.iter().map(|(key, value)| LastAssignmentConfig {
         key: text(key),
@@ -284,27 +285,27 @@ fn member_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::STREAMS_MEMBER, &key, 0)
 }
 
-/// What a member says of itself.
-pub(super) fn member(group: &GroupId, member: &MemberId, about: &About) -> CoordinatorRecord {
+/// Builds a member's metadata record.
+pub(super) fn member(group: &GroupId, member: &MemberId, info: &MemberInfo) -> CoordinatorRecord {
     let optional = |value: &Option<Arc<str>>| value.as_deref().map(text);
-    let endpoint = about.endpoint.as_ref().map(|(host, port)| member_value::Endpoint {
+    let endpoint = info.endpoint.as_ref().map(|(host, port)| member_value::Endpoint {
         host: text(host),
         port: *port,
         ..member_value::Endpoint::default()
     });
-    let tags = about.tags.iter().map(|(key, value)| member_value::KeyValue {
+    let tags = info.tags.iter().map(|(key, value)| member_value::KeyValue {
         key: text(key),
         value: text(value),
         ..member_value::KeyValue::default()
     });
     let value = StreamsGroupMemberMetadataValue {
-        instance_id: optional(&about.instance_id),
-        rack_id: optional(&about.rack_id),
-        client_id: text(&about.client_id),
-        client_host: text(&about.client_host),
-        rebalance_timeout_ms: about.rebalance_timeout_ms,
-        topology_epoch: about.topology_epoch,
-        process_id: text(&about.process_id),
+        instance_id: optional(&info.instance_id),
+        rack_id: optional(&info.rack_id),
+        client_id: text(&info.client_id),
+        client_host: text(&info.client_host),
+        rebalance_timeout_ms: info.rebalance_timeout_ms,
+        topology_epoch: info.topology_epoch,
+        process_id: text(&info.process_id),
         user_endpoint: endpoint,
         client_tags: tags.collect(),
         ..StreamsGroupMemberMetadataValue::default()
@@ -320,7 +321,7 @@ fn assignment_key(group: &GroupId) -> Bytes {
     encode(kind::STREAMS_TARGET_METADATA, &key, 0)
 }
 
-/// The target assignment is complete for this epoch.
+/// Builds the record that marks the target assignment complete for `epoch`.
 pub(super) fn assignment(group: &GroupId, epoch: AssignmentEpoch) -> CoordinatorRecord {
     let value = StreamsGroupTargetAssignmentMetadataValue {
         assignment_epoch: epoch.epoch,
@@ -343,7 +344,7 @@ fn target_key(group: &GroupId, member: &MemberId) -> Bytes {
     encode(kind::STREAMS_TARGET_MEMBER, &key, 0)
 }
 
-/// What a member is to have.
+/// Builds a member's target assignment record.
 pub(super) fn target(group: &GroupId, member: &MemberId, target: &Tasks) -> CoordinatorRecord {
     let written_set = |tasks: &TaskSet| {
         let groups = by_subtopology(tasks).into_iter();
@@ -382,7 +383,7 @@ fn write_set(tasks: &TaskSet) -> Vec<current_value::TaskIds> {
     groups.collect()
 }
 
-fn write_holding(held: &Holding) -> Vec<current_value::TaskIds> {
+fn write_holding(held: &ActiveTasks) -> Vec<current_value::TaskIds> {
     let mut groups: Vec<current_value::TaskIds> = Vec::new();
     for (task, since) in held {
         if groups.last().is_none_or(|last| *last.subtopology_id != *task.subtopology) {
@@ -400,8 +401,12 @@ fn write_holding(held: &Holding) -> Vec<current_value::TaskIds> {
     groups
 }
 
-/// Where a member stands.
-pub(super) fn current(group: &GroupId, member: &MemberId, current: &Current) -> CoordinatorRecord {
+/// Builds a member's current assignment record.
+pub(super) fn current(
+    group: &GroupId,
+    member: &MemberId,
+    current: &CurrentAssignment,
+) -> CoordinatorRecord {
     let value = StreamsGroupCurrentMemberAssignmentValue {
         member_epoch: current.epoch,
         previous_member_epoch: current.previous_epoch,
@@ -422,7 +427,7 @@ pub(super) fn current(group: &GroupId, member: &MemberId, current: &Current) -> 
     written(current_key(group, member), &value)
 }
 
-/// All that is to be removed when a member goes, in Kafka's order.
+/// Tombstones for all of a member's records, in Kafka's order.
 pub(super) fn member_tombstones(group: &GroupId, member: &MemberId) -> [CoordinatorRecord; 3] {
     [current_key(group, member), target_key(group, member), member_key(group, member)].map(removed)
 }
@@ -433,7 +438,7 @@ fn topology_key(group: &GroupId) -> Bytes {
     encode(kind::STREAMS_TOPOLOGY, &key, 0)
 }
 
-/// What the group's application does.
+/// Builds the group's topology record.
 pub(super) fn topology(group: &GroupId, topology: &Topology) -> CoordinatorRecord {
     written(topology_key(group), topology)
 }

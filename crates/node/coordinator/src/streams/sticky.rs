@@ -1,28 +1,28 @@
-//! The assignor `sticky`: tasks stay where they are or where their state is, as far as every member
-//! gets its share; the rest goes to the processes with the least to do. Spare copies of a task are on
-//! other processes than the task.
+//! The `sticky` task assignor. Within each member's quota, tasks stay on their current member or
+//! move to one that has their state. The rest go to the least loaded processes. Standby tasks are
+//! placed on other processes than the active task.
 
-use super::task::{Holding, Progress, Task, TaskSet, Tasks};
+use super::task::{ActiveTasks, Task, TaskOffsets, TaskSet, Tasks};
 use super::topics::Subtopology;
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A member, as the assignor sees it.
+/// A group member as input to the assignor.
 pub(super) struct Worker<'a> {
     pub(super) process: &'a str,
-    pub(super) active: &'a Holding,
+    pub(super) active: &'a ActiveTasks,
     pub(super) standby: &'a TaskSet,
-    pub(super) progress: Option<&'a Progress>,
+    pub(super) progress: Option<&'a TaskOffsets>,
 }
 
-/// Gives each worker its tasks, with so many spare copies of each task that has a state.
+/// Assigns active tasks to `workers`, with `standbys` standby replicas per stateful task.
 pub(super) fn assign(
     workers: &[Worker<'_>],
     subtopologies: &BTreeMap<Arc<str>, Subtopology>,
     standbys: usize,
 ) -> Vec<Tasks> {
-    let mut work = Work::new(workers, subtopologies, standbys);
+    let mut work = AssignmentBuilder::new(workers, subtopologies, standbys);
     if workers.is_empty() {
         return Vec::new();
     }
@@ -44,7 +44,7 @@ fn tasks_of(
     tasks.collect()
 }
 
-/// How many tasks a member gets at most, while there are members that have fewer.
+/// The maximum number of tasks per member, recomputed as members reach it.
 #[derive(Debug)]
 struct Quota {
     tasks: usize,
@@ -56,7 +56,7 @@ impl Quota {
         if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) }
     }
 
-    /// A member has so many now.
+    /// Records that a member now has `count` tasks.
     fn filled(&mut self, count: usize) {
         if count == self.each() {
             self.members = self.members.saturating_sub(1);
@@ -69,22 +69,22 @@ impl Quota {
 struct Process {
     workers: Vec<usize>,
     tasks: BTreeSet<Task>,
-    /// Tasks of all its members.
+    /// The total number of tasks on the process's members.
     load: usize,
 }
 
 impl Process {
-    /// By tasks a member.
+    /// Compares processes by tasks per member.
     fn compare(&self, other: &Self) -> Ordering {
         (self.load * other.workers.len()).cmp(&(other.load * self.workers.len()))
     }
 }
 
-/// A copy of a task's state, the better the less: whether it is none that the group asked for, how far
-/// it is, and who has it.
+/// Sort key of a copy of a task's state, lowest is best: whether it is not an assigned standby, its
+/// offset (reversed), and the member's index.
 type Ranked = (bool, Reverse<i64>, usize);
 
-struct Work<'a> {
+struct AssignmentBuilder<'a> {
     workers: &'a [Worker<'a>],
     processes: BTreeMap<&'a str, Process>,
     assigned: Vec<Tasks>,
@@ -92,11 +92,11 @@ struct Work<'a> {
     active: Quota,
     all: Quota,
     runners: BTreeMap<&'a Task, usize>,
-    /// Who has a copy of a task's state, the best first.
+    /// The members that have a copy of each task's state, best first.
     copies: BTreeMap<&'a Task, Vec<usize>>,
 }
 
-impl<'a> Work<'a> {
+impl<'a> AssignmentBuilder<'a> {
     fn new(
         workers: &'a [Worker<'a>],
         subtopologies: &BTreeMap<Arc<str>, Subtopology>,
@@ -157,7 +157,8 @@ impl<'a> Work<'a> {
         process.is_some_and(|process| process.tasks.contains(task))
     }
 
-    /// Of those who have a copy, one with little to do; `apart` leaves out processes that have the task.
+    /// A lightly loaded member that has a copy of the task's state. `apart` excludes processes that
+    /// already have the task.
     fn best_copy(&self, task: &Task, apart: bool) -> Option<usize> {
         let mut best: Option<usize> = None;
         for index in self.copies.get(task)?.iter().copied() {
@@ -179,8 +180,8 @@ impl<'a> Work<'a> {
         best
     }
 
-    /// The member with the least to do of the process with the least to do; `apart` leaves out
-    /// processes that have the task.
+    /// The least loaded member of the least loaded process. `apart` excludes processes that already
+    /// have the task.
     fn least(&self, task: &Task, apart: bool) -> Option<usize> {
         let free = self.processes.values().filter(|it| !apart || !it.tasks.contains(task));
         let process = free.min_by(|one, other| one.compare(other))?;
@@ -236,7 +237,7 @@ impl<'a> Work<'a> {
         rest.sort_by(|(a, _), (b, _)| b.cmp(a));
         for (task, missing) in rest {
             for _ in 0..missing {
-                // Fewer processes than copies: the others are left out.
+                // With too few processes, the remaining standbys stay unassigned.
                 let Some(index) = self.least(&task, true) else { break };
                 self.give(task.clone(), index, false);
             }
@@ -252,13 +253,13 @@ mod tests {
         BTreeMap::from([(Arc::from("0"), Subtopology { tasks, is_stateful })])
     }
 
-    /// Assigns to threads of processes, in rounds in which the first threads are there before the
-    /// others; gives the partitions that each runs, and those of which it has a copy.
+    /// Assigns repeatedly as members join, with `joins` giving the member count of each round.
+    /// Returns each member's active and standby partitions.
     fn rounds(processes: &[&str], joins: &[usize], standbys: usize) -> Vec<(Vec<i32>, Vec<i32>)> {
         let mut held: Vec<Tasks> = Vec::new();
         for count in joins {
             held.resize(*count, Tasks::default());
-            let active: Vec<Holding> = held
+            let active: Vec<ActiveTasks> = held
                 .iter()
                 .map(|tasks| tasks.active.iter().map(|task| (task.clone(), 1)).collect())
                 .collect();
@@ -307,7 +308,7 @@ mod tests {
             warmup: TaskSet::new(),
         };
         let active = survivor.active.iter().map(|task| (task.clone(), 1)).collect();
-        let (none, nothing) = (Holding::new(), TaskSet::new());
+        let (none, nothing) = (ActiveTasks::new(), TaskSet::new());
         let workers = [
             Worker { process: "c", active: &none, standby: &nothing, progress: None },
             Worker { process: "b", active: &active, standby: &survivor.standby, progress: None },

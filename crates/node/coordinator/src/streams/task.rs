@@ -1,35 +1,35 @@
-//! Tasks: one partition of a subtopology each; running, or spare copies of their state.
+//! Streams tasks and their roles: active, standby and warmup.
 
 use keld_types::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A partition of a subtopology.
+/// A streams task: one partition of a subtopology.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Task {
     pub(crate) subtopology: Arc<str>,
     pub(crate) partition: i32,
 }
 
-/// Tasks of one role.
+/// A set of tasks with the same role.
 pub(crate) type TaskSet = BTreeSet<Task>;
 
-/// Tasks that are run, each with the epoch in which the member got it.
-pub(crate) type Holding = BTreeMap<Task, i32>;
+/// Active tasks, each with the epoch in which it was assigned to the member.
+pub(crate) type ActiveTasks = BTreeMap<Task, i32>;
 
-/// What a member is to have.
+/// A member's tasks by role, as targeted or as reported.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Tasks {
     pub(crate) active: TaskSet,
     pub(crate) standby: TaskSet,
-    /// Copies that are made before a task moves.
+    /// Tasks whose state is restored before they move to this member.
     pub(crate) warmup: TaskSet,
 }
 
-/// What a member has.
+/// A member's current tasks by role, with the assignment epochs of the active ones.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct HeldTasks {
-    pub(crate) active: Holding,
+    pub(crate) active: ActiveTasks,
     pub(crate) standby: TaskSet,
     pub(crate) warmup: TaskSet,
 }
@@ -39,14 +39,14 @@ impl Tasks {
         self.active.is_empty() && self.standby.is_empty() && self.warmup.is_empty()
     }
 
-    /// Whether one of these is among those, in the same role.
+    /// Whether any of these tasks is in `held` with the same role.
     pub(super) fn overlaps(&self, held: &HeldTasks) -> bool {
         self.active.iter().any(|task| held.active.contains_key(task))
             || !self.standby.is_disjoint(&held.standby)
             || !self.warmup.is_disjoint(&held.warmup)
     }
 
-    /// Whether all of these are among those.
+    /// Whether all of these tasks are in `held` with the same role.
     pub(super) fn is_within(&self, held: &HeldTasks) -> bool {
         self.active.iter().all(|task| held.active.contains_key(task))
             && self.standby.is_subset(&held.standby)
@@ -64,7 +64,7 @@ impl HeldTasks {
     }
 }
 
-/// Tasks by subtopology, as every message has them.
+/// Groups tasks by subtopology, as protocol messages list them.
 pub(super) fn by_subtopology<'a>(
     tasks: impl IntoIterator<Item = &'a Task>,
 ) -> BTreeMap<&'a str, Vec<i32>> {
@@ -75,23 +75,23 @@ pub(super) fn by_subtopology<'a>(
     found
 }
 
-/// Which processes have which tasks: a process has each task once, whatever its threads are.
+/// The processes that own each task. A process holds a task at most once across its threads.
 #[derive(Debug, Default)]
-pub(super) struct Holders<'a> {
+pub(super) struct TaskOwners<'a> {
     active: BTreeMap<&'a Task, &'a str>,
     standby: BTreeSet<(&'a Task, &'a str)>,
     warmup: BTreeSet<(&'a Task, &'a str)>,
 }
 
-impl<'a> Holders<'a> {
-    /// Notes what a member of a process has.
+impl<'a> TaskOwners<'a> {
+    /// Records the tasks of one member of `process`.
     pub(super) fn note(&mut self, process: &'a str, held: &'a HeldTasks) {
         self.active.extend(held.active.keys().map(|task| (task, process)));
         self.standby.extend(held.standby.iter().map(|task| (task, process)));
         self.warmup.extend(held.warmup.iter().map(|task| (task, process)));
     }
 
-    /// Who runs a task.
+    /// The process on which `task` is active.
     pub(super) fn runner(&self, task: &Task) -> Option<&'a str> {
         self.active.get(task).copied()
     }
@@ -105,12 +105,12 @@ impl<'a> Holders<'a> {
     }
 }
 
-/// How far a member's copies of state are, as it last said.
+/// The task offsets and end offsets that a member last reported.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct TaskOffsets {
     pub(super) offsets: BTreeMap<Task, i64>,
     pub(super) ends: BTreeMap<Task, i64>,
 }
 
-/// Of all members; shared, as each report begins with what was heard before.
-pub(super) type ProgressOf = BTreeMap<MemberId, Arc<Progress>>;
+/// The reported task offsets of all members. In `Arc`s, because each heartbeat clones the map.
+pub(super) type TaskOffsetsByMember = BTreeMap<MemberId, Arc<TaskOffsets>>;

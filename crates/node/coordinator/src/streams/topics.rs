@@ -1,12 +1,13 @@
-//! What a topology needs of the cluster's topics: how many tasks it has, and which of its internal
-//! topics are still to be made.
+//! Resolves a topology against the cluster's topics: its task counts and the internal topics to
+//! create.
 //!
-//! Internal topics have as many partitions as what they are made from: repartition topics as many as
-//! their writers read, topics that are joined as many as each other, changelogs one a task.
+//! Internal topics take their partition counts from their inputs. A repartition topic matches the
+//! inputs of its writer, co-partitioned topics match each other, and a changelog has one partition
+//! per task.
 
 use super::topology::{Topics as _, Topology, inputs};
 use crate::cluster::{Cluster, topics_hash};
-use crate::consumer::Refusal;
+use crate::consumer::GroupError;
 use keld_types::ErrorCode;
 use keld_wire::Str;
 use keld_wire::coordinator_records::streams_group_topology_value as stored;
@@ -14,24 +15,24 @@ use keld_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicC
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How many names a message lists.
+/// Maximum topic names listed in a message.
 const SHOWN: usize = 3;
 
-/// A subtopology whose topics are there.
+/// A subtopology whose source topics exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Subtopology {
     pub(super) tasks: i32,
     pub(super) is_stateful: bool,
 }
 
-/// Why a topology cannot run yet: the code of a status, and its words.
+/// The reason a topology cannot run yet, as a status code and message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Obstacle {
+pub(super) struct TopicProblem {
     pub(super) code: i8,
     pub(super) detail: String,
 }
 
-impl Obstacle {
+impl TopicProblem {
     const MISSING_SOURCE_TOPICS: i8 = 1;
     const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
     const MISSING_INTERNAL_TOPICS: i8 = 3;
@@ -41,65 +42,68 @@ impl Obstacle {
     }
 }
 
-/// What was found of a topology's topics.
+/// A topology resolved against the cluster's topics.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Found {
-    /// Changes with the topics.
+pub(super) struct ResolvedTopology {
+    /// The metadata hash of the topology's topics.
     pub(super) hash: i64,
     pub(super) subtopologies: BTreeMap<Arc<str>, Subtopology>,
-    /// Partitions of internal topics.
+    /// Partition counts of the internal topics.
     pub(super) partitions: BTreeMap<String, i32>,
-    /// Internal topics to be made.
+    /// Internal topics to create.
     pub(super) missing: Vec<CreatableTopic>,
-    pub(super) obstacle: Option<Obstacle>,
+    pub(super) problem: Option<TopicProblem>,
 }
 
-impl Found {
+impl ResolvedTopology {
     /// Whether tasks can be assigned.
     pub(super) fn is_ready(&self) -> bool {
-        self.obstacle.is_none()
+        self.problem.is_none()
     }
 }
 
-/// Why nothing can be found.
-enum Trouble {
-    Obstacle(Obstacle),
-    Refusal(Refusal),
+/// The reason a topology cannot be resolved.
+enum ResolveError {
+    TopicProblem(TopicProblem),
+    GroupError(GroupError),
 }
 
-impl From<Obstacle> for Trouble {
-    fn from(obstacle: Obstacle) -> Self {
-        Self::Obstacle(obstacle)
+impl From<TopicProblem> for ResolveError {
+    fn from(problem: TopicProblem) -> Self {
+        Self::TopicProblem(problem)
     }
 }
 
-fn invalid(message: impl Into<String>) -> Trouble {
-    Trouble::Refusal(Refusal::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message))
+fn invalid(message: impl Into<String>) -> ResolveError {
+    ResolveError::GroupError(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message))
 }
 
-/// Looks for a topology's topics.
-pub(super) fn find(topology: &Topology, cluster: &dyn Cluster) -> Result<Found, Refusal> {
+/// Resolves `topology` against the topics in `cluster`.
+pub(super) fn find(
+    topology: &Topology,
+    cluster: &dyn Cluster,
+) -> Result<ResolvedTopology, GroupError> {
     let names: BTreeSet<&str> = topology.topics().collect();
     let hash = topics_hash(names.iter().filter_map(|name| cluster.topic_hash(name)));
-    let search = Search { topology, cluster };
+    let search = Resolver { topology, cluster };
     match search.find() {
-        Ok(found) => Ok(Found { hash, ..found }),
-        Err(Trouble::Obstacle(obstacle)) => {
-            Ok(Found { hash, obstacle: Some(obstacle), ..Found::default() })
+        Ok(found) => Ok(ResolvedTopology { hash, ..found }),
+        Err(ResolveError::TopicProblem(problem)) => {
+            Ok(ResolvedTopology { hash, problem: Some(problem), ..ResolvedTopology::default() })
         }
-        Err(Trouble::Refusal(refusal)) => Err(refusal),
+        Err(ResolveError::GroupError(refusal)) => Err(refusal),
     }
 }
 
-/// Partitions of internal topics, as far as they are decided.
+/// The partition counts of internal topics that have been determined so far.
 type Counts<'a> = BTreeMap<&'a str, i32>;
 
-struct Search<'a> {
+struct Resolver<'a> {
     topology: &'a Topology,
     cluster: &'a dyn Cluster,
 }
 
-impl<'a> Search<'a> {
+impl<'a> Resolver<'a> {
     fn existing(&self, topic: &str) -> Option<i32> {
         self.cluster.topic(topic).map(|topic| topic.partitions)
     }
@@ -108,14 +112,14 @@ impl<'a> Search<'a> {
         self.existing(topic).or_else(|| decided.get(topic).copied())
     }
 
-    fn find(&self) -> Result<Found, Trouble> {
+    fn find(&self) -> Result<ResolvedTopology, ResolveError> {
         let subtopologies = &self.topology.subtopologies;
         let sources = subtopologies.iter().flat_map(|it| &it.source_topics);
         let missing: BTreeSet<&str> =
             sources.map(|topic| &**topic).filter(|topic| self.existing(topic).is_none()).collect();
         if !missing.is_empty() {
             let detail = format!("Source topics {} are missing.", summary(missing.into_iter()));
-            return Err(Obstacle { code: Obstacle::MISSING_SOURCE_TOPICS, detail }.into());
+            return Err(TopicProblem { code: TopicProblem::MISSING_SOURCE_TOPICS, detail }.into());
         }
         let mut decided = self.repartition_counts()?;
         for subtopology in subtopologies {
@@ -123,7 +127,7 @@ impl<'a> Search<'a> {
                 self.copartition(subtopology, group, &mut decided)?;
             }
         }
-        let mut found = Found::default();
+        let mut found = ResolvedTopology::default();
         for subtopology in subtopologies {
             let id = &*subtopology.subtopology_id;
             let tasks = inputs(subtopology).filter_map(|it| self.partitions(it, &decided)).max();
@@ -139,7 +143,7 @@ impl<'a> Search<'a> {
             match self.existing(&info.name) {
                 Some(there) if there == expected => {}
                 Some(there) => {
-                    return Err(Obstacle::partitions(format!(
+                    return Err(TopicProblem::partitions(format!(
                         "Existing topic {} has different number of partitions: expected {expected}, \
                          found {there}",
                         info.name
@@ -155,13 +159,15 @@ impl<'a> Search<'a> {
         if !found.missing.is_empty() {
             let names = summary(found.missing.iter().map(|topic| &*topic.name));
             let detail = format!("Internal topics are missing: {names}");
-            found.obstacle = Some(Obstacle { code: Obstacle::MISSING_INTERNAL_TOPICS, detail });
+            found.problem =
+                Some(TopicProblem { code: TopicProblem::MISSING_INTERNAL_TOPICS, detail });
         }
         Ok(found)
     }
 
-    /// Partitions of repartition topics: as the application says, or as many as their writers read.
-    fn repartition_counts(&self) -> Result<Counts<'a>, Trouble> {
+    /// Partition counts of repartition topics: as the application set them, or else the maximum
+    /// over the writer's inputs.
+    fn repartition_counts(&self) -> Result<Counts<'a>, ResolveError> {
         let subtopologies = &self.topology.subtopologies;
         let repartition = || subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
         let fixed = repartition().filter(|info| info.partitions != 0);
@@ -204,13 +210,13 @@ impl<'a> Search<'a> {
         Ok(counts)
     }
 
-    /// Topics that are joined have equally many partitions.
+    /// Enforces equal partition counts within a co-partition group.
     fn copartition(
         &self,
         subtopology: &'a stored::Subtopology,
         group: &stored::CopartitionGroup,
         decided: &mut Counts<'a>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ResolveError> {
         let out_of_range = || invalid("A copartition group names a topic that is not there.");
         let at = |place: i16| usize::try_from(place).ok();
         let mut given: Counts<'_> = Counts::new();
@@ -232,14 +238,14 @@ impl<'a> Search<'a> {
                 fixed.insert(&info.name, partitions);
             }
         }
-        let same = |counts: &Counts<'_>| -> Result<Option<i32>, Obstacle> {
+        let same = |counts: &Counts<'_>| -> Result<Option<i32>, TopicProblem> {
             let first = counts.values().next().copied();
             if counts.values().all(|partitions| Some(*partitions) == first) {
                 return Ok(first);
             }
             let shown: Vec<String> =
                 counts.iter().map(|(topic, partitions)| format!("{topic}={partitions}")).collect();
-            Err(Obstacle::partitions(format!(
+            Err(TopicProblem::partitions(format!(
                 "Following topics do not have the same number of partitions: [{{{}}}]",
                 shown.join(", ")
             )))
@@ -247,7 +253,7 @@ impl<'a> Search<'a> {
         let wanted = match same(&given)? {
             Some(partitions) => {
                 if let Some((topic, other)) = fixed.iter().find(|(_, it)| **it != partitions) {
-                    return Err(Obstacle::partitions(format!(
+                    return Err(TopicProblem::partitions(format!(
                         "Number of partitions [{other}] of repartition topic [{topic}] doesn't match \
                          number of partitions [{partitions}] of the source topic."
                     ))
@@ -277,7 +283,7 @@ fn creatable(info: &stored::TopicInfo, partitions: i32) -> CreatableTopic {
     CreatableTopic {
         name: Str::from(&*info.name),
         num_partitions: partitions,
-        // The broker's default.
+        // -1 selects the broker's default.
         replication_factor: if info.replication_factor == 0 { -1 } else { info.replication_factor },
         configs: configs.collect(),
         ..CreatableTopic::default()

@@ -1,6 +1,6 @@
-//! A topology as an application told it, in the form of its record.
+//! Converts an application's topology from its request form to its stored form.
 
-use crate::consumer::Refusal;
+use crate::consumer::GroupError;
 use keld_types::ErrorCode;
 use keld_wire::coordinator_records::StreamsGroupTopologyValue;
 use keld_wire::coordinator_records::streams_group_topology_value as stored;
@@ -8,20 +8,20 @@ use keld_wire::messages::streams_group_heartbeat_request as told;
 use std::collections::BTreeSet;
 pub(super) use stored::Subtopology;
 
-/// Subtopologies in the order of their ids.
+/// A stored topology, with its subtopologies sorted by ID.
 pub(crate) type Topology = StreamsGroupTopologyValue;
 
-/// The most subtopologies, and the most topics of all of them: which topics need how many partitions is
-/// looked for in rounds.
+/// Limits on a topology's subtopologies and total topics, because partition counts are resolved
+/// iteratively.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 const TOPICS_MAX: usize = 10_000;
 
-/// What a topology reads and keeps.
+/// Access to the topics that a topology uses.
 pub(super) trait Topics {
-    /// Every topic, some of them repeatedly.
+    /// All input and changelog topics, possibly with duplicates.
     fn topics(&self) -> impl Iterator<Item = &str>;
 
-    /// The subtopology that reads a topic.
+    /// The subtopology that consumes `topic`.
     fn reader_of(&self, topic: &str) -> Option<&stored::Subtopology>;
 }
 
@@ -38,15 +38,15 @@ impl Topics for Topology {
     }
 }
 
-/// What the tasks of a subtopology read.
+/// The source and repartition topics that a subtopology consumes.
 pub(super) fn inputs(subtopology: &stored::Subtopology) -> impl Iterator<Item = &str> {
     let repartitioned = subtopology.repartition_source_topics.iter().map(|info| &*info.name);
     subtopology.source_topics.iter().map(|topic| &**topic).chain(repartitioned)
 }
 
-/// Takes over what an application told.
-pub(super) fn taken(told: &told::Topology) -> Result<Topology, Refusal> {
-    let invalid = |message: &str| Refusal::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message);
+/// Validates a request's topology and converts it to the stored form.
+pub(super) fn to_stored(told: &told::Topology) -> Result<Topology, GroupError> {
+    let invalid = |message: &str| GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message);
     let topics = told.subtopologies.iter().map(|it| {
         it.source_topics.len()
             + it.repartition_sink_topics.len()

@@ -1,14 +1,14 @@
-//! What a StreamsGroupHeartbeat must say, whatever group it is for.
+//! Validation of StreamsGroupHeartbeat requests that does not depend on the group.
 
-use super::AWAY;
-use crate::consumer::Refusal;
+use super::STATIC_LEAVE_EPOCH;
+use crate::consumer::GroupError;
 use crate::request::STRING_LENGTH_MAX;
 use keld_types::ErrorCode;
 use keld_wire::messages::StreamsGroupHeartbeatRequest;
 
-/// Refuses what no member may say, in Kafka's words and order.
-pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
-    let refuse = |message: &str| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+/// Validates a request, with Kafka's checks and messages in Kafka's order.
+pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+    let refuse = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
     let subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     if subtopologies.clone().any(|subtopology| !subtopology.source_topic_regex.is_empty()) {
@@ -46,11 +46,11 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
                 "Changelog topic {} must have an undefined partition count, but it is set to {}.",
                 info.name, info.partitions
             );
-            return Err(Refusal::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message));
+            return Err(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message));
         }
-    } else if epoch == AWAY && request.instance_id.is_none() {
+    } else if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
         return refuse("InstanceId can't be null.");
-    } else if epoch < AWAY {
+    } else if epoch < STATIC_LEAVE_EPOCH {
         return refuse(&format!(
             "MemberEpoch is {epoch}, but must be greater than or equal to -2."
         ));
@@ -61,7 +61,7 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
     if epoch != 0 && request.topology.is_some() {
         return refuse("Topology can only be provided when (re-)joining.");
     }
-    // The keys of records carry no longer strings.
+    // Record keys cannot hold longer strings.
     let fits = |text: &str| text.len() <= STRING_LENGTH_MAX;
     let fit = fits(&request.group_id) && fits(&request.member_id);
     if fit { Ok(()) } else { refuse("A name is too long.") }

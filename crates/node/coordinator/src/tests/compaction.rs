@@ -1,21 +1,21 @@
-//! A log cleaner by Kafka's rules, on the log in memory.
+//! Compacts the in-memory log by the rules of Kafka's log cleaner.
 
 use super::world::Entry;
 use keld_types::{Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a pass may also drop, once the time for it has come.
+/// Whether tombstones and transaction markers are past their delete horizon.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Horizon {
     pub(super) tombstones: bool,
     pub(super) markers: bool,
 }
 
-/// Cleans the first `prefix` entries, but never beyond the first open transaction.
+/// Compacts the first `prefix` entries, stopping at the first open transaction.
 pub(super) fn compact(log: &[Entry], prefix: usize, horizon: Horizon) -> Vec<Entry> {
     let prefix = prefix.min(first_open(log));
     let (dirty, rest) = log.split_at(prefix);
-    // The cleaner knows of a transaction that is aborted beyond the prefix: its index says so.
+    // The transaction index tells the cleaner about aborts beyond the prefix.
     let aborted = aborted_offsets(log);
     let is_live = |offset: &Offset| !aborted.contains(offset);
     let mut latest = BTreeMap::new();
@@ -49,7 +49,7 @@ pub(super) fn compact(log: &[Entry], prefix: usize, horizon: Horizon) -> Vec<Ent
     cleaned
 }
 
-/// Whether records of the transaction that ends here are still there.
+/// Whether any record remains of the transaction that ends after `before`.
 fn has_data(before: &[Entry], producer: ProducerId) -> bool {
     before
         .iter()

@@ -1,18 +1,19 @@
-//! I14: the live state, the replayed log, and the replayed compacted log are the same.
+//! Invariant I14: the live state equals a replay of the log and of the compacted log.
 //!
-//! Random histories of three groups: joins, syncs, leaves, static members that come back, commits,
-//! transactions, deletions, expiry, failing appends, late commits, members of all protocols, topics
-//! that come, grow and go. A violation prints the history.
+//! Random histories of three groups cover joins, syncs, leaves, static rejoins, commits,
+//! transactions, deletions, expiry, failed appends, late commits, all group protocols and topic
+//! changes. A violation prints the history.
 
-mod readers;
-mod sharers;
-mod workers;
+mod consumers;
+mod share_consumers;
+mod streams_threads;
 
 use super::compaction::{Horizon, compact};
 use super::world::{Entry, World, classic_assignment, subscription};
 use crate::offsets::CommittedOffset;
 use crate::record;
 use crate::{CoordinatorConfig, Machine as _, Reply};
+use consumers::{HeartbeatFields, TestConsumer};
 use keld_types::{
     ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName,
 };
@@ -30,24 +31,23 @@ use keld_wire::messages::{
     HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest, OffsetDeleteRequest, SyncGroupRequest,
 };
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
-use readers::{Reader, Told};
-use sharers::Sharers;
+use share_consumers::TestShareGroup;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use workers::Worker;
+use streams_threads::TestStreamsThread;
 
 const GROUPS: [&str; 3] = ["a", "b", "c"];
 const TOPICS: [&str; 2] = ["t", "u"];
 const INSTANCES: [&str; 2] = ["i", "j"];
 
-/// What happens next. Numbers choose among what there is then, so that every history makes sense.
+/// A random event. Its numbers index into whatever exists at the time, so every history is valid.
 #[derive(Clone, Debug)]
 enum Event {
     Join { group: usize, member: usize, version: i16, instance: Option<usize>, offers: u8 },
     Sync { group: usize, member: usize },
     Leave { group: usize, member: usize },
     Heartbeat { group: usize, member: usize },
-    Report { group: usize, reader: usize, told: Told },
+    Report { group: usize, reader: usize, told: HeartbeatFields },
     Depart { group: usize, reader: usize, for_good: bool },
     Share { group: usize, member: usize, reads: Option<u8>, leaves: bool },
     Begin { group: usize, is_done: bool },
@@ -84,7 +84,7 @@ fn event() -> impl Strategy<Value = Event> {
             .prop_map(|(group, member)| Event::Heartbeat { group, member }),
         12 => (group.clone(), 0..4_usize, any::<bool>(), proptest::option::weighted(0.3, 0..8_u8))
             .prop_map(|(group, reader, owned, reads)| {
-                Event::Report { group, reader, told: Told { owned, reads } }
+                Event::Report { group, reader, told: HeartbeatFields { owned, reads } }
             }),
         2 => (group.clone(), 0..4_usize, any::<bool>())
             .prop_map(|(group, reader, for_good)| Event::Depart { group, reader, for_good }),
@@ -122,17 +122,17 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A history as it unfolds: the world, and what the clients have learnt.
+/// A running history: the test harness and the clients' state.
 struct History {
     world: World,
-    /// Member ids each group gave out, with the last generation each heard of.
+    /// The member IDs that each group issued, with the last generation each member saw.
     members: [Vec<(String, i32)>; 3],
-    /// Clients of the newer protocol, of each group.
-    readers: [[Reader; 4]; 3],
-    /// Members of share groups.
-    sharers: [Sharers; 3],
-    /// Threads of streams applications, of each group.
-    workers: [[Worker; 4]; 3],
+    /// The consumer protocol clients of each group.
+    readers: [[TestConsumer; 4]; 3],
+    /// The members of each share group.
+    sharers: [TestShareGroup; 3],
+    /// The streams threads of each group.
+    workers: [[TestStreamsThread; 4]; 3],
 }
 
 impl History {
@@ -185,7 +185,7 @@ impl History {
         assert!(shared.is_empty(), "tasks that two members run: {shared:?}");
     }
 
-    /// Leaves the replies where they are.
+    /// Runs an event without consuming the replies.
     fn happen_quietly(&mut self, event: &Event) {
         let now = self.world.now;
         match event.clone() {
@@ -322,7 +322,7 @@ impl History {
                 self.world.drive(step);
             }
             Event::DeleteGroup { group } => {
-                Sharers::delete_state(&mut self.world, GROUPS[group]);
+                TestShareGroup::delete_state(&mut self.world, GROUPS[group]);
                 let token = self.world.token();
                 let groups = [Str::from(GROUPS[group])];
                 let step = self.world.shard.delete_groups(&groups, token, now);
@@ -384,7 +384,7 @@ fn placed(place: usize) -> (TopicName, PartitionIndex) {
     (TopicName::new(TOPICS[place / 2 % TOPICS.len()]), PartitionIndex::new(partition))
 }
 
-/// Compares the live state with what the log gives.
+/// Compares the live state with replays of the log.
 fn check(world: &World, prefix: usize, horizon: Horizon) {
     let unsettled = world.shard.unsettled();
     let live = world.shard.digest(&unsettled);
@@ -393,7 +393,7 @@ fn check(world: &World, prefix: usize, horizon: Horizon) {
     let cleaned: Vec<Entry> = compact(&world.log, prefix, horizon);
     let compacted = world.load(&cleaned).digest(&unsettled);
     assert_eq!(live, compacted, "replay of the compacted log differs");
-    // Cleaning what has been cleaned changes nothing either.
+    // A second compaction must change nothing either.
     let twice = compact(&cleaned, cleaned.len(), horizon);
     assert_eq!(live, world.load(&twice).digest(&unsettled), "second compaction differs");
 }
@@ -416,7 +416,7 @@ proptest! {
         history.world.release();
         let prefix = history.world.log.len() * cut / 100;
         check(&history.world, prefix, Horizon { tombstones, markers });
-        // Once nobody says anything any more, every group comes to rest.
+        // Once clients go silent, every rebalance ends.
         history.world.advance(Duration::from_secs(900));
         let at_rest = history.world.shard.unsettled();
         assert!(at_rest.is_empty(), "groups still in a rebalance: {at_rest:?}");
@@ -430,7 +430,7 @@ proptest! {
         let mut history = History::new();
         let mut answered = BTreeSet::new();
         for event in &events {
-            // `learn` takes the replies, so they are counted before it does.
+            // `learn` consumes the replies, so count them first.
             history.happen_and_count(event, &mut answered);
         }
         history.world.failure = None;

@@ -1,7 +1,7 @@
-//! The scenarios of `scenarios/*.txt`, as [`keld_scenario`] reads them.
+//! Runs `scenarios/*.txt` with [`keld_scenario`].
 //!
-//! Member ids drawn by the coordinator are shown as `m1`, `m2`... in the order of their making, and
-//! can be given so.
+//! Generated member IDs are printed as `m1`, `m2` and so on, in order of creation. Commands accept
+//! these aliases.
 
 mod consumers;
 mod shares;
@@ -49,12 +49,12 @@ fn scenarios_come_out_as_written() {
 struct Runner {
     world: World,
     out: String,
-    /// Drawn ids, in order.
+    /// The generated member IDs, in order.
     aliases: Vec<String>,
     logged: usize,
 }
 
-/// The group that a command begins with; `''` stands for the empty name.
+/// The group named by a command's first word. `''` is the empty name.
 fn group<'a>(command: &Given<'a>) -> &'a str {
     match command.words.first().copied() {
         Some("''") | None => "",
@@ -63,7 +63,7 @@ fn group<'a>(command: &Given<'a>) -> &'a str {
 }
 
 impl Script for Runner {
-    /// Partitions with their offsets, as in `t-0=5`, are words.
+    /// Distinguishes options from partition offsets such as `t-0=5`.
     fn is_option(name: &str) -> bool {
         !name.contains('-')
     }
@@ -160,7 +160,7 @@ impl Runner {
         writeln!(self.out, "{line}").expect("a string grows");
     }
 
-    /// `m2` is the second id that was drawn; anything else is itself.
+    /// Resolves an alias such as `m2`. Other names are returned unchanged.
     fn member(&self, name: Option<&str>) -> Str {
         let name = name.unwrap_or_default();
         let index = name.strip_prefix('m').and_then(|number| number.parse::<usize>().ok());
@@ -447,7 +447,7 @@ impl Runner {
         self.advance("0ms");
     }
 
-    /// `transaction PRODUCER GROUP topic-partition=offset`: as Kafka's log has it.
+    /// `transaction PRODUCER GROUP topic-partition=offset`: injects a transactional commit record.
     fn transaction(&mut self, command: &Given<'_>) {
         let producer = ProducerId::new(command.words[0].parse().expect("a producer id"));
         let (place, offset) = command.words[2].split_once('=').expect("topic-partition=offset");
@@ -495,7 +495,8 @@ impl Runner {
         self.world.stage(&request, command.number("v").unwrap_or(5), producer);
     }
 
-    /// `modern PROTOCOL GROUP epoch=E assigned=E members=name:epoch,...`: as Kafka's log has it.
+    /// `modern PROTOCOL GROUP epoch=E assigned=E members=name:epoch,...`: injects a group's records
+    /// in Kafka's format.
     fn modern(&mut self, command: &Given<'_>) {
         let (metadata, target, member, current) = match command.words[0] {
             "consumer" => (3, 6, 5, 8),
@@ -550,7 +551,7 @@ impl Runner {
         }
     }
 
-    /// The records that came since the last time.
+    /// Prints the records appended since the last call.
     fn log(&mut self) {
         use super::world::Entry;
         let entries = self.world.log[self.logged..].to_vec();
@@ -711,8 +712,8 @@ impl Runner {
     }
 }
 
-/// `name:topic+topic`, or with `!` before it metadata that is no subscription. It also says what the
-/// member `owns`, if that is given.
+/// Parses `name:topic+topic`. A `!` before the topics gives raw metadata instead of a subscription.
+/// `owns` adds the member's owned partitions.
 fn protocol(text: &str, owns: Option<&str>) -> JoinGroupRequestProtocol {
     let (name, topics) = text.split_once(':').unwrap_or((text, "t"));
     let names: Vec<&str> = topics.split('+').collect();
@@ -747,7 +748,7 @@ fn hex(text: &str) -> Vec<u8> {
     digits.map(|pair| u8::from_str_radix(pair, 16).expect("hexadecimal")).collect()
 }
 
-/// A value that begins with an epoch, of the metadata record types.
+/// Encodes the value of a metadata record type that begins with an epoch.
 fn epoch_value(epoch: i32, record_type: i16) -> Bytes {
     let mut value = vec![0, 0];
     value.extend(epoch.to_be_bytes());

@@ -1,4 +1,4 @@
-//! The topics of a cluster that tests make up.
+//! Fake cluster metadata for tests.
 
 use crate::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 use keld_types::{TopicId, TopicName, Uuid};
@@ -13,7 +13,7 @@ pub(super) struct Topics {
 }
 
 impl Topics {
-    /// A topic gets so many partitions; with none it is deleted. One that is made again is another.
+    /// Sets a topic's partition count. 0 deletes it, and a recreated topic gets a new ID.
     pub(super) fn set(&mut self, name: &str, partitions: i32) {
         self.version += 1;
         let made = Uuid::from_parts(0, u64::try_from(self.version).unwrap_or(0));
@@ -26,7 +26,7 @@ impl Topics {
         topic.or_insert(Topic { id: TopicId::new(made), name, partitions }).partitions = partitions;
     }
 
-    /// The names by ids.
+    /// The ID and name of every topic.
     pub(super) fn names(&self) -> Vec<(TopicId, String)> {
         self.topics.values().map(|topic| (topic.id, topic.name.to_string())).collect()
     }

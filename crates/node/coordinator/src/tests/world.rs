@@ -1,4 +1,4 @@
-//! A shard, its log, and a clock that only moves when told.
+//! A test harness with a shard, an in-memory log and a manual clock.
 
 use super::topics::Topics;
 use crate::record::CoordinatorRecord;
@@ -12,7 +12,7 @@ use keld_wire::messages::TxnOffsetCommitRequest;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What stands in the log.
+/// An entry of the in-memory log.
 #[derive(Clone, Debug)]
 pub(super) enum Entry {
     Record { offset: Offset, record: CoordinatorRecord, producer: Option<ProducerId> },
@@ -26,11 +26,11 @@ pub(super) struct World {
     pub(super) now: Now,
     pub(super) log: Vec<Entry>,
     pub(super) next_offset: i64,
-    /// The high watermark stands still while this is set.
+    /// While set, the high watermark does not advance.
     pub(super) holds_commits: bool,
-    /// The error of the next append.
+    /// The error that the next append fails with.
     pub(super) failure: Option<ErrorCode>,
-    /// Replies that came since they were last taken.
+    /// Replies that the test has not consumed yet.
     pub(super) replies: Vec<(ReplyToken, Reply)>,
     next_token: u64,
     next_random: u128,
@@ -57,7 +57,7 @@ impl World {
         world
     }
 
-    /// The shard learns what the topics have become.
+    /// Passes the current topics to the shard.
     pub(super) fn know_topics(&mut self) {
         self.shard.know(Arc::new(self.topics.clone()));
     }
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// Does what a step wants, as the driver does.
+    /// Executes a step as the broker's driver does.
     pub(super) fn drive(&mut self, mut step: Step) {
         loop {
             self.replies.append(&mut step.replies);
@@ -114,7 +114,7 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// A record that somebody else wrote (a transaction; Kafka, before we came).
+    /// Injects a record that the shard did not write, such as a transaction's or Kafka's.
     pub(super) fn foreign(&mut self, record: CoordinatorRecord, producer: Option<ProducerId>) {
         self.shard.replay(&record, Offset::new(self.next_offset), producer);
         self.append(record, producer);
@@ -126,7 +126,7 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// TxnOffsetCommit, appended as the driver does.
+    /// Runs a TxnOffsetCommit and appends its records as the driver does.
     pub(super) fn stage(
         &mut self,
         request: &TxnOffsetCommitRequest,
@@ -159,7 +159,7 @@ impl World {
         self.drive(step);
     }
 
-    /// Moves the clock on, stopping at each deadline on the way.
+    /// Advances the clock, firing each timer on the way.
     pub(super) fn advance(&mut self, by: Duration) {
         let end = self.now.monotonic + by;
         while let Some(deadline) = self.shard.next_deadline().filter(|it| *it <= end) {
@@ -177,7 +177,7 @@ impl World {
         self.now.wall_ms += i64::try_from(by.as_millis()).expect("scenarios are short");
     }
 
-    /// A shard that has read this log.
+    /// Builds a new shard by replaying `log`.
     pub(super) fn load(&self, log: &[Entry]) -> GroupShard {
         let mut shard = GroupShard::new(self.config.clone());
         shard.know(Arc::new(self.topics.clone()));
@@ -196,7 +196,7 @@ impl World {
         shard
     }
 
-    /// The node restarts.
+    /// Simulates a restart from `log`.
     pub(super) fn reload(&mut self, log: &[Entry]) {
         let step = self.shard.give_up(self.now);
         self.drive(step);
@@ -204,7 +204,7 @@ impl World {
     }
 }
 
-/// The subscription of a consumer that reads these topics, at version 0.
+/// Encodes a version 0 subscription to `topics`.
 pub(super) fn subscription(topics: &[&str]) -> Bytes {
     use keld_wire::Str;
     use keld_wire::consumer_protocol::ConsumerProtocolSubscription;
@@ -215,7 +215,7 @@ pub(super) fn subscription(topics: &[&str]) -> Bytes {
     crate::record::encode(0, &subscription, 0)
 }
 
-/// What a consumer of the classic protocol is assigned, if the text is like `t-0+t-1`.
+/// Encodes a classic consumer assignment from text such as `t-0+t-1`.
 pub(super) fn classic_assignment(places: &str) -> Option<Bytes> {
     use keld_wire::Str;
     use keld_wire::consumer_protocol::ConsumerProtocolAssignment;

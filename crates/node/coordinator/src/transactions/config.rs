@@ -1,8 +1,8 @@
-//! The options of the coordinator.
+//! The transaction coordinator's configuration.
 
 use std::time::Duration;
 
-/// What a [`crate::TransactionShard`] needs to know of the broker's configuration.
+/// The broker configuration that a [`crate::TransactionShard`] uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionConfig {
     /// `transactional.id.expiration.ms`.
@@ -11,7 +11,7 @@ pub struct TransactionConfig {
     pub timeout_check_interval: Duration,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiration_check_interval: Duration,
-    /// The level of `transaction.version` that the cluster has.
+    /// The cluster's `transaction.version` level.
     pub level: i16,
 }
 

@@ -1,10 +1,10 @@
-//! When a shard does something by itself.
+//! The schedule of the transaction coordinator's background checks.
 
 use super::config::TransactionConfig;
 use crate::now::Now;
 use std::time::Duration;
 
-/// When to look next.
+/// When the next checks for timed-out transactions and expired transactional IDs are due.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     pub(super) timeouts: Duration,
@@ -21,8 +21,8 @@ impl Deadlines {
         self.timeouts = deadline;
     }
 
-    /// What was due is due again after a whole interval.
-    pub(super) fn put_off(&mut self, config: &TransactionConfig, now: Now) {
+    /// Postpones the due checks by a full interval.
+    pub(super) fn postpone(&mut self, config: &TransactionConfig, now: Now) {
         let now = now.monotonic;
         if self.timeouts <= now {
             self.timeouts = now.saturating_add(config.timeout_check_interval);
@@ -32,7 +32,7 @@ impl Deadlines {
         }
     }
 
-    /// The next look that could find something.
+    /// The time of the next check that has anything to examine.
     pub(super) fn earliest(&self, has_ongoing: bool, has_any: bool) -> Option<Duration> {
         let timeouts = has_ongoing.then_some(self.timeouts);
         timeouts.into_iter().chain(has_any.then_some(self.expirations)).min()

@@ -1,7 +1,7 @@
-//! EndTxn: the producer commits or aborts.
+//! EndTxn: commits or aborts a transaction.
 //!
-//! In version 2 each end makes a new epoch. A producer that did not hear of it asks
-//! again with the old one, and is told what the first request did:
+//! With transaction version 2, every EndTxn bumps the producer epoch. A producer that missed the
+//! response retries with the old epoch and gets the first request's result:
 //!
 //! | state | abort, old epoch | abort, this epoch | commit, old epoch | commit, this epoch |
 //! |---|---|---|---|---|
@@ -9,26 +9,26 @@
 //! | CompleteAbort | done | aborted | fenced | invalid |
 //! | CompleteCommit | invalid | aborted | done | invalid |
 //!
-//! A commit that meets an abort of the coordinator is fenced, not invalid (KAFKA-20785): the producer
-//! was too slow, which its application can handle, and did nothing wrong.
+//! A commit after the coordinator has aborted is fenced, not invalid (KAFKA-20785). The producer
+//! was only too slow, which its application can recover from.
 
 use super::partitions::check;
 use super::step::TransactionReply;
 use super::transaction::{
-    Decision, Producer, Transaction, TransactionStatus, TransactionVersion, after, is_last,
+    Decision, Producer, Transaction, TransactionStatus, TransactionVersion, after, is_exhausted,
 };
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 
-/// How a producer ends its transaction.
+/// An EndTxn request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndTransaction {
-    /// Its name.
+    /// The producer's transactional ID.
     pub transactional_id: TransactionalId,
-    /// Who asks.
+    /// The requesting producer's ID and epoch.
     pub producer: Producer,
-    /// Whether to commit.
+    /// Whether to commit rather than abort.
     pub committed: bool,
-    /// The version that the request speaks.
+    /// The transaction protocol version of the request.
     pub version: TransactionVersion,
 }
 
@@ -40,12 +40,13 @@ pub(super) fn end(
 ) -> Decision {
     let outcome = match (current, request.version) {
         (None, _) => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
-        (Some(current), TransactionVersion::V1) => end_first(current, request, now_ms),
-        (Some(current), TransactionVersion::V2) => end_second(current, request, fresh, now_ms),
+        (Some(current), TransactionVersion::V1) => end_v1(current, request, now_ms),
+        (Some(current), TransactionVersion::V2) => end_v2(current, request, fresh, now_ms),
     };
     match outcome {
         Ok(Outcome::Begins(next)) => {
-            // Told at once; the producer cannot begin its next transaction before this is complete.
+            // Reply before the markers are written. The next transaction cannot start until they
+            // are.
             let reply = TransactionReply::Producer(next.completed_producer());
             Decision::Write(request.transactional_id.clone(), next, reply)
         }
@@ -56,11 +57,11 @@ pub(super) fn end(
 }
 
 enum Outcome {
-    /// The end is to be written.
+    /// The prepare state must be written.
     Begins(Box<Transaction>),
-    /// It was, for an earlier request.
+    /// An earlier request already completed the transaction.
     IsDone(Producer),
-    /// The epochs of the producer are used up.
+    /// The producer's epochs are exhausted, so a new producer ID is needed.
     NeedsProducerId,
 }
 
@@ -68,7 +69,7 @@ fn prepared(committed: bool) -> TransactionStatus {
     if committed { TransactionStatus::PrepareCommit } else { TransactionStatus::PrepareAbort }
 }
 
-fn end_first(
+fn end_v1(
     current: &Transaction,
     request: &EndTransaction,
     now_ms: i64,
@@ -90,7 +91,7 @@ fn end_first(
     }
 }
 
-fn end_second(
+fn end_v2(
     current: &Transaction,
     request: &EndTransaction,
     fresh: Option<ProducerId>,
@@ -121,7 +122,7 @@ fn end_second(
         // Written by a release that gave this epoch away (KAFKA-20090): no marker could commit it.
         return Err(ErrorCode::PRODUCER_FENCED);
     }
-    let next_id = match (is_last(epoch), fresh) {
+    let next_id = match (is_exhausted(epoch), fresh) {
         (false, _) => ProducerId::NONE,
         (true, Some(id)) => id,
         (true, None) => return Ok(Outcome::NeedsProducerId),
@@ -137,13 +138,13 @@ fn end_second(
     })))
 }
 
-/// Whether the producer is the one that the end of the last transaction replaced.
+/// Whether `producer` is the ID and epoch that the last EndTxn replaced.
 fn is_before(producer: Producer, current: &Transaction) -> bool {
     let now = current.producer;
     let has_bumped = producer.id == now.id && after(producer.epoch) == now.epoch;
     let has_rotated = producer.id == current.previous_id
         && producer.id != now.id
-        && is_last(producer.epoch)
+        && is_exhausted(producer.epoch)
         && now.epoch == ProducerEpoch::new(0);
     (has_bumped && producer.epoch != now.epoch) || has_rotated
 }

@@ -1,24 +1,24 @@
-//! InitProducerId of a transactional producer.
+//! InitProducerId for transactional producers.
 
 use super::step::TransactionReply;
 use super::transaction::{
-    Decision, Producer, Transaction, TransactionStatus, TransactionVersion, after, is_last,
+    Decision, Producer, Transaction, TransactionStatus, TransactionVersion, after, is_exhausted,
 };
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 use std::collections::BTreeSet;
 
-/// What a producer asks for when it begins, or goes on after an error.
+/// An InitProducerId request, sent when a producer starts or recovers from an error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Initialize {
-    /// Its name.
+    /// The producer's transactional ID.
     pub transactional_id: TransactionalId,
-    /// How long its transactions may take; checked.
+    /// The transaction timeout, already validated by the caller.
     pub timeout_ms: i32,
-    /// Who it was so far, if it wants to stay that (KIP-360).
+    /// The producer's current ID and epoch, if it is bumping its own epoch (KIP-360).
     pub expected: Option<Producer>,
 }
 
-/// Who a producer of this name is from now on; others of the name are fenced.
+/// Assigns the transactional ID's next producer ID and epoch, fencing all earlier ones.
 pub(super) fn initialize(
     current: Option<&Transaction>,
     request: Initialize,
@@ -39,19 +39,19 @@ pub(super) fn initialize(
     };
     let Some(current) = current else {
         let Some(id) = fresh else { return Decision::Answer(TransactionReply::NeedsProducerId) };
-        return make(id, &unborn(id), ProducerEpoch::NONE);
+        return make(id, &uninitialized(id), ProducerEpoch::NONE);
     };
     if current.status.is_ending() {
         return refuse(ErrorCode::CONCURRENT_TRANSACTIONS);
     }
     let epoch = current.producer.epoch;
     if let Some(expected) = expected
-        && !is_of(expected, current)
+        && !is_current_or_retry(expected, current)
     {
         return refuse(ErrorCode::PRODUCER_FENCED);
     }
     if current.status == TransactionStatus::Ongoing {
-        // The producer asks again, and is given another epoch when the old transaction is gone.
+        // Abort the open transaction first. The producer retries and then gets a new epoch.
         let reply = TransactionReply::Error(ErrorCode::CONCURRENT_TRANSACTIONS);
         return match current.fence(version, fresh, now_ms) {
             Some(next) => Decision::Write(transactional_id, Box::new(next), reply),
@@ -59,13 +59,13 @@ pub(super) fn initialize(
         };
     }
     let is_retry = expected.is_some_and(|it| it != current.producer);
-    if !is_retry && is_last(epoch) {
+    if !is_retry && is_exhausted(epoch) {
         let Some(id) = fresh else { return Decision::Answer(TransactionReply::NeedsProducerId) };
         let last_epoch = if expected.is_some() { epoch } else { ProducerEpoch::NONE };
         return make(id, current, last_epoch);
     }
     let (epoch, last_epoch) = match expected {
-        // What was done for the first request is the answer to the second, too.
+        // A retry gets the same epoch as the first request.
         Some(_) if is_retry => (epoch, current.last_epoch),
         Some(_) => (after(epoch), epoch),
         None => (after(epoch), ProducerEpoch::NONE),
@@ -75,17 +75,17 @@ pub(super) fn initialize(
     Decision::Write(transactional_id, Box::new(next), TransactionReply::Producer(producer))
 }
 
-/// Whether the producer is the one that is known, or was that just before its last request, of which
-/// it may not have heard.
-fn is_of(expected: Producer, current: &Transaction) -> bool {
+/// Whether `expected` is the current producer, or was before its last request, whose response may
+/// have been lost.
+fn is_current_or_retry(expected: Producer, current: &Transaction) -> bool {
     let has_last_epoch = expected.epoch == current.last_epoch;
     expected == current.producer
         || (expected.id == current.producer.id && has_last_epoch)
-        || (expected.id == current.previous_id && is_last(expected.epoch) && has_last_epoch)
+        || (expected.id == current.previous_id && is_exhausted(expected.epoch) && has_last_epoch)
 }
 
-/// What a name has before its first producer.
-fn unborn(id: ProducerId) -> Transaction {
+/// The placeholder state of a transactional ID before its first producer.
+fn uninitialized(id: ProducerId) -> Transaction {
     Transaction {
         producer: Producer { id, epoch: ProducerEpoch::NONE },
         previous_id: id,
@@ -100,7 +100,7 @@ fn unborn(id: ProducerId) -> Transaction {
     }
 }
 
-/// Empty, for a new producer.
+/// The `Empty` state for a new producer ID or epoch.
 fn renewed(base: &Transaction, producer: Producer, timeout_ms: i32, now_ms: i64) -> Transaction {
     Transaction {
         producer,

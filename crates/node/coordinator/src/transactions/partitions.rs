@@ -1,29 +1,29 @@
-//! Partitions that join a transaction, and whether they have.
+//! Adds partitions to a transaction and verifies that they were added.
 
 use super::step::TransactionReply;
 use super::transaction::{Decision, Producer, Transaction, TransactionStatus, TransactionVersion};
 use keld_types::{ErrorCode, TopicPartition, TransactionalId};
 
-/// Partitions that a producer is about to write to.
+/// A request to add partitions to a producer's transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AddPartitions {
-    /// The producer's name.
+    /// The producer's transactional ID.
     pub transactional_id: TransactionalId,
-    /// Who asks.
+    /// The requesting producer's ID and epoch.
     pub producer: Producer,
-    /// What joins its transaction.
+    /// The partitions to add.
     pub partitions: Vec<TopicPartition>,
-    /// The version that the request speaks.
+    /// The transaction protocol version of the request.
     pub version: TransactionVersion,
 }
 
-/// AddPartitionsToTxn and AddOffsetsToTxn: the coordinator has to know of a partition before it has
-/// records, or nobody would end the transaction there.
+/// Handles AddPartitionsToTxn and AddOffsetsToTxn. A partition must be added before it gets
+/// records, or it would never receive a marker.
 pub(super) fn add(current: Option<&Transaction>, request: AddPartitions, now_ms: i64) -> Decision {
     let AddPartitions { transactional_id: id, producer, partitions, version } = request;
     let refuse = |error| Decision::Answer(TransactionReply::Error(error));
     let Some(current) = current else { return refuse(ErrorCode::INVALID_PRODUCER_ID_MAPPING) };
-    // Before the producer is looked at: it may be the one that follows (KAFKA-18660).
+    // Check this before the producer, which may already use its next ID (KAFKA-18660).
     if current.status.is_ending() {
         return refuse(ErrorCode::CONCURRENT_TRANSACTIONS);
     }
@@ -43,7 +43,7 @@ pub(super) fn add(current: Option<&Transaction>, request: AddPartitions, now_ms:
     Decision::Write(id, Box::new(next), TransactionReply::Done)
 }
 
-/// A partition's leader asks before it takes the first record of a transaction.
+/// Verifies that partitions are in the transaction, before their leader appends its first batch.
 pub(super) fn verify(
     current: Option<&Transaction>,
     producer: Producer,
@@ -69,7 +69,7 @@ pub(super) fn verify(
     TransactionReply::Partitions(verdicts.collect())
 }
 
-/// Whether this is the producer that may write.
+/// Checks that `producer` has the current producer ID and epoch.
 pub(super) fn check(current: &Transaction, producer: Producer) -> Result<(), ErrorCode> {
     if current.producer.id != producer.id {
         return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);

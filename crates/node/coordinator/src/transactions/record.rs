@@ -1,12 +1,12 @@
-//! The records of `__transaction_state`, as Kafka writes them.
+//! The records of `__transaction_state`, in Kafka's format.
 //!
 //! ```text
 //! key   = type: int16 = 0, TransactionLogKey at version 0
 //! value = version: int16, TransactionLogValue at that version      (absent: a tombstone)
 //! ```
 //!
-//! Version 1 of the value has the producer ids before and after, and the version of the client; it
-//! is written from level 1 of `transaction.version` on, and for clients that speak as if it were.
+//! Value version 1 adds the previous and next producer IDs and the client's transaction version. It
+//! is written from `transaction.version` 1 on, and always for version 2 clients.
 
 use super::transaction::{Producer, Transaction, TransactionStatus, TransactionVersion};
 use crate::record::{CoordinatorRecord, decode, encode, value_version};
@@ -18,10 +18,10 @@ use keld_wire::Str;
 use keld_wire::coordinator_records::transaction_log_value::PartitionsSchema;
 use keld_wire::coordinator_records::{TransactionLogKey, TransactionLogValue};
 
-/// The type of the only kind of record there is.
+/// The only record type of this topic.
 const TRANSACTION_LOG: i16 = 0;
 
-/// What a transactional id is from here on.
+/// Builds the record with a transactional ID's new state.
 pub(super) fn transaction(
     id: &TransactionalId,
     transaction: &Transaction,
@@ -61,7 +61,7 @@ pub(super) fn transaction(
     CoordinatorRecord { key: key(id), value: Some(encode(version, &value, version)) }
 }
 
-/// Forgets a transactional id.
+/// Builds the tombstone of a transactional ID.
 pub(super) fn tombstone(id: &TransactionalId) -> CoordinatorRecord {
     CoordinatorRecord { key: key(id), value: None }
 }
@@ -74,7 +74,7 @@ fn key(id: &TransactionalId) -> bytes::Bytes {
     encode(TRANSACTION_LOG, &key, 0)
 }
 
-/// Reads a record; says why when it cannot be understood.
+/// Parses a record, or returns the reason it is not understood.
 pub(super) fn parse(
     record: &CoordinatorRecord,
 ) -> Result<(TransactionalId, Option<Transaction>), String> {

@@ -1,24 +1,24 @@
-//! One partition of `__transaction_state`: its transactions, and the order of things.
+//! The transaction coordinator for one partition of `__transaction_state`.
 //!
-//! Decisions are taken on what is in the log, committed or not, and every answer waits until all it
-//! was decided on is committed. So nobody meets a change that is under way: where Kafka says
-//! CONCURRENT_TRANSACTIONS for a moment, the next request goes on from what the last one wrote.
+//! Requests are evaluated against everything in the log, committed or not. Each reply waits until
+//! the state it was based on is committed. A request thus builds on an uncommitted change where
+//! Kafka would briefly return `CONCURRENT_TRANSACTIONS`.
 
 use super::config::TransactionConfig;
 use super::deadlines::Deadlines;
 use super::end::{EndTransaction, end};
-use super::errand::{EndedTransaction, Errands};
 use super::initialize::{Initialize, initialize};
 use super::partitions::{AddPartitions, add, verify};
+use super::pending_markers::{EndedTransaction, Errands};
 use super::record;
 use super::step::{TransactionReply, TransactionStep};
 use super::transaction::{
     Decision, Producer, Transaction, TransactionInfo, TransactionStatus, TransactionVersion,
 };
-use crate::machine::Machine;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::STRING_LENGTH_MAX;
+use crate::state_machine::Machine;
 use crate::step::{ReplyToken, coordinator_error};
 use keld_types::{
     ErrorCode, Offset, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
@@ -28,50 +28,50 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tracing::warn;
 
-/// The state of one partition of `__transaction_state`.
+/// The transactional IDs of one partition of `__transaction_state`.
 ///
 /// ```text
 /// loading --finish_loading--> serving --give_up--> (drop it)
 /// ```
 ///
 /// Invariants:
-/// - what a transactional id is, its newest record says (but for `last_epoch`);
-/// - markers are asked for only when the end of their transaction is committed;
-/// - between a step with records and `appended` or `append_failed` there is no other call.
+/// - A transactional ID's state is its newest record, apart from `last_epoch`.
+/// - Markers are requested only after the transaction's prepare state is committed.
+/// - After a step with records, the next call is `appended` or `append_failed`.
 #[derive(Debug)]
 pub struct TransactionShard {
     pub(super) config: TransactionConfig,
     pub(super) transactions: BTreeMap<TransactionalId, Transaction>,
-    /// Those that can time out.
+    /// The ongoing transactions that can time out.
     pub(super) ongoing: BTreeSet<TransactionalId>,
     pub(super) deadlines: Deadlines,
     is_loading: bool,
-    /// The last record that was loaded.
+    /// The offset of the last replayed record.
     loaded: Option<Offset>,
-    pub(super) writing: Writing,
+    pub(super) writing: PendingWrite,
     replies: Vec<(ReplyToken, TransactionReply)>,
-    appending: Option<Writing>,
-    /// In the order of the log.
+    appending: Option<PendingWrite>,
+    /// Appends that await commit, in log order.
     uncommitted: VecDeque<Uncommitted>,
-    errands: Errands,
-    /// The driver's request for errands.
-    runner: Option<ReplyToken>,
-    /// For a transaction that times out when its producer's epochs are used up.
-    pub(super) spare: Option<ProducerId>,
+    pending_markers: Errands,
+    /// The driver's parked request for pending markers.
+    marker_request: Option<ReplyToken>,
+    /// A spare producer ID, for aborting a timed-out transaction whose epochs are exhausted.
+    pub(super) spare_producer_id: Option<ProducerId>,
     skipped_records: u64,
 }
 
-/// Records that are being made, and who waits for them.
+/// The current step's records, and the replies that wait for them.
 #[derive(Debug, Default)]
-pub(super) struct Writing {
+pub(super) struct PendingWrite {
     records: Vec<CoordinatorRecord>,
-    /// The ids that they are about, with what the records cannot carry.
-    about: Vec<(TransactionalId, ProducerEpoch)>,
+    /// The transactional IDs in `records`, each with its `last_epoch`, which records do not store.
+    last_epochs: Vec<(TransactionalId, ProducerEpoch)>,
     held: Vec<(ReplyToken, TransactionReply)>,
 }
 
-impl Writing {
-    /// Bytes of its records.
+impl PendingWrite {
+    /// Total size of the records in bytes.
     pub(super) fn length(&self) -> usize {
         self.records.iter().map(CoordinatorRecord::length).sum()
     }
@@ -81,7 +81,7 @@ impl Writing {
 struct Uncommitted {
     last_offset: Offset,
     held: Vec<(ReplyToken, TransactionReply)>,
-    /// Transactions whose end stands here.
+    /// Transactions whose prepare state is in this append.
     ended: Vec<TransactionalId>,
 }
 
@@ -93,11 +93,11 @@ impl Machine for TransactionShard {
         self.apply(record, offset);
     }
 
-    /// Its log has no transactions of its own.
+    /// This topic has no transactional records.
     fn replay_marker(&mut self, _: ProducerId, _: bool) {}
 
-    /// Transactions that were ending when the coordinator moved go on once this leader has committed
-    /// what it found.
+    /// Transactions that were in a prepare state at failover resume once the loaded log is
+    /// committed.
     fn finish_loading(&mut self, now: Now) -> TransactionStep {
         self.is_loading = false;
         if let Some(last_offset) = self.loaded.take() {
@@ -122,7 +122,7 @@ impl Machine for TransactionShard {
     }
 
     fn appended(&mut self, base_offset: Offset, _: Now) -> TransactionStep {
-        let Some(Writing { records, about, held }) = self.appending.take() else {
+        let Some(PendingWrite { records, last_epochs, held }) = self.appending.take() else {
             return TransactionStep::default();
         };
         let mut last_offset = base_offset;
@@ -133,7 +133,7 @@ impl Machine for TransactionShard {
             offset = offset.next();
         }
         let mut ended = Vec::new();
-        for (id, last_epoch) in about {
+        for (id, last_epoch) in last_epochs {
             let Some(transaction) = self.transactions.get_mut(&id) else { continue };
             transaction.last_epoch = last_epoch;
             if transaction.status.is_ending() {
@@ -145,13 +145,13 @@ impl Machine for TransactionShard {
     }
 
     fn append_failed(&mut self, error: ErrorCode, now: Now) -> TransactionStep {
-        let Some(Writing { held, .. }) = self.appending.take() else {
+        let Some(PendingWrite { held, .. }) = self.appending.take() else {
             return TransactionStep::default();
         };
         let error = coordinator_error(error);
         self.replies.extend(held.into_iter().map(|(it, _)| (it, TransactionReply::Error(error))));
-        // Work that goes on by itself must not spin on a log that refuses.
-        self.deadlines.put_off(&self.config, now);
+        // Back off background work, so that it does not spin while appends fail.
+        self.deadlines.postpone(&self.config, now);
         self.step()
     }
 
@@ -165,7 +165,7 @@ impl Machine for TransactionShard {
             for id in ended {
                 let Some(transaction) = self.transactions.get(&id) else { continue };
                 if transaction.status.is_ending() {
-                    self.errands.ended.push(EndedTransaction {
+                    self.pending_markers.ended.push(EndedTransaction {
                         transactional_id: id,
                         producer: transaction.producer,
                         committed: transaction.status == TransactionStatus::PrepareCommit,
@@ -182,7 +182,7 @@ impl Machine for TransactionShard {
         !self.uncommitted.is_empty()
     }
 
-    /// Who writes markers leaves out what is gone.
+    /// Nothing to do: the marker writer skips deleted topics.
     fn topics_deleted(&mut self, _: Vec<(TopicName, TopicId)>, _: Now) -> TransactionStep {
         TransactionStep::default()
     }
@@ -192,13 +192,13 @@ impl Machine for TransactionShard {
         let waiting = std::mem::take(&mut self.uncommitted).into_iter().map(|it| it.held);
         let tokens = waiting.chain(appending).flatten().map(|(token, _)| token);
         let refused = TransactionReply::Error(ErrorCode::NOT_COORDINATOR);
-        let replies = tokens.chain(self.runner.take()).map(|it| (it, refused.clone()));
+        let replies = tokens.chain(self.marker_request.take()).map(|it| (it, refused.clone()));
         TransactionStep { records: Vec::new(), replies: replies.collect() }
     }
 }
 
 impl TransactionShard {
-    /// An empty shard, ready to replay its log.
+    /// Creates an empty shard, ready to replay its log.
     pub fn new(config: TransactionConfig) -> Self {
         Self {
             config,
@@ -207,23 +207,23 @@ impl TransactionShard {
             deadlines: Deadlines::default(),
             is_loading: true,
             loaded: None,
-            writing: Writing::default(),
+            writing: PendingWrite::default(),
             replies: Vec::new(),
             appending: None,
             uncommitted: VecDeque::new(),
-            errands: Errands::default(),
-            runner: None,
-            spare: None,
+            pending_markers: Errands::default(),
+            marker_request: None,
+            spare_producer_id: None,
             skipped_records: 0,
         }
     }
 
-    /// The level of `transaction.version` has changed.
+    /// Updates the cluster's `transaction.version` level.
     pub fn set_level(&mut self, level: i16) {
         self.config.level = level;
     }
 
-    /// InitProducerId. `fresh` is a producer id that nobody has, if one was asked for.
+    /// Handles InitProducerId. `fresh` is an unused producer ID, if the shard asked for one.
     pub fn initialize(
         &mut self,
         request: Initialize,
@@ -231,7 +231,7 @@ impl TransactionShard {
         token: ReplyToken,
         now: Now,
     ) -> TransactionStep {
-        if let Some(refused) = self.refuse_name(&request.transactional_id, token) {
+        if let Some(refused) = self.reject_invalid_id(&request.transactional_id, token) {
             return refused;
         }
         let current = self.transactions.get(&request.transactional_id);
@@ -239,14 +239,14 @@ impl TransactionShard {
         self.carry_out(decision, token)
     }
 
-    /// Partitions join the transaction of a producer.
+    /// Adds partitions to a producer's transaction.
     pub fn add_partitions(
         &mut self,
         request: AddPartitions,
         token: ReplyToken,
         now: Now,
     ) -> TransactionStep {
-        if let Some(refused) = self.refuse_name(&request.transactional_id, token) {
+        if let Some(refused) = self.reject_invalid_id(&request.transactional_id, token) {
             return refused;
         }
         let is_too_long = |it: &TopicPartition| it.topic.as_str().len() > TopicName::LENGTH_MAX;
@@ -258,7 +258,7 @@ impl TransactionShard {
         self.carry_out(decision, token)
     }
 
-    /// Says which partitions are part of a producer's transaction.
+    /// Verifies which of `partitions` are in a producer's transaction.
     pub fn verify_partitions(
         &mut self,
         id: &TransactionalId,
@@ -266,14 +266,14 @@ impl TransactionShard {
         partitions: Vec<TopicPartition>,
         token: ReplyToken,
     ) -> TransactionStep {
-        if let Some(refused) = self.refuse_name(id, token) {
+        if let Some(refused) = self.reject_invalid_id(id, token) {
             return refused;
         }
         let verdict = verify(self.transactions.get(id), producer, partitions);
         self.carry_out(Decision::Answer(verdict), token)
     }
 
-    /// EndTxn. `fresh` as for [`Self::initialize`].
+    /// Handles EndTxn. `fresh` is as in [`Self::initialize`].
     pub fn end(
         &mut self,
         request: EndTransaction,
@@ -281,7 +281,7 @@ impl TransactionShard {
         token: ReplyToken,
         now: Now,
     ) -> TransactionStep {
-        if let Some(refused) = self.refuse_name(&request.transactional_id, token) {
+        if let Some(refused) = self.reject_invalid_id(&request.transactional_id, token) {
             return refused;
         }
         let current = self.transactions.get(&request.transactional_id);
@@ -289,15 +289,15 @@ impl TransactionShard {
         self.carry_out(decision, token)
     }
 
-    /// The driver asks what there is to do; answered when there is something.
+    /// Parks the driver's request for pending markers. It completes when there is work.
     pub fn fetch_errands(&mut self, token: ReplyToken) -> TransactionStep {
-        if let Some(before) = self.runner.replace(token) {
+        if let Some(before) = self.marker_request.replace(token) {
             self.replies.push((before, TransactionReply::Errands(Errands::default())));
         }
         self.step()
     }
 
-    /// Every partition of an ended transaction has its marker.
+    /// Reports that all markers of a transaction are written, which completes it.
     pub fn markers_written(
         &mut self,
         id: &TransactionalId,
@@ -317,24 +317,24 @@ impl TransactionShard {
         self.carry_out(decision, token)
     }
 
-    /// A producer id that nobody has, for a transaction that has timed out.
+    /// Supplies an unused producer ID for aborting a timed-out transaction.
     pub fn take_producer_id(
         &mut self,
         id: ProducerId,
         token: ReplyToken,
         now: Now,
     ) -> TransactionStep {
-        self.spare = Some(id);
+        self.spare_producer_id = Some(id);
         self.deadlines.check_timeouts_at(now.monotonic);
         self.carry_out(Decision::Answer(TransactionReply::Done), token)
     }
 
-    /// What a transactional id is doing.
+    /// The current state of a transactional ID.
     pub fn describe(&self, id: &str) -> Option<TransactionInfo> {
         self.transactions.get(id).map(Transaction::info)
     }
 
-    /// Every transactional id.
+    /// All transactional IDs with their states.
     pub fn list(&self) -> impl Iterator<Item = (&TransactionalId, TransactionInfo)> {
         self.transactions.iter().map(|(id, it)| (id, it.info()))
     }
@@ -348,8 +348,12 @@ impl TransactionShard {
         assert!(!self.is_loading, "the shard is still loading");
     }
 
-    /// A name that no record can carry.
-    fn refuse_name(&mut self, id: &TransactionalId, token: ReplyToken) -> Option<TransactionStep> {
+    /// Rejects a transactional ID that is empty or too long for a record.
+    fn reject_invalid_id(
+        &mut self,
+        id: &TransactionalId,
+        token: ReplyToken,
+    ) -> Option<TransactionStep> {
         let is_good = (1..=STRING_LENGTH_MAX).contains(&id.as_str().len());
         let refused = Decision::Answer(TransactionReply::Error(ErrorCode::INVALID_REQUEST));
         (!is_good).then(|| self.carry_out(refused, token))
@@ -374,7 +378,7 @@ impl TransactionShard {
 
     pub(super) fn write(&mut self, id: &TransactionalId, next: &Transaction) {
         self.writing.records.push(record::transaction(id, next, self.config.level));
-        self.writing.about.push((id.clone(), next.last_epoch));
+        self.writing.last_epochs.push((id.clone(), next.last_epoch));
     }
 
     pub(super) fn forget(&mut self, id: &TransactionalId) {
@@ -382,16 +386,16 @@ impl TransactionShard {
     }
 
     pub(super) fn ask_for_producer_id(&mut self) {
-        self.errands.needs_producer_id = true;
+        self.pending_markers.needs_producer_id = true;
     }
 
-    /// Finishes the step that was being made.
+    /// Returns the step that the current call has built.
     pub(super) fn step(&mut self) -> TransactionStep {
-        if !self.errands.is_empty()
-            && let Some(runner) = self.runner.take()
+        if !self.pending_markers.is_empty()
+            && let Some(marker_request) = self.marker_request.take()
         {
-            let errands = std::mem::take(&mut self.errands);
-            self.replies.push((runner, TransactionReply::Errands(errands)));
+            let pending_markers = std::mem::take(&mut self.pending_markers);
+            self.replies.push((marker_request, TransactionReply::Errands(pending_markers)));
         }
         let writing = std::mem::take(&mut self.writing);
         let records = writing.records.clone();
@@ -417,7 +421,7 @@ impl TransactionShard {
             }
             Err(reason) => {
                 self.skipped_records += 1;
-                // A log of a newer release may be full of them: the first tells enough.
+                // A newer release's log may have many of these, so log only the first.
                 if self.skipped_records == 1 {
                     let offset = offset.get();
                     warn!(offset, reason, "transaction record not understood, left alone");

@@ -1,25 +1,25 @@
-//! What a call to the shard wants done.
+//! The transaction coordinator's replies.
 
-use super::errand::Errands;
+use super::pending_markers::Errands;
 use super::transaction::Producer;
 use crate::step::Step;
 use keld_types::{ErrorCode, TopicPartition};
 
-/// Whether a partition is part of a transaction.
+/// A partition and the result of verifying that it is in a transaction.
 pub type PartitionVerdict = (TopicPartition, ErrorCode);
 
-/// The answer to one request.
+/// The transaction coordinator's reply to one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionReply {
-    /// Done, and there is nothing to tell.
+    /// The operation succeeded and has no result.
     Done,
-    /// The producer that may go on: to InitProducerId and EndTxn.
+    /// The producer ID and epoch to continue with, after InitProducerId or EndTxn.
     Producer(Producer),
-    /// To a verification, partition by partition.
+    /// The per-partition results of a verification.
     Partitions(Vec<PartitionVerdict>),
-    /// Nothing was changed: ask again with a producer id that nobody has.
+    /// Nothing changed. The caller must retry with an unused producer ID.
     NeedsProducerId,
-    /// To the driver that asked what there is to do.
+    /// Work for the driver's parked request.
     Errands(Errands),
     /// The request failed.
     Error(ErrorCode),
@@ -31,5 +31,5 @@ impl From<ErrorCode> for TransactionReply {
     }
 }
 
-/// What a call to a [`crate::TransactionShard`] wants done.
+/// The records and replies produced by a call to a [`crate::TransactionShard`].
 pub type TransactionStep = Step<TransactionReply>;

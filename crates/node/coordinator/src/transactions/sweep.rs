@@ -1,18 +1,18 @@
-//! What happens by itself: transactions that take too long are aborted, names that are silent for
-//! long are forgotten.
+//! Background work of the transaction coordinator: aborts timed-out transactions and expires idle
+//! transactional IDs.
 
 use super::shard::TransactionShard;
 use super::step::TransactionStep;
-use super::transaction::{TransactionStatus, TransactionVersion, is_last};
+use super::transaction::{TransactionStatus, TransactionVersion, is_exhausted};
 use crate::now::Now;
 use keld_types::TransactionalId;
 
-/// Records of one step grow to this; what is left is done in the next. Well below the smallest
-/// batch that a topic is likely to allow.
+/// Maximum bytes of records per step, well below any likely batch size limit. The next step
+/// continues with the rest.
 const RECORDS_LENGTH_MAX: usize = 256 * 1024;
 
 impl TransactionShard {
-    /// Does what one deadline that has passed asks for; `None` when none has.
+    /// Runs one due check. Returns `None` if none is due.
     pub(super) fn sweep(&mut self, now: Now) -> Option<TransactionStep> {
         self.assert_may_act();
         if !self.ongoing.is_empty() && self.deadlines.timeouts <= now.monotonic {
@@ -24,7 +24,7 @@ impl TransactionShard {
             return Some(self.step());
         }
         if !self.transactions.is_empty() && self.deadlines.expirations <= now.monotonic {
-            let is_done = self.forget_expired(now);
+            let is_done = self.remove_expired(now);
             if is_done {
                 let next = now.monotonic.saturating_add(self.config.expiration_check_interval);
                 self.deadlines.expirations = next;
@@ -34,7 +34,7 @@ impl TransactionShard {
         None
     }
 
-    /// Returns whether that was all.
+    /// Aborts timed-out transactions. Returns `false` if more remain.
     fn abort_overdue(&mut self, now: Now) -> bool {
         let is_overdue = |id: &&TransactionalId| {
             self.transactions.get(*id).is_some_and(|it| {
@@ -49,19 +49,19 @@ impl TransactionShard {
             }
             let Some(current) = self.transactions.get(&id) else { continue };
             let needs_id =
-                self.version() == TransactionVersion::V2 && is_last(current.producer.epoch);
-            let fresh = if needs_id { self.spare.take() } else { None };
+                self.version() == TransactionVersion::V2 && is_exhausted(current.producer.epoch);
+            let fresh = if needs_id { self.spare_producer_id.take() } else { None };
             match current.fence(self.version(), fresh, now.wall_ms) {
                 Some(next) => self.write(&id, &next),
-                // Aborted when there is one.
+                // It is aborted once the driver supplies a producer ID.
                 None => self.ask_for_producer_id(),
             }
         }
         true
     }
 
-    /// Returns whether that was all.
-    fn forget_expired(&mut self, now: Now) -> bool {
+    /// Deletes expired transactional IDs. Returns `false` if more remain.
+    fn remove_expired(&mut self, now: Now) -> bool {
         let newest_ms = now.wall_ms.saturating_sub(self.config.id_expiration_ms);
         let is_expired = |status, updated_ms| {
             let is_silent = !matches!(

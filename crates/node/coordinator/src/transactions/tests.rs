@@ -1,7 +1,7 @@
-//! The shard driven as a broker drives it, on a log in memory.
+//! Transaction coordinator tests that drive a shard as the broker does, on an in-memory log.
 //!
-//! `scenarios/*.txt` are read and checked by [`scenario`]; [`replay`] draws random histories,
-//! compares the live state with what the log gives, and watches who may write.
+//! [`scenario`] runs `scenarios/*.txt`. [`replay`] generates random histories, compares the live
+//! state with a replay of the log, and checks producer fencing.
 
 mod replay;
 mod scenario;

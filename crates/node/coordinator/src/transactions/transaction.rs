@@ -1,4 +1,4 @@
-//! One transactional id: its producer, and the transaction it is in.
+//! The state of one transactional ID: its producer and its current transaction.
 //!
 //! ```text
 //!            ┌────────── the next producer ──────────┐
@@ -8,45 +8,44 @@
 //!                   └──────── the next transaction ──┘
 //! ```
 //!
-//! A producer of version 2 may abort what never began: Empty and the Complete states
-//! lead to PrepareAbort, too. What is silent for long is forgotten from Empty and the Complete
-//! states.
+//! A version 2 producer may abort a transaction that never began, so `Empty` and the complete
+//! states also lead to `PrepareAbort`. An idle transactional ID expires only from those states.
 
 use keld_types::{ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use std::collections::BTreeSet;
 
-/// A producer's id and epoch: whoever has an older pair is fenced.
+/// A producer ID and epoch. A producer with an older pair is fenced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Producer {
-    /// The id that its records carry.
+    /// The producer ID in its record batches.
     pub id: ProducerId,
-    /// How often it was made anew.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
 impl Producer {
-    /// Nobody.
+    /// No producer.
     pub const NONE: Self = Self { id: ProducerId::NONE, epoch: ProducerEpoch::NONE };
 }
 
-/// How producers and brokers agree on a transaction (`transaction.version`).
+/// The version of the transaction protocol (`transaction.version`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum TransactionVersion {
-    /// Levels 0 and 1: a producer keeps its epoch from transaction to transaction.
+    /// Levels 0 and 1: a producer keeps its epoch across transactions.
     #[default]
     V1,
-    /// Level 2 (KIP-890): every end of a transaction makes a new epoch, so that nothing of one
-    /// transaction can reach the next.
+    /// Level 2 (KIP-890): the epoch is bumped after every transaction, so that late writes cannot
+    /// leak into the next one.
     V2,
 }
 
 impl TransactionVersion {
-    /// What a level of `transaction.version` means.
+    /// The protocol version for a `transaction.version` level.
     pub const fn of_level(level: i16) -> Self {
         if level >= 2 { Self::V2 } else { Self::V1 }
     }
 
-    /// The level, as records carry it.
+    /// The level as stored in records.
     pub const fn level(self) -> i16 {
         match self {
             Self::V1 => 0,
@@ -55,25 +54,25 @@ impl TransactionVersion {
     }
 }
 
-/// Where a transaction stands, by Kafka's numbers and names.
+/// The state of a transaction, with Kafka's names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransactionStatus {
-    /// A producer was made, and did nothing yet.
+    /// The producer is initialized and has not started a transaction.
     Empty,
-    /// Partitions were added.
+    /// Partitions have been added to the transaction.
     Ongoing,
-    /// It will be committed, whatever happens.
+    /// The transaction will commit, and its markers are being written.
     PrepareCommit,
-    /// It will be aborted, whatever happens.
+    /// The transaction will abort, and its markers are being written.
     PrepareAbort,
-    /// Every partition has the marker.
+    /// Every partition has its commit marker.
     CompleteCommit,
-    /// Every partition has the marker.
+    /// Every partition has its abort marker.
     CompleteAbort,
 }
 
 impl TransactionStatus {
-    /// All of them, by their numbers.
+    /// All states, indexed by their IDs in records.
     const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -92,7 +91,7 @@ impl TransactionStatus {
         Self::ALL.get(usize::try_from(id).ok()?).copied()
     }
 
-    /// The name that tools show.
+    /// The state's name in ListTransactions and DescribeTransactions.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -104,77 +103,77 @@ impl TransactionStatus {
         }
     }
 
-    /// Whether the name is one that Kafka knows: two of its states are never seen here.
+    /// Whether `name` is a Kafka transaction state, including the two that Keld never uses.
     pub fn is_known(name: &str) -> bool {
         Self::ALL.iter().any(|status| status.name() == name)
             || matches!(name, "Dead" | "PrepareEpochFence")
     }
 
-    /// Whether markers are on their way.
+    /// Whether the transaction is in a prepare state, awaiting its markers.
     pub(super) const fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 }
 
-/// A transactional id as tools see it.
+/// A transactional ID's state, for ListTransactions and DescribeTransactions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionInfo {
-    /// The producer that may write, or has written.
+    /// The current producer ID and epoch.
     pub producer: Producer,
-    /// Where the transaction stands.
+    /// The transaction's state.
     pub status: TransactionStatus,
-    /// How long a transaction may take.
+    /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
-    /// When it began, −1 before the first.
+    /// The transaction's start time in Unix milliseconds, or -1 before the first.
     pub started_ms: i64,
-    /// The partitions that are part of it.
+    /// The partitions in the transaction.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// The timeout of transactions that an outside coordinator ends (KIP-939): they have all the time there
-/// is. Kafka tells them by this number, too.
+/// The timeout value that marks a two-phase commit transaction (KIP-939), which never times out.
+/// Kafka uses the same value.
 pub const NEVER_MS: i32 = i32::MAX;
 
-/// What is remembered of a transactional id. All but `last_epoch` is what its newest record says.
+/// The state of a transactional ID. Everything but `last_epoch` comes from its newest record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Transaction {
     pub(super) producer: Producer,
-    /// The producer id before the latest change.
+    /// The producer ID before the latest change.
     pub(super) previous_id: ProducerId,
-    /// The id that follows when the transaction is complete: the epochs of this one are used up.
+    /// The producer ID that takes over when the transaction completes, if the epochs are exhausted.
     pub(super) next_id: ProducerId,
-    /// The epoch that the same producer had before; a retry of its request is recognized by it.
-    /// Kafka's record has no place for it, so it is forgotten when the coordinator moves.
+    /// The same producer's previous epoch, used to recognize retries. Kafka's record does not store
+    /// it, so it is lost on coordinator failover.
     pub(super) last_epoch: ProducerEpoch,
     pub(super) timeout_ms: i32,
     pub(super) status: TransactionStatus,
     pub(super) partitions: BTreeSet<TopicPartition>,
     pub(super) started_ms: i64,
     pub(super) updated_ms: i64,
-    /// Of the client that brought it here.
+    /// The transaction version of the client that caused this state.
     pub(super) version: TransactionVersion,
 }
 
-/// The last epoch that a producer is given: the one above is for fencing it.
+/// The last epoch given to a producer. The one above it is reserved for fencing.
 const EPOCH_LAST: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 
-/// Whether a producer with this epoch can be given no newer one.
-pub(super) fn is_last(epoch: ProducerEpoch) -> bool {
+/// Whether a producer with `epoch` has exhausted its epochs.
+pub(super) fn is_exhausted(epoch: ProducerEpoch) -> bool {
     epoch >= EPOCH_LAST
 }
 
-/// The epoch after this one. There is none after the one that fences the last.
+/// The next epoch, saturating at `i16::MAX`.
 pub(super) fn after(epoch: ProducerEpoch) -> ProducerEpoch {
     ProducerEpoch::new(epoch.get().saturating_add(1))
 }
 
 impl Transaction {
-    /// The state that follows: the producer's id moves to where retries look for it.
+    /// Transitions to `status`. The producer ID is saved in `previous_id` to recognize retries.
     pub(super) fn next(&self, status: TransactionStatus, now_ms: i64) -> Self {
         Self { previous_id: self.producer.id, status, updated_ms: now_ms, ..self.clone() }
     }
 
-    /// All markers are written.
+    /// The complete state that follows once all markers are written.
     pub(super) fn complete(&self, now_ms: i64) -> Self {
         let status = match self.status {
             TransactionStatus::PrepareCommit => TransactionStatus::CompleteCommit,
@@ -188,7 +187,7 @@ impl Transaction {
         }
     }
 
-    /// Who may write once the transaction is complete.
+    /// The producer ID and epoch that apply once the transaction is complete.
     pub(super) fn completed_producer(&self) -> Producer {
         if self.version == TransactionVersion::V2 && self.next_id != ProducerId::NONE {
             Producer { id: self.next_id, epoch: ProducerEpoch::new(0) }
@@ -197,8 +196,8 @@ impl Transaction {
         }
     }
 
-    /// Aborts the open transaction in the name of the coordinator; its producer is fenced. `None`
-    /// when that takes a producer id and there is none.
+    /// Aborts the open transaction on the coordinator's initiative and fences its producer. Returns
+    /// `None` if that needs a new producer ID and `fresh` has none.
     pub(super) fn fence(
         &self,
         version: TransactionVersion,
@@ -212,16 +211,16 @@ impl Transaction {
             TransactionVersion::V1 => {
                 Self { producer, last_epoch: ProducerEpoch::NONE, version, ..next }
             }
-            // The one bump there is: the producer may take it for the end that it asked for itself
-            // (KAFKA-19367). A used-up id is replaced here as in any other end (KAFKA-20090).
+            // Bump the epoch only once, so that the producer can treat this as its own abort
+            // (KAFKA-19367). An exhausted ID is replaced as in any other end (KAFKA-20090).
             TransactionVersion::V2 => {
-                let next_id = if is_last(epoch) { fresh? } else { ProducerId::NONE };
+                let next_id = if is_exhausted(epoch) { fresh? } else { ProducerId::NONE };
                 Self { producer, next_id, last_epoch: epoch, version, ..next }
             }
         })
     }
 
-    /// Whether it is to be aborted by itself some day.
+    /// Whether the transaction is ongoing and subject to a timeout.
     pub(super) fn can_time_out(&self) -> bool {
         self.status == TransactionStatus::Ongoing && self.timeout_ms != NEVER_MS
     }
@@ -237,11 +236,11 @@ impl Transaction {
     }
 }
 
-/// What to do with a request, decided on what the log says.
+/// The result of evaluating a request against the state in the log.
 #[derive(Debug)]
 pub(super) enum Decision {
-    /// Write a new state, and answer when that is committed.
+    /// Write a new state and reply once it is committed.
     Write(TransactionalId, Box<Transaction>, super::TransactionReply),
-    /// Answer when all that was written before is committed.
+    /// Reply once all earlier writes are committed.
     Answer(super::TransactionReply),
 }

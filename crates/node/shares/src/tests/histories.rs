@@ -1,16 +1,16 @@
-//! Random histories beside a plain model: one entry an offset, and what a coordinator keeps.
+//! Randomized tests against a simple model with one entry per offset and a persisted store.
 //!
-//! Held at every step: nobody gets what another has, what was acknowledged, or more than is allowed;
-//! an acknowledgement that was confirmed outlives any leader. At the end every record was accepted,
-//! rejected, delivered as often as may be, or deleted from the log.
+//! At every step, no member acquires a locked or acknowledged record or exceeds a limit, and a
+//! confirmed acknowledgement survives any leader change. At the end every record was accepted,
+//! rejected, delivered up to the limit, or deleted from the log.
 
 use super::{RULES, Store, batch};
 use crate::acknowledge::{AcknowledgeType, Acknowledged};
 use crate::acquire::{Batch, Holds, Wanted};
 use crate::partition::{Departure, SharePartition};
 use crate::record::{DeliveryState, State};
-use crate::rules::Rules;
-use crate::writes::{Ticket, Write};
+use crate::settings::Rules;
+use crate::state_write::{Ticket, Write};
 use keld_types::{MemberId, Offset};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,7 @@ fn member(number: u8) -> MemberId {
     MemberId::new(format!("m{number}"))
 }
 
-/// Who has what, by what was told to members alone.
+/// The share partition under test, with the state that members can observe.
 struct Model {
     rules: Rules,
     now: Duration,
@@ -71,14 +71,14 @@ struct Model {
     log_start: i64,
     store: Store,
     write: Option<Write>,
-    /// What each member believes to have, and until when.
+    /// The member that believes it holds each offset, and until when.
     held: BTreeMap<Offset, (MemberId, Duration)>,
     deliveries: BTreeMap<Offset, i16>,
-    /// What members said, by the ticket of the answer.
+    /// Acknowledgements that await a response, with their write tickets.
     said: Vec<(Ticket, Offset, AcknowledgeType)>,
-    /// Nobody may get it again.
+    /// Offsets that must never be delivered again.
     confirmed: BTreeSet<Offset>,
-    /// Somebody said it is done with, though that may have been forgotten.
+    /// Offsets that a member acknowledged as finished, whether or not that was persisted.
     finished: BTreeSet<Offset>,
 }
 
@@ -99,7 +99,7 @@ impl Model {
             confirmed: BTreeSet::new(),
             finished: BTreeSet::new(),
         };
-        // That the group begins here stands written before anybody reads.
+        // Persist the start offset before any member fetches.
         model.carry_out(&Step::Write);
         model.carry_out(&Step::EndWrite { is_written: true });
         model
@@ -248,13 +248,13 @@ impl Model {
                 let state = DeliveryState::from_id(stored.0).expect("a known state");
                 assert_eq!(is_final, state.is_final(), "{offset}");
                 assert!(is_final || !self.confirmed.contains(&offset), "{offset} is forgotten");
-                // What was not written is not known.
+                // Unpersisted delivery counts are lost.
                 self.deliveries.insert(offset, record.deliveries);
             }
         }
     }
 
-    /// One member takes all that is left.
+    /// One member consumes all remaining records.
     fn drain(&mut self) {
         let last = member(9);
         for _ in 0..10_000 {

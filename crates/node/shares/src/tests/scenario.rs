@@ -1,12 +1,12 @@
-//! Scenario files, as [`keld_scenario`] reads them.
+//! Runs the scenario files with [`keld_scenario`].
 
 use super::{RULES, Store, batch};
 use crate::acknowledge::{AcknowledgeType, Acknowledged};
 use crate::acquire::{Acquired, Batch, Holds, Wanted};
 use crate::partition::{Departure, SharePartition};
 use crate::record::{Cause, State};
-use crate::rules::Rules;
-use crate::writes::{DeadLetter, StateBatch, Ticket};
+use crate::settings::Rules;
+use crate::state_write::{DeadLetter, StateBatch, Ticket};
 use keld_scenario::{Given, Script, check};
 use keld_types::{MemberId, Offset};
 use std::fmt::Write as _;
@@ -24,13 +24,13 @@ struct Runner {
     log: Vec<Batch>,
     partition: SharePartition,
     store: Store,
-    write: Option<crate::writes::Write>,
-    /// Who waits for an answer.
+    write: Option<crate::state_write::Write>,
+    /// Members that await an acknowledgement response.
     waiting: Vec<(String, Ticket)>,
     letters: Vec<DeadLetter>,
 }
 
-/// `3` or `3-7`.
+/// Parses `3` or `3-7`.
 fn range(text: &str) -> (i64, i64) {
     let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("{text} is no offset"));
     match text.split_once('-') {
@@ -130,7 +130,7 @@ impl Runner {
         rules.has_dead_letters |= command.has("dead-letters");
     }
 
-    /// Reads as a driver does: again, as long as that leads on.
+    /// Fetches as the broker does, repeating while that makes progress.
     fn fetch(&mut self, command: &Given<'_>) -> String {
         let member = MemberId::new(command.words[0]);
         let wanted = Wanted {
@@ -233,7 +233,7 @@ impl Runner {
         out
     }
 
-    /// Another leader takes over from what is written.
+    /// Simulates a new leader that loads the persisted state.
     fn reload(&mut self) -> String {
         let start = self.store.start.expect("something is written");
         let batches = self.store.batches();
@@ -244,7 +244,7 @@ impl Runner {
         self.take_letters()
     }
 
-    /// A state as somebody else may have written it: `first-last:state×deliveries`.
+    /// Loads a given persisted state, written as `first-last:state×deliveries`.
     fn stored(&mut self, command: &Given<'_>) -> String {
         let start = Offset::new(command.number("start").expect("a start"));
         let batches = command.words.iter().map(|word| {
@@ -280,7 +280,7 @@ impl Runner {
                 }
                 State::Acquired(lock) => format!("with {}", lock.member),
                 State::Settling { lock, .. } => format!("{} said what became of it", lock.member),
-                State::Dying(_) => "given up".to_owned(),
+                State::Archiving(_) => "given up".to_owned(),
                 State::Acknowledged => "acknowledged".to_owned(),
                 State::Archived => "archived".to_owned(),
             };

@@ -12,8 +12,8 @@ use rustls::server::{NoClientAuth, NoServerSessionStorage, WebPkiClientVerifier}
 use rustls::{Connection, ServerConfig, ServerConnection};
 use std::future::poll_fn;
 use std::io;
-use std::io_task::Poll;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 /// Time the client is given to read the alert after a failed handshake.

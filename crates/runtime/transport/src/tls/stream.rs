@@ -12,8 +12,8 @@ use rustls::Connection;
 use std::cell::RefCell;
 use std::fmt;
 use std::io::{self, BufRead as _, IoSlice, Write as _};
-use std::io_task::{Context, Poll, ready};
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 /// Maximum bytes per socket read.
 const RECEIVE_BYTES: usize = 32 * 1024;

@@ -300,7 +300,7 @@ fn everything_arrives_once_and_in_order() {
             while position < content.len() {
                 let left = content.len() - position;
                 let at = position as u64;
-                let send = |context: &mut std::io_task::Context<'_>| {
+                let send = |context: &mut std::task::Context<'_>| {
                     stream.poll_send_file(context, &file, at, left)
                 };
                 position += poll_fn(send).await?;

@@ -1,5 +1,5 @@
-//! I14 for the state of share groups: it is what its log says, also when that has lost what was
-//! redundant, and nobody writes who was fenced.
+//! Invariant I14 for share state: the live state equals a replay of the log, pruned or not. Also
+//! checks that fenced leaders cannot write.
 
 use super::world::{World, digest, partition};
 use crate::ReplyToken;
@@ -73,25 +73,25 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A request that has not been answered.
+/// A request that awaits its reply.
 type Open = (&'static str, TopicIdPartition, StateCall);
 
 #[derive(Default)]
 struct History {
     open: BTreeMap<ReplyToken, Open>,
-    /// The epochs of state and leader that were answered last.
+    /// The last confirmed state epoch and leader epoch of each share partition.
     told: BTreeMap<(&'static str, TopicIdPartition), (i32, i32)>,
 }
 
 impl History {
-    /// Takes the replies, and checks what they promise.
+    /// Consumes the replies and checks their guarantees.
     fn hear(&mut self, world: &mut World) {
         for (token, reply) in std::mem::take(&mut world.replies) {
-            // What was asked for to prune the log.
+            // Skip replies to pruning requests.
             let Some((group, partition, call)) = self.open.remove(&token) else { continue };
             let key = (group, partition);
             let ShareStateReply::Answers(answers) = reply else {
-                // It may stand in the log all the same.
+                // A failed write may still be in the log.
                 self.told.remove(&key);
                 continue;
             };
@@ -171,7 +171,8 @@ proptest! {
         assert_eq!(live, digest(&world.load()), "replay differs");
         world.prune().expect("all is committed");
         assert_eq!(live, digest(&world.load()), "replay of the pruned log differs");
-        // Once something has happened, idle states are repeated, and the log is as short as can be.
+        // After a new write, idle partitions are snapshotted again and the log prunes to its
+        // minimum.
         let call = StateCall::Initialize { state_epoch: 0, start_offset: Offset::ZERO };
         world.ask("c", vec![(partition(2, 0), call)]);
         world.advance(Duration::from_secs(700));

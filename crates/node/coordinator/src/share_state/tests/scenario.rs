@@ -1,13 +1,13 @@
-//! The scenarios of `src/share_state/scenarios/*.txt`, as [`keld_scenario`] reads them.
+//! Runs `src/share_state/scenarios/*.txt` with [`keld_scenario`].
 //!
-//! A share partition is written `group/topic-partition`, its topic a number. Batches are written
-//! `first-last:state:count`.
+//! A share partition is written `group/topic-partition`, with a number as the topic. Batches are
+//! written `first-last:state:count`.
 
 use super::world::{World, digest, partition};
-use crate::machine::Machine;
 use crate::record::CoordinatorRecord;
 use crate::share_state::record::{self, Change};
 use crate::share_state::{ShareStateConfig, ShareStateReply, StateAnswer, StateBatch, StateCall};
+use crate::state_machine::Machine;
 use bytes::Bytes;
 use keld_scenario::{Given, Script, check};
 use keld_types::{ErrorCode, Offset, TopicIdPartition};
@@ -160,7 +160,7 @@ impl Runner {
         }
     }
 
-    /// The records since the last look.
+    /// Prints the records appended since the last call.
     fn log(&mut self) {
         for (offset, record) in self.world.log.clone() {
             if offset < self.logged {
@@ -173,7 +173,7 @@ impl Runner {
                     let topic = of.partition.topic_id.uuid().least_significant();
                     let name = format!("{offset} {}/{topic}-{}", of.group, of.partition.partition);
                     match change {
-                        Change::Forgotten => format!("{name} forgotten"),
+                        Change::Deleted => format!("{name} forgotten"),
                         Change::Snapshot(it) => format!(
                             "{name} snapshot {} state={} leader={} start={} complete={}{}{}",
                             it.snapshot_epoch,

@@ -1,4 +1,4 @@
-//! A shard, its log, and a clock that only moves when told.
+//! A test harness with a shard, an in-memory log and a manual clock.
 
 use crate::record::CoordinatorRecord;
 use crate::share_state::{
@@ -11,10 +11,10 @@ use keld_types::{
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What stands in the log, and where.
+/// A log record with its offset.
 pub(super) type Entry = (Offset, CoordinatorRecord);
 
-/// Each topic has so many partitions.
+/// Partitions per topic.
 const PARTITIONS: i32 = 3;
 
 pub(super) struct World {
@@ -23,16 +23,16 @@ pub(super) struct World {
     pub(super) now: Now,
     pub(super) log: Vec<Entry>,
     next_offset: i64,
-    /// The high watermark stands still while this is set.
+    /// While set, the high watermark does not advance.
     pub(super) holds_commits: bool,
-    /// The error of the next append.
+    /// The error that the next append fails with.
     pub(super) failure: Option<ErrorCode>,
     pub(super) replies: Vec<(ReplyToken, ShareStateReply)>,
     next_token: u64,
     gone: BTreeSet<TopicId>,
 }
 
-/// A topic is a number; its id has it in its last bits.
+/// Builds a partition whose topic ID has `topic` in its low bits.
 pub(super) fn partition(topic: u64, index: i32) -> TopicIdPartition {
     let topic_id = TopicId::new(Uuid::from_parts(0, topic));
     TopicIdPartition { topic_id, partition: PartitionIndex::new(index) }
@@ -78,7 +78,7 @@ impl World {
         ReplyToken::new(self.next_token)
     }
 
-    /// Does what a step wants, as the driver does.
+    /// Executes a step as the broker's driver does.
     fn drive(&mut self, mut step: ShareStateStep) {
         loop {
             self.replies.extend(step.replies);
@@ -112,7 +112,7 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// A record that somebody else wrote, before we came.
+    /// Appends a record as if a previous coordinator had written it, and reloads.
     pub(super) fn foreign(&mut self, record: CoordinatorRecord) {
         self.append(record);
         self.reload();
@@ -126,7 +126,7 @@ impl World {
         self.drive(step);
     }
 
-    /// Deletes what is redundant, if that is known.
+    /// Deletes the redundant prefix of the log, if the shard reports it.
     pub(super) fn prune(&mut self) -> Option<Offset> {
         let token = self.token();
         let step = self.shard.redundant(token, self.now);
@@ -139,7 +139,7 @@ impl World {
         Some(offset)
     }
 
-    /// Moves the clock on, stopping at each deadline on the way.
+    /// Advances the clock, firing each timer on the way.
     pub(super) fn advance(&mut self, by: Duration) {
         let end = self.now.monotonic + by;
         while let Some(deadline) = self.shard.next_deadline().filter(|it| *it <= end) {
@@ -157,7 +157,7 @@ impl World {
         self.now.wall_ms += i64::try_from(by.as_millis()).expect("scenarios are short");
     }
 
-    /// A shard that has read the log.
+    /// Builds a new shard by replaying the log.
     pub(super) fn load(&self) -> ShareStateShard {
         let mut shard = ShareStateShard::new(self.config.clone());
         for (offset, record) in &self.log {
@@ -166,7 +166,7 @@ impl World {
         shard
     }
 
-    /// The coordinator moves: whoever waits is told.
+    /// Simulates a coordinator failover. Waiting requests fail.
     pub(super) fn reload(&mut self) {
         let step = self.shard.give_up(self.now);
         assert_eq!(step.records, [], "a shard that is given up writes");
@@ -177,7 +177,7 @@ impl World {
     }
 }
 
-/// What the log must give again, as text.
+/// The state that a replay must reproduce, as text.
 pub(super) fn digest(shard: &ShareStateShard) -> String {
     format!("{:#?}", shard.states)
 }

@@ -1,4 +1,4 @@
-//! Commands of consumer groups, and their records as text.
+//! Scenario commands for consumer groups, and printing of their records.
 
 use super::{Runner, group};
 use crate::Cluster as _;
@@ -16,14 +16,14 @@ use keld_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatR
 use std::collections::BTreeMap;
 
 impl Runner {
-    /// `topic NAME PARTITIONS`: it is made, or grows; with 0 it is deleted.
+    /// `topic NAME PARTITIONS`: creates or expands a topic. 0 deletes it.
     pub(super) fn topic(&mut self, command: &Given<'_>) {
         let partitions = command.words[1].parse().expect("a number of partitions");
         self.world.topics.set(command.words[0], partitions);
         self.world.know_topics();
     }
 
-    /// The options of all groups.
+    /// Sets the configs of all groups.
     pub(super) fn settings(&mut self, command: &Given<'_>) {
         let settings = &mut self.world.topics.settings;
         let known = *settings;
@@ -35,9 +35,9 @@ impl Runner {
         self.world.know_topics();
     }
 
-    /// `report GROUP member=M epoch=E owns=t-0,t-1 reads=t,u pattern=P`: ConsumerGroupHeartbeat. With
-    /// epoch 0 it says what a member has to say that joins, otherwise only what is given. `null`
-    /// stands for no list, `none` for an empty one.
+    /// `report GROUP member=M epoch=E owns=t-0,t-1 reads=t,u pattern=P`: ConsumerGroupHeartbeat.
+    /// Epoch 0 fills in the fields that a join requires. `null` is a null list and `none` an empty
+    /// one.
     pub(super) fn report(&mut self, command: &Given<'_>) {
         let member_epoch = command.number("epoch").unwrap_or(0);
         let joins = member_epoch == 0;
@@ -140,7 +140,7 @@ impl Runner {
         }
     }
 
-    /// A record of a consumer group.
+    /// Formats a consumer group record.
     pub(super) fn consumer_record(&self, group: &str, record: &CoordinatorRecord) -> String {
         let record = match ConsumerRecord::read(record) {
             Ok(record) => record,
@@ -156,12 +156,12 @@ impl Runner {
             ConsumerRecord::Assignment(epoch) => {
                 ("assignment".to_owned(), epoch.map(|it| it.epoch.to_string()))
             }
-            ConsumerRecord::Member(id, about) => {
-                let about = about.map(|it| {
+            ConsumerRecord::Member(id, info) => {
+                let info = info.map(|it| {
                     let protocol = if it.classic.is_some() { "classic" } else { "consumer" };
                     format!("{protocol} {} '{}'", listed(&it.topics), it.pattern)
                 });
-                (format!("member {id}"), about)
+                (format!("member {id}"), info)
             }
             ConsumerRecord::Target(id, target) => {
                 let target = target.map(|target| {
@@ -171,7 +171,7 @@ impl Runner {
                 });
                 (format!("target {id}"), target)
             }
-            ConsumerRecord::Current(id, current) => {
+            ConsumerRecord::CurrentAssignment(id, current) => {
                 let current = current.map(|it| {
                     let (assigned, revoking) = (self.held(&it.assigned), self.held(&it.revoking));
                     let (epoch, before, state) = (it.epoch, it.previous_epoch, it.state);
@@ -192,7 +192,7 @@ impl Runner {
         }))
     }
 
-    /// Partitions by the names of their topics, in brackets; a topic that is gone by its id.
+    /// Formats partitions in brackets, by topic name or, for a deleted topic, by ID.
     fn places(&self, places: impl Iterator<Item = (TopicId, String)>) -> String {
         let texts = places.map(|(id, partition)| {
             let topic = self.world.topics.topic_by_id(id);
@@ -214,7 +214,7 @@ fn described(assignment: &Assignment) -> String {
     }))
 }
 
-/// The subscription of a consumer that still has partitions, as in `t-0+t-1`.
+/// Encodes a subscription with owned partitions such as `t-0+t-1`.
 pub(super) fn owning(topics: &[&str], places: &str) -> Bytes {
     let owned = places.split('+').filter_map(|place| place.rsplit_once('-'));
     let owned = owned.map(|(topic, partition)| TopicPartition {
@@ -230,7 +230,7 @@ pub(super) fn owning(topics: &[&str], places: &str) -> Bytes {
     encode(1, &subscription, 1)
 }
 
-/// What a member of the classic protocol is assigned, if it is one of the consumers' kind.
+/// Formats a classic assignment, if it is in the consumer protocol's format.
 pub(super) fn classic_partitions(assignment: &Bytes) -> Option<String> {
     let (version, body) = value_version(assignment).ok()?;
     let assignment: ConsumerProtocolAssignment = decode(body, version, "assignment").ok()?;

@@ -1,4 +1,4 @@
-//! Commands of share groups, and their records as text.
+//! Scenario commands for share groups, and printing of their records.
 
 use super::{Runner, group};
 use crate::Cluster as _;
@@ -16,8 +16,8 @@ use keld_wire::messages::{
 use std::collections::BTreeSet;
 
 impl Runner {
-    /// `share GROUP member=M epoch=E reads=t,u rack=R`: ShareGroupHeartbeat. With epoch 0 it reads `t` if
-    /// nothing else is said; `null` stands for no list, `none` for an empty one.
+    /// `share GROUP member=M epoch=E reads=t,u rack=R`: ShareGroupHeartbeat. Epoch 0 subscribes to
+    /// `t` by default. `null` is a null list and `none` an empty one.
     pub(super) fn share(&mut self, command: &Given<'_>) {
         let member_epoch = command.number("epoch").unwrap_or(0);
         let reads = command.option("reads").or((member_epoch == 0).then_some("t"));
@@ -71,7 +71,7 @@ impl Runner {
         }
     }
 
-    /// `begun GROUP t-0 t-1 failed=t-2,t-3`: what the share coordinator has come to.
+    /// `begun GROUP t-0 t-1 failed=t-2,t-3`: reports the result of a state initialization.
     pub(super) fn begun(&mut self, command: &Given<'_>) {
         let ids = |places: &mut dyn Iterator<Item = &str>| -> Vec<TopicIdPartition> {
             let ids = places.map(|place| {
@@ -144,8 +144,9 @@ impl Runner {
         self.show_initialization(answer.request);
     }
 
-    /// `forget-offsets GROUP t u`: DeleteShareGroupOffsets. `forget-group GROUP`: what DeleteGroups begins
-    /// with. The share coordinator forgets what it is asked to at once, unless it is told `later`.
+    /// `forget-offsets GROUP t u`: DeleteShareGroupOffsets. `forget-group GROUP`: the first phase
+    /// of DeleteGroups. The share coordinator deletes the state immediately unless `later` is
+    /// given.
     pub(super) fn forget_offsets(&mut self, command: &Given<'_>) {
         let (token, now) = (self.world.token(), self.world.now);
         let name = group(command);
@@ -173,7 +174,7 @@ impl Runner {
         }
     }
 
-    /// A record of a share group.
+    /// Formats a share group record.
     pub(super) fn share_record(&self, group: &str, record: &CoordinatorRecord) -> String {
         match ShareRecord::read(record) {
             Ok(record) => format!("{group} {}", self.share_record_text(&record)),
@@ -183,7 +184,7 @@ impl Runner {
 
     fn share_record_text(&self, record: &ShareRecord) -> String {
         let text = format!("{record:?}");
-        // Ids are long, and numbers of the tests' own.
+        // Replace the long topic IDs with topic names.
         self.world
             .topics
             .names()
@@ -191,7 +192,7 @@ impl Runner {
             .fold(text, |text, (id, name)| text.replace(&format!("{id:?}"), &name))
     }
 
-    /// Partitions by the names of their topics.
+    /// Formats partitions by topic name.
     fn shared_places(&self, places: impl Iterator<Item = (TopicId, i32)>) -> String {
         let texts = places.map(|(id, partition)| {
             let topic = self.world.topics.topic_by_id(id);

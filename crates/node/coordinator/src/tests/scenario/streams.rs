@@ -1,4 +1,4 @@
-//! Commands of streams groups, and their records as text.
+//! Scenario commands for streams groups, and printing of their records.
 
 use super::{Runner, group};
 use crate::record::{CoordinatorRecord, encode, kind};
@@ -19,7 +19,7 @@ use keld_wire::messages::streams_group_heartbeat_request::{
 use keld_wire::messages::streams_group_heartbeat_response as response;
 
 impl Runner {
-    /// The options of all streams groups.
+    /// Sets the configs of all streams groups.
     pub(super) fn streams_settings(&mut self, command: &Given<'_>) {
         let settings = &mut self.world.topics.streams;
         let known = settings.clone();
@@ -36,8 +36,9 @@ impl Runner {
     }
 
     /// `work GROUP member=M epoch=E process=P runs=0-1 copies=0-2 reads=t keeps=C through=R`:
-    /// StreamsGroupHeartbeat. Who joins brings a topology that reads topics and keeps a state in the
-    /// topic C; with R, what it reads goes there, and a second subtopology reads that and keeps the state.
+    /// StreamsGroupHeartbeat. A join sends a topology with the source topics `reads` and the
+    /// changelog topic C. With R, the input is repartitioned through that topic into a second,
+    /// stateful subtopology.
     pub(super) fn work(&mut self, command: &Given<'_>) {
         let member_epoch = command.number("epoch").unwrap_or(0);
         let joins = member_epoch == 0;
@@ -121,7 +122,7 @@ impl Runner {
         }
     }
 
-    /// A member as Kafka's log has it: what it says of itself, and where it stands.
+    /// The encoded metadata and current assignment values of a member, in Kafka's format.
     pub(super) fn streams_member_values(epoch: i32) -> [Bytes; 2] {
         let current = StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: epoch,
@@ -165,7 +166,7 @@ fn topology(command: &Given<'_>) -> Topology {
     Topology { epoch, subtopologies, ..Topology::default() }
 }
 
-/// Tasks as in `0-1,1-0`; `none` for none.
+/// Parses tasks such as `0-1,1-0`. `none` is the empty list.
 fn task_ids(given: &str) -> Vec<TaskIds> {
     let tasks = given.split(',').filter_map(|task| task.rsplit_once('-'));
     let tasks = tasks.map(|(subtopology, partition)| TaskIds {
@@ -226,7 +227,7 @@ fn assignment(assignment: &described::Assignment) -> String {
     }
 }
 
-/// A record of a streams group.
+/// Formats a streams group record.
 pub(super) fn streams_record(group: &str, record: &CoordinatorRecord) -> String {
     let key_type = i16::from_be_bytes([record.key[0], record.key[1]]);
     let what = match key_type {
@@ -248,7 +249,7 @@ pub(super) fn streams_record(group: &str, record: &CoordinatorRecord) -> String 
             format!("{} for topology {}", epoch.epoch, epoch.validated_topology)
         }
         StreamsRecord::Assignment(Some(epoch)) => epoch.epoch.to_string(),
-        StreamsRecord::Current(_, Some(current)) => {
+        StreamsRecord::CurrentAssignment(_, Some(current)) => {
             format!("{} after {} {:?}", current.epoch, current.previous_epoch, current.state)
         }
         _other => "set".to_owned(),

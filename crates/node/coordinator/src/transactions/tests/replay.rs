@@ -1,8 +1,8 @@
-//! I14 for transactions, and who may write.
+//! Invariant I14 for transactions, and producer fencing.
 //!
-//! Random histories of three names with clients that begin, go on, retry and come back from the
-//! dead, near the end of their epochs and far from it; failing appends, late commits, late markers,
-//! coordinators that move. A violation prints the history.
+//! Random histories of three transactional IDs cover new, retrying and zombie producers, epoch
+//! exhaustion, failed appends, late commits, late markers and coordinator failovers. A violation
+//! prints the history.
 
 use super::world::{World, compact, digest};
 use crate::transactions::transaction::{Transaction, TransactionStatus};
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// What happens next. Numbers choose among what there is then, so that every history makes sense.
+/// A random event. Its numbers index into whatever exists at the time, so every history is valid.
 #[derive(Clone, Debug)]
 enum Event {
     Initialize { name: usize, as_of: Option<usize> },
@@ -37,7 +37,7 @@ enum Event {
 
 fn event() -> impl Strategy<Value = Event> {
     let name = 0..NAMES.len();
-    // 0 is the newest producer that a client of the name has heard of.
+    // 0 selects the newest producer that a client of this transactional ID knows.
     let as_of = prop_oneof![6 => Just(0_usize), 1 => 1..4_usize];
     prop_oneof![
         3 => (name.clone(), proptest::option::of(as_of.clone()))
@@ -55,7 +55,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A request that has not been answered.
+/// A request that awaits its reply.
 #[derive(Clone, Copy, Debug)]
 enum Open {
     Initialize { name: usize, expected: Option<Producer> },
@@ -67,11 +67,11 @@ struct History {
     world: World,
     version: TransactionVersion,
     open: BTreeMap<ReplyToken, Open>,
-    /// Every producer that the clients of a name were told of, in order.
+    /// Every producer ID and epoch returned for each transactional ID, in order.
     told: [Vec<Producer>; 3],
-    /// What was promised for a transaction, by the producer that ended it.
+    /// The outcome confirmed to each producer that ended a transaction.
     promised: BTreeMap<(usize, Producer), bool>,
-    /// How transactions ended, by name and what their markers carry.
+    /// The outcome of each transaction, by transactional ID and the markers' producer ID and epoch.
     outcomes: BTreeMap<(String, Producer), bool>,
 }
 
@@ -197,7 +197,7 @@ impl History {
         }
     }
 
-    /// Takes the replies, and checks what they promise.
+    /// Consumes the replies and checks their guarantees.
     fn hear(&mut self) {
         for (token, reply) in std::mem::take(&mut self.world.replies) {
             let Some(open) = self.open.remove(&token) else { panic!("{token:?} answered twice") };
@@ -232,13 +232,13 @@ impl History {
         self.told[name].push(producer);
     }
 
-    /// Nobody writes but the newest producer of its name.
+    /// Asserts that only the newest producer of a transactional ID writes.
     fn assert_newest(&self, name: usize, producer: Producer) {
         assert_eq!(self.told[name].last(), Some(&producer), "a fenced producer wrote");
     }
 }
 
-/// Compares the live state with what the log gives.
+/// Compares the live state with replays of the log.
 fn check(world: &World, prefix: usize, drops_tombstones: bool) {
     let live = digest(&world.shard);
     assert_eq!(live, digest(&world.load(&world.log)), "replay differs");
@@ -269,7 +269,7 @@ proptest! {
         assert!(history.open.is_empty(), "requests that were never answered: {:?}", history.open);
         let prefix = history.world.log.len() * cut / 100;
         check(&history.world, prefix, drops_tombstones);
-        // Once nobody says anything any more, every transaction ends.
+        // Once clients go silent, every transaction ends.
         history.world.advance(Duration::from_secs(60));
         while !history.world.ended.is_empty() {
             history.write_markers(1);

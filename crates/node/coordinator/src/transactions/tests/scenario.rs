@@ -1,11 +1,11 @@
-//! The scenarios of `src/transactions/scenarios/*.txt`, as [`keld_scenario`] reads them.
+//! Runs `src/transactions/scenarios/*.txt` with [`keld_scenario`].
 //!
-//! A producer is written `id/epoch`. Markers that are asked for are shown at once, and written by
-//! `markers`.
+//! A producer is written `id/epoch`. Requested markers are printed immediately, and the `markers`
+//! command writes them.
 
 use super::world::{World, compact, digest};
-use crate::machine::Machine;
 use crate::record::CoordinatorRecord;
+use crate::state_machine::Machine;
 use crate::transactions::transaction::{Transaction, TransactionStatus};
 use crate::transactions::{
     AddPartitions, EndTransaction, Initialize, Producer, TransactionConfig, TransactionReply,
@@ -174,7 +174,7 @@ impl Runner {
         self.shown = 0;
     }
 
-    /// A record that another node wrote.
+    /// Injects a record as if another node had written it.
     fn given(&mut self, command: &Given<'_>) {
         let status = command.option("status").unwrap_or("Empty");
         let status = (0..6).filter_map(TransactionStatus::of_id).find(|it| it.name() == status);
@@ -209,7 +209,7 @@ impl Runner {
         }
     }
 
-    /// The records since the last look.
+    /// Prints the records appended since the last call.
     fn log(&mut self) {
         for (_, record) in self.world.log.clone().into_iter().skip(self.logged) {
             let line = match record::parse(&record) {

@@ -1,4 +1,4 @@
-//! A shard, its log, and a clock that only moves when told.
+//! A test harness with a shard, an in-memory log and a manual clock.
 
 use crate::record::CoordinatorRecord;
 use crate::transactions::{
@@ -9,7 +9,7 @@ use keld_types::{ErrorCode, Offset, ProducerId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What stands in the log, and where.
+/// A log record with its offset.
 pub(super) type Entry = (Offset, CoordinatorRecord);
 
 pub(super) struct World {
@@ -18,20 +18,20 @@ pub(super) struct World {
     pub(super) now: Now,
     pub(super) log: Vec<Entry>,
     pub(super) next_offset: i64,
-    /// The high watermark stands still while this is set.
+    /// While set, the high watermark does not advance.
     pub(super) holds_commits: bool,
-    /// The error of the next append.
+    /// The error that the next append fails with.
     pub(super) failure: Option<ErrorCode>,
-    /// Replies to clients that came since they were last taken.
+    /// Replies to clients that the test has not consumed yet.
     pub(super) replies: Vec<(ReplyToken, TransactionReply)>,
-    /// Markers that are to be written.
+    /// Transactions whose markers must be written.
     pub(super) ended: Vec<EndedTransaction>,
     next_token: u64,
     next_producer_id: i64,
-    /// The driver's request for errands.
+    /// The driver's parked request for pending markers.
     runner: Option<ReplyToken>,
     owes_producer_id: bool,
-    /// The driver's reports, and of which transaction they are.
+    /// The driver's own outstanding calls, with the transaction that each reports on.
     reports: BTreeMap<ReplyToken, Option<EndedTransaction>>,
 }
 
@@ -69,7 +69,7 @@ impl World {
         ProducerId::new(self.next_producer_id - 1)
     }
 
-    /// Asks, and asks again with a producer id if that is needed.
+    /// Sends a request, and retries with a new producer ID if the shard needs one.
     pub(super) fn ask(
         &mut self,
         request: impl Fn(&mut TransactionShard, Option<ProducerId>, ReplyToken, Now) -> TransactionStep,
@@ -89,7 +89,7 @@ impl World {
         token
     }
 
-    /// Does what a step wants, as the driver does.
+    /// Executes a step as the broker's driver does.
     pub(super) fn drive(&mut self, step: TransactionStep) {
         self.drive_one(step);
         while self.runner.is_none() {
@@ -133,7 +133,7 @@ impl World {
     fn take_replies(&mut self, replies: Vec<(ReplyToken, TransactionReply)>) {
         for (token, reply) in replies {
             if let Some(ended) = self.reports.remove(&token) {
-                // The driver tries again.
+                // The driver retries.
                 self.ended.extend(ended.filter(|_| reply != TransactionReply::Done));
                 continue;
             }
@@ -142,14 +142,14 @@ impl World {
                 continue;
             }
             self.runner = None;
-            if let TransactionReply::Errands(errands) = reply {
-                self.ended.extend(errands.ended);
-                self.owes_producer_id |= errands.needs_producer_id;
+            if let TransactionReply::Errands(pending_markers) = reply {
+                self.ended.extend(pending_markers.ended);
+                self.owes_producer_id |= pending_markers.needs_producer_id;
             }
         }
     }
 
-    /// Says that the markers of an ended transaction are written.
+    /// Reports that a transaction's markers are written.
     pub(super) fn finish(&mut self, ended: &EndedTransaction) {
         let token = self.token();
         self.reports.insert(token, Some(ended.clone()));
@@ -169,14 +169,14 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// A record that somebody else wrote, before we came.
+    /// Appends a record as if a previous coordinator had written it, and reloads.
     pub(super) fn foreign(&mut self, record: CoordinatorRecord) {
         self.append(record);
         let log = self.log.clone();
         self.reload(&log);
     }
 
-    /// Moves the clock on, stopping at each deadline on the way.
+    /// Advances the clock, firing each timer on the way.
     pub(super) fn advance(&mut self, by: Duration) {
         let end = self.now.monotonic + by;
         while let Some(deadline) = self.shard.next_deadline().filter(|it| *it <= end) {
@@ -194,7 +194,7 @@ impl World {
         self.now.wall_ms += i64::try_from(by.as_millis()).expect("scenarios are short");
     }
 
-    /// A shard that has read this log.
+    /// Builds a new shard by replaying `log`.
     pub(super) fn load(&self, log: &[Entry]) -> TransactionShard {
         let mut shard = TransactionShard::new(self.config.clone());
         for (offset, record) in log {
@@ -203,7 +203,7 @@ impl World {
         shard
     }
 
-    /// The coordinator moves: whoever waits is told, and markers are asked for anew.
+    /// Simulates a coordinator failover. Waiting requests fail and markers are requested again.
     pub(super) fn reload(&mut self, log: &[Entry]) {
         let step = self.shard.give_up(self.now);
         assert_eq!(step.records, [], "a shard that is given up writes");
@@ -217,7 +217,7 @@ impl World {
     }
 }
 
-/// What a log cleaner leaves of the first `prefix` records.
+/// Compacts the first `prefix` records as the log cleaner would.
 pub(super) fn compact(log: &[Entry], prefix: usize, drops_tombstones: bool) -> Vec<Entry> {
     let (dirty, rest) = log.split_at(prefix.min(log.len()));
     let latest: BTreeMap<_, _> =
@@ -228,7 +228,7 @@ pub(super) fn compact(log: &[Entry], prefix: usize, drops_tombstones: bool) -> V
     dirty.iter().filter(is_kept).chain(rest).cloned().collect()
 }
 
-/// What the log must give again, as text.
+/// The state that a replay must reproduce, as text.
 pub(super) fn digest(shard: &TransactionShard) -> String {
     let mut transactions = shard.transactions.clone();
     for transaction in transactions.values_mut() {

@@ -1,4 +1,4 @@
-//! Threads of a streams application, as far as their coordinator can tell. Two of them are one process.
+//! Simulated threads of a streams application, two per process.
 
 use super::super::world::World;
 use crate::Reply;
@@ -10,20 +10,20 @@ use keld_wire::messages::streams_group_heartbeat_request::{
 };
 use keld_wire::messages::streams_group_heartbeat_response as response;
 
-/// The first of them are dynamic members, the others static ones.
+/// The number of dynamic members. The remaining ones are static.
 const DYNAMIC: usize = 2;
 
-/// What one thread knows.
+/// The state of one simulated streams thread.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Worker {
-    /// Its processes so far.
+pub(super) struct TestStreamsThread {
+    /// The number of restarts so far.
     lives: u32,
     epoch: i32,
     active: Vec<TaskIds>,
     standby: Vec<TaskIds>,
 }
 
-impl Worker {
+impl TestStreamsThread {
     fn request(&self, group: &str, place: usize) -> StreamsGroupHeartbeatRequest {
         let instance = (place >= DYNAMIC).then(|| Str::from(format!("worker {place}")));
         StreamsGroupHeartbeatRequest {
@@ -35,7 +35,7 @@ impl Worker {
         }
     }
 
-    /// It joins or reports. An answer that does not come at once is lost.
+    /// Sends a join or a heartbeat. A reply that is not immediate counts as lost.
     pub(super) fn report(&mut self, world: &mut World, group: &str, place: usize, owned: bool) {
         let joins = self.epoch == 0;
         let tells = |tasks: &Vec<TaskIds>| (joins || owned).then(|| tasks.clone());
@@ -74,7 +74,7 @@ impl Worker {
         }
     }
 
-    /// It leaves; a static one perhaps only until its next process is there.
+    /// Leaves the group. A static member leaves only temporarily unless `for_good` is set.
     pub(super) fn leave(&mut self, world: &mut World, group: &str, place: usize, for_good: bool) {
         let epoch = if for_good || place < DYNAMIC { -1 } else { -2 };
         let request = self.request(group, place);
@@ -83,7 +83,7 @@ impl Worker {
     }
 }
 
-/// One subtopology that reads a topic and keeps a state.
+/// A topology with one stateful subtopology that reads one topic.
 fn topology() -> Topology {
     let changelog = TopicInfo { name: Str::from("changelog"), ..TopicInfo::default() };
     let subtopology = Subtopology {

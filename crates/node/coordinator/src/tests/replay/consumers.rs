@@ -1,4 +1,4 @@
-//! Clients of the newer protocol, as far as their coordinator can tell.
+//! Simulated consumer protocol (KIP-848) clients.
 
 use super::super::world::World;
 use crate::Reply;
@@ -7,28 +7,28 @@ use keld_wire::Str;
 use keld_wire::messages::ConsumerGroupHeartbeatRequest;
 use keld_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 
-/// The first of them are dynamic members, the others static ones.
+/// The number of dynamic members. The remaining ones are static.
 const DYNAMIC: usize = 2;
 
-/// What a client says beyond its id and its epoch.
+/// The optional fields that a heartbeat includes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Told {
-    /// Which partitions it holds.
+pub(super) struct HeartbeatFields {
+    /// Whether to report the owned partitions.
     pub(super) owned: bool,
-    /// What it reads: bits choose among topics, and an expression.
+    /// The subscription, as bits that select topics and a regex.
     pub(super) reads: Option<u8>,
 }
 
-/// What one client knows.
+/// The state of one simulated consumer.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reader {
-    /// Its processes so far.
+pub(super) struct TestConsumer {
+    /// The number of restarts so far.
     lives: u32,
     epoch: i32,
     owned: Vec<TopicPartitions>,
 }
 
-impl Reader {
+impl TestConsumer {
     fn request(&self, group: &str, place: usize) -> ConsumerGroupHeartbeatRequest {
         let instance = (place >= DYNAMIC).then(|| Str::from(format!("reader {place}")));
         ConsumerGroupHeartbeatRequest {
@@ -40,8 +40,14 @@ impl Reader {
         }
     }
 
-    /// It joins or reports. An answer that does not come at once is lost.
-    pub(super) fn report(&mut self, world: &mut World, group: &str, place: usize, told: Told) {
+    /// Sends a join or a heartbeat. A reply that is not immediate counts as lost.
+    pub(super) fn report(
+        &mut self,
+        world: &mut World,
+        group: &str,
+        place: usize,
+        told: HeartbeatFields,
+    ) {
         let joins = self.epoch == 0;
         let reads = told.reads.or(joins.then_some(1));
         let names = ["t", "u"]
@@ -81,7 +87,7 @@ impl Reader {
         }
     }
 
-    /// It leaves; a static one perhaps only until its next process is there.
+    /// Leaves the group. A static member leaves only temporarily unless `for_good` is set.
     pub(super) fn leave(&mut self, world: &mut World, group: &str, place: usize, for_good: bool) {
         let epoch = if for_good || place < DYNAMIC { -1 } else { -2 };
         let request = self.request(group, place);

@@ -1,28 +1,28 @@
-//! What of a share partition is written down, one write at a time.
+//! Persists a share partition's state, one write at a time.
 //!
-//! Whatever changes while a write is under way is in the next one, so that many acknowledgements cost
-//! one. A write tells only what changed, and the start that follows from it.
+//! Changes made while a write is in flight go into the next one, so many acknowledgements share a
+//! write. A write contains only the changed ranges and the resulting start offset.
 
 use crate::partition::SharePartition;
 use crate::record::{Outcome, Record, State};
-use crate::rules::Rules;
-use crate::writes::{DeadLetter, StateBatch, Ticket, Write};
+use crate::settings::Rules;
+use crate::state_write::{DeadLetter, StateBatch, Ticket, Write};
 use keld_types::Offset;
 use std::time::Duration;
 
 impl SharePartition {
-    /// What is to be written now; `None` while a write is under way, and when there is nothing.
+    /// Starts the next state write. Returns `None` if one is in flight or nothing has changed.
     pub fn begin_write(&mut self) -> Option<Write> {
-        let has_news = !self.writes.changed.is_empty() || self.writes.is_start_news;
-        if self.writes.under_way.is_some() || !has_news {
+        let has_changes = !self.writes.changed.is_empty() || self.writes.is_start_dirty;
+        if self.writes.in_flight.is_some() || !has_changes {
             return None;
         }
         let number = self.writes.next;
         self.writes.next += 1;
-        self.writes.is_start_news = false;
+        self.writes.is_start_dirty = false;
         let mut changed = std::mem::take(&mut self.writes.changed);
         changed.sort_by_key(|range| range.start);
-        // A later change of the same records is told of with the earlier one.
+        // Merge overlapping and adjacent ranges.
         changed.dedup_by(|next, before| {
             let touches = next.start <= before.end;
             if touches {
@@ -49,7 +49,7 @@ impl SharePartition {
             let (first, last) = (run.start.max(start), Offset::new(run.end.get() - 1));
             let state = record.written_state();
             let deliveries = match &record.state {
-                // This delivery is not over.
+                // The current delivery has not completed, so it is not counted.
                 State::Acquired(_) => record.deliveries.saturating_sub(1),
                 _other => record.deliveries,
             };
@@ -64,17 +64,19 @@ impl SharePartition {
                 _another => batches.push(batch),
             }
         }
-        self.writes.under_way = Some(changed);
+        self.writes.in_flight = Some(changed);
         let finished = (self.window.end() - start) - outstanding;
         Some(Write { start, finished: i32::try_from(finished).unwrap_or(i32::MAX), batches })
     }
 
-    /// What became of the write that is under way. Whoever holds a ticket up to the one that this
-    /// gives can be answered. A write that failed leaves records with those who had them; what became
-    /// of the others holds without being written, and may be forgotten by the next leader.
+    /// Completes the in-flight write. Requests with a ticket up to the returned one can get their
+    /// response.
+    ///
+    /// If the write failed, acknowledged records go back to being acquired by their members. Other
+    /// changes stay in effect unpersisted, and the next leader may lose them.
     pub fn end_write(&mut self, is_written: bool, rules: &Rules, now: Duration) -> Ticket {
         let number = self.writes.next.saturating_sub(1);
-        for range in self.writes.under_way.take().unwrap_or_default() {
+        for range in self.writes.in_flight.take().unwrap_or_default() {
             let mut came_back = None;
             self.window.change(&range, |record| match &record.state {
                 State::Settling { write, .. } if *write != number => {}
@@ -83,13 +85,13 @@ impl SharePartition {
                     if outcome == Outcome::Available {
                         came_back = Some(came_back.map_or(from, |other: Duration| other.min(from)));
                     }
-                    record.become_(outcome, from);
+                    record.transition(outcome, from);
                 }
                 State::Settling { lock, .. } => record.state = State::Acquired(lock.clone()),
                 _other => {}
             });
             for (run, record) in self.window.within(&range) {
-                if let State::Dying(cause) = record.state {
+                if let State::Archiving(cause) = record.state {
                     let last = Offset::new(run.end.get() - 1);
                     let deliveries = record.deliveries;
                     self.writes.letters.push(DeadLetter {
@@ -105,7 +107,7 @@ impl SharePartition {
             }
         }
         if !is_written {
-            // Locks may have ended meanwhile.
+            // Locks may have expired during the write.
             self.alarm = Some(now);
             self.expire(rules, now);
         }
@@ -113,16 +115,16 @@ impl SharePartition {
         Ticket(number)
     }
 
-    /// Dead letters that are to be written now.
+    /// Takes the records that are ready to be written to the dead-letter queue.
     pub fn take_letters(&mut self) -> Vec<DeadLetter> {
         std::mem::take(&mut self.writes.letters)
     }
 
-    /// A dead letter is written, or nobody will: the records are archived.
+    /// Archives a dead letter's records, after it was written or abandoned.
     pub fn bury(&mut self, letter: &DeadLetter) {
         let range = letter.first..letter.last.next();
         self.window.change(&range, |record| {
-            if matches!(record.state, State::Dying(_)) {
+            if matches!(record.state, State::Archiving(_)) {
                 record.state = State::Archived;
             }
         });

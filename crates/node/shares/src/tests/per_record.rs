@@ -1,18 +1,18 @@
-//! Records that have a key or a time, in random histories.
+//! Randomized tests of per-key ordering and delayed delivery.
 
 use super::RULES;
 use crate::acknowledge::{AcknowledgeType, Acknowledged};
 use crate::acquire::Wanted;
-use crate::each::Single;
 use crate::partition::{Departure, SharePartition};
-use crate::rules::Rules;
+use crate::per_record::Single;
+use crate::settings::Rules;
 use keld_types::{MemberId, Offset};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const RECORDS: i64 = 60;
 
-/// Numbers that look random.
+/// A seeded random number generator.
 struct Numbers(u64);
 
 impl Numbers {

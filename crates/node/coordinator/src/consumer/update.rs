@@ -1,13 +1,13 @@
-//! What every report of a member leads to: the group's next epoch if something changed, a new target
-//! assignment if there is a next epoch, and the member's next step toward it.
+//! The steps common to every heartbeat: bump the group epoch if something changed, compute a new
+//! target assignment if needed, and reconcile the member toward it.
 
-use super::Ground;
-use super::ground::Refusal;
-use super::member::{About, Current, Holding, MemberState};
-use super::outlook::Outlook;
-use super::pattern::{Pattern, compile, match_topics};
+use super::GroupContext;
+use super::context::GroupError;
+use super::member::{CurrentAssignment, MemberInfo, MemberState, OwnedPartitions};
+use super::projected_members::ProjectedMembers;
 use super::reconcile::Reconciliation;
 use super::record::{self, GroupEpoch};
+use super::regex_subscription::{Pattern, compile, match_topics};
 use super::target::preferred;
 use crate::assignor::Assignment;
 use crate::cluster::topics_hash;
@@ -17,95 +17,95 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long the topics may change before patterns are matched again, in milliseconds: topics often
-/// come in numbers.
+/// Minimum interval in milliseconds between resolving regexes after topic changes, which often come
+/// in bursts.
 const MATCH_INTERVAL_MS: i64 = 10_000;
 
-/// A member that reports, as it is before its report.
-pub(super) struct Entrant<'a> {
+/// The member that sent a heartbeat, in its state before that heartbeat.
+pub(super) struct HeartbeatMember<'a> {
     pub(super) id: MemberId,
-    pub(super) about: Cow<'a, About>,
-    pub(super) current: Cow<'a, Current>,
-    /// The id that it had until now: a static member in a new process.
+    pub(super) info: Cow<'a, MemberInfo>,
+    pub(super) current: Cow<'a, CurrentAssignment>,
+    /// The previous member ID, if this is a restarted static member.
     pub(super) replaces: Option<MemberId>,
 }
 
-/// What comes of a report.
+/// The result of processing a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) member: MemberId,
-    /// The epoch that the member is in now.
+    /// The member's new epoch.
     pub(crate) epoch: i32,
-    /// What it may read now.
-    pub(crate) assigned: Holding,
-    /// Whether that is news.
+    /// The member's new assignment.
+    pub(crate) assigned: OwnedPartitions,
+    /// Whether the response must include the assignment.
     pub(crate) is_reassigned: bool,
-    /// To be appended together.
+    /// Records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// What was found unchanged.
-    pub(crate) seen: super::Seen,
-    /// Whether the member's time to give up partitions begins, or ends.
+    /// The metadata versions that have now been checked.
+    pub(crate) seen: super::CheckedVersions,
+    /// A change to the member's revocation timer, if any.
     pub(crate) revocation: Option<Revocation>,
 }
 
-/// The time that a member has to give up partitions.
+/// Starts or cancels the timer within which a member must revoke partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Revocation {
-    /// It has to have left this epoch in so many milliseconds.
+    /// The member must advance past `epoch` within `timeout_ms`.
     Begins { epoch: i32, timeout_ms: i32 },
-    /// There is nothing to give up.
+    /// The member has nothing to revoke.
     Ends,
 }
 
-/// What patterns match, as far as it is not what the group knows.
+/// Changes to the group's resolved regexes.
 #[derive(Default)]
-pub(super) struct Matched {
-    /// `None` for those that nobody uses any more.
+pub(super) struct RegexUpdates {
+    /// The new resolutions. `None` marks a regex that is no longer used.
     pub(super) news: BTreeMap<Arc<str>, Option<Pattern>>,
-    /// Whether somebody reads other topics than before.
+    /// Whether any regex now matches different topics.
     has_changed: bool,
-    /// What [`super::Seen`] knows then.
+    /// The new value for the `patterns` of [`super::CheckedVersions`].
     seen: Option<(i64, i64)>,
-    /// The topics have changed, but it is too early to look again.
+    /// The topics have changed, but it is too early to resolve the regexes again.
     is_pending: bool,
 }
 
-impl Ground<'_> {
-    /// Takes a member's report. `told` is what it says of itself, if that is news; `owned` the
-    /// partitions it holds, if it says so; `records` what stands before the rest.
-    pub(super) fn settle(
+impl GroupContext<'_> {
+    /// Processes a member's heartbeat. `updated` is its new metadata, if changed, and `owned` its
+    /// reported partitions, if any. New records are appended after `records`.
+    pub(super) fn process_heartbeat(
         &self,
-        entrant: Entrant<'_>,
-        told: Option<About>,
+        sender: HeartbeatMember<'_>,
+        updated: Option<MemberInfo>,
         owned: Option<&Assignment>,
         mut records: Vec<CoordinatorRecord>,
-    ) -> Result<Outcome, Refusal> {
-        let (group, id) = (self.group, &entrant.id);
-        let before = &*entrant.about;
-        let about = told.as_ref().unwrap_or(before);
-        if told.is_some() {
-            records.push(record::member(self.id, id, about));
+    ) -> Result<Outcome, GroupError> {
+        let (group, id) = (self.group, &sender.id);
+        let before = &*sender.info;
+        let info = updated.as_ref().unwrap_or(before);
+        if updated.is_some() {
+            records.push(record::member(self.id, id, info));
         }
-        let has_other_topics = about.topics != before.topics;
-        let has_other_pattern = about.pattern != before.pattern;
-        let matched = self.match_patterns(before, about)?;
+        let has_other_topics = info.topics != before.topics;
+        let has_other_pattern = info.pattern != before.pattern;
+        let matched = self.match_patterns(before, info)?;
         for (pattern, news) in &matched.news {
             records.push(match news {
                 Some(found) => record::pattern(self.id, pattern, found),
                 None => record::pattern_tombstone(self.id, pattern),
             });
         }
-        let outlook =
-            Outlook::new(group, entrant.replaces.as_ref(), Some((id, about)), &matched.news);
-        let mut seen = super::Seen { patterns: matched.seen, ..group.seen };
+        let projected =
+            ProjectedMembers::new(group, sender.replaces.as_ref(), Some((id, info)), &matched.news);
+        let mut seen = super::CheckedVersions { patterns: matched.seen, ..group.seen };
         let mut epoch = group.group_epoch();
         let mut is_new_epoch = has_other_topics
             || has_other_pattern
             || matched.has_changed
-            || (about.assignor != before.assignor && self.has_other_assignor(&outlook));
+            || (info.assignor != before.assignor && self.has_other_assignor(&projected));
         let version = self.cluster.topics_version();
         if is_new_epoch || group.seen.topics != Some(version) {
-            let metadata_hash = self.metadata_hash(&outlook.topics());
+            let metadata_hash = self.metadata_hash(&projected.topics());
             is_new_epoch |= metadata_hash != group.metadata_hash();
             if is_new_epoch {
                 epoch = epoch.saturating_add(1);
@@ -117,50 +117,50 @@ impl Ground<'_> {
                 seen.topics = Some(version);
             }
             if !is_new_epoch && group.epoch.is_none() {
-                // A first member that reads nothing.
+                // The first member of a new group has no subscribed topics.
                 records.push(record::group(self.id, GroupEpoch { epoch, metadata_hash }));
             }
         }
 
         let none = Assignment::new();
         let (target_epoch, targets) = if epoch > group.assignment_epoch() && self.may_assign() {
-            let replaced = entrant.replaces.as_ref().map(|former| (former, id));
-            (epoch, self.assign(&outlook, replaced, epoch, &mut records))
+            let replaced = sender.replaces.as_ref().map(|former| (former, id));
+            (epoch, self.assign(&projected, replaced, epoch, &mut records))
         } else {
             (group.assignment_epoch(), BTreeMap::new())
         };
-        let known = || group.targets.get(entrant.replaces.as_ref().unwrap_or(id));
+        let known = || group.targets.get(sender.replaces.as_ref().unwrap_or(id));
         let target = targets.get(id).or_else(known).unwrap_or(&none);
 
         let has_subscription_changed = has_other_topics || has_other_pattern;
         let mut next = None;
-        if has_subscription_changed || !entrant.current.is_reconciled_to(target_epoch) {
+        if has_subscription_changed || !sender.current.is_reconciled_to(target_epoch) {
             let reconciliation = Reconciliation {
-                current: &entrant.current,
+                current: &sender.current,
                 target_epoch,
                 target,
-                subscribed: &self.topics_of(about, &outlook, &mut BTreeMap::new()),
+                subscribed: &self.topics_of(info, &projected, &mut BTreeMap::new()),
                 has_subscription_changed,
                 owned,
                 is_held: &|topic, partition| group.is_held(topic, partition),
             };
-            next = Some(reconciliation.next()?).filter(|next| *next != *entrant.current);
+            next = Some(reconciliation.next()?).filter(|next| *next != *sender.current);
         }
         let is_reassigned =
-            next.as_ref().is_some_and(|next| next.assigned != entrant.current.assigned);
+            next.as_ref().is_some_and(|next| next.assigned != sender.current.assigned);
         let mut revocation = None;
         if let Some(next) = &next {
             records.push(record::current(self.id, id, next));
-            let (epoch, timeout_ms) = (next.epoch, about.rebalance_timeout_ms);
-            // Those of the classic protocol have to join again in time instead.
-            revocation = about.classic.is_none().then_some(match next.state {
+            let (epoch, timeout_ms) = (next.epoch, info.rebalance_timeout_ms);
+            // Classic-protocol members have a rejoin timeout instead.
+            revocation = info.classic.is_none().then_some(match next.state {
                 MemberState::UnrevokedPartitions => Revocation::Begins { epoch, timeout_ms },
                 _other => Revocation::Ends,
             });
         }
-        let current = next.unwrap_or_else(|| entrant.current.into_owned());
+        let current = next.unwrap_or_else(|| sender.current.into_owned());
         Ok(Outcome {
-            member: entrant.id,
+            member: sender.id,
             epoch: current.epoch,
             assigned: current.assigned,
             is_reassigned,
@@ -170,22 +170,26 @@ impl Ground<'_> {
         })
     }
 
-    /// Whether the members now prefer another assignor than before.
-    fn has_other_assignor(&self, outlook: &Outlook<'_>) -> bool {
+    /// Whether the members now prefer a different assignor.
+    fn has_other_assignor(&self, projected: &ProjectedMembers<'_>) -> bool {
         let offered = &self.config.consumer_assignors;
-        let members: Vec<&About> = outlook.members().iter().map(|(_, about)| *about).collect();
+        let members: Vec<&MemberInfo> = projected.members().iter().map(|(_, info)| *info).collect();
         preferred(offered, &members) != self.group.assignor(offered)
     }
 
-    /// The hash of the topics that somebody reads and that exist.
+    /// The metadata hash of those `topics` that exist.
     pub(super) fn metadata_hash(&self, topics: &BTreeSet<&TopicName>) -> i64 {
         topics_hash(topics.iter().filter_map(|topic| self.cluster.topic_hash(topic.as_str())))
     }
 
-    /// Matches the patterns for which it is time, and those that are new.
-    fn match_patterns(&self, before: &About, after: &About) -> Result<Matched, Refusal> {
+    /// Resolves the regexes that are new or due for a refresh.
+    fn match_patterns(
+        &self,
+        before: &MemberInfo,
+        after: &MemberInfo,
+    ) -> Result<RegexUpdates, GroupError> {
         let group = self.group;
-        let mut matched = Matched { seen: group.seen.patterns, ..Matched::default() };
+        let mut matched = RegexUpdates { seen: group.seen.patterns, ..RegexUpdates::default() };
         let mut in_use: BTreeSet<&Arc<str>> = group.index.patterns.keys().collect();
         if before.pattern != after.pattern {
             let users = group.index.patterns.get(&before.pattern).copied();
@@ -218,7 +222,7 @@ impl Ground<'_> {
             .into_iter()
             .filter(|pattern| is_due || !group.patterns.contains_key(*pattern))
             .collect();
-        // One that another version took and this one cannot read, or gives up, matches what it did.
+        // A stored regex that this version cannot compile, or abandons, keeps its last result.
         let (wanted, expressions): (Vec<_>, Vec<_>) = wanted
             .into_iter()
             .filter_map(|pattern| Some((pattern, compile(pattern).ok()?)))
@@ -238,15 +242,15 @@ impl Ground<'_> {
         }
         if is_due {
             matched.is_pending = false;
-            // What is news has to be in the log first.
+            // A changed result counts as checked only once it is in the log.
             matched.seen = (!matched.has_changed).then_some((version, now_ms));
         }
         Ok(matched)
     }
 }
 
-fn invalid(pattern: &str, reason: &str) -> Refusal {
+fn invalid(pattern: &str, reason: &str) -> GroupError {
     let message =
         format!("SubscribedTopicRegex `{pattern}` is not a valid regular expression: {reason}.");
-    Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
+    GroupError::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
 }

@@ -1,8 +1,8 @@
-//! Subscriptions by regular expression: matched here against the names of all topics.
+//! Resolves regex subscriptions against the names of all topics.
 //!
-//! The expressions are of RE2's kind, as in Kafka: there are no look-arounds and no references back.
-//! Names are matched by an automaton that is built as far as they need it. An expression whose
-//! automaton grows with nearly every name is given up: it could hold up all groups for minutes.
+//! As in Kafka, the syntax is RE2-like, without lookaround or backreferences. Matching uses a lazy
+//! DFA. A regex whose DFA grows with nearly every name is abandoned, because it could block all
+//! groups for minutes.
 
 use crate::cluster::Cluster;
 use keld_types::TopicName;
@@ -13,25 +13,25 @@ use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input};
 use std::collections::BTreeSet;
 
-/// Memory that one compiled expression may take; those of people need a few thousand bytes.
+/// Size limit of a compiled regex. Typical ones need a few kilobytes.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// Memory for the states of an automaton; it begins anew when they are full.
+/// Size of the lazy DFA's state cache, which is cleared when full.
 const STATES_BYTES_MAX: usize = 1 << 20;
 
-/// An automaton that filled its memory before it was this useful is given up.
+/// A DFA that refills its cache while matching fewer bytes per state than this is abandoned.
 const BYTES_PER_STATE_MIN: usize = 100;
 
-/// The topics that an expression matches.
+/// The topics that a regex subscription matches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Pattern {
     pub(crate) topics: BTreeSet<TopicName>,
-    /// The version of the topics that it was matched against.
+    /// The topics version that the regex was resolved against.
     pub(crate) version: i64,
     pub(crate) matched_at_ms: i64,
 }
 
-/// A compiled expression that has to match a whole name.
+/// A compiled regex that must match a whole name.
 #[derive(Debug)]
 pub struct Expression {
     automaton: DFA,
@@ -39,20 +39,20 @@ pub struct Expression {
     is_given_up: bool,
 }
 
-/// Compiles an expression for names of topics; an error is the reason. They are ASCII, and most
-/// expressions are much smaller when they know.
+/// Compiles a regex for topic names, or returns the reason it is invalid. Tries ASCII mode first,
+/// since topic names are ASCII and it makes most regexes much smaller.
 pub(super) fn compile(pattern: &str) -> Result<Expression, String> {
     compile_as(pattern, &[false, true])
 }
 
 fn compile_as(pattern: &str, kinds: &[bool]) -> Result<Expression, String> {
-    // By itself first, as what is put around it must not mend it.
+    // Validate the bare pattern first, so that the wrapping cannot make an invalid one valid.
     RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build().map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().last().unwrap_or_default();
         reason.trim_start_matches("error: ").trim_end_matches('.').to_owned()
     })?;
-    // The line ends a comment, which an expression with the flag `x` may end with.
+    // The newline variant terminates a trailing comment under the `x` flag.
     let whole = [format!("^(?:{pattern})$"), format!("^(?:{pattern}\n)$")];
     let built = kinds
         .iter()
@@ -84,12 +84,12 @@ fn automaton(text: &str, is_unicode: bool) -> Result<DFA, String> {
 }
 
 impl Expression {
-    /// Compiles an expression for any names; an error is the reason.
+    /// Compiles a regex for arbitrary Unicode names, or returns the reason it is invalid.
     pub fn new(pattern: &str) -> Result<Self, String> {
         compile_as(pattern, &[true])
     }
 
-    /// Whether it matches; never again once it was given up.
+    /// Whether `name` matches. Always `false` once matching has been abandoned.
     pub fn matches(&mut self, name: &str) -> bool {
         if self.is_given_up {
             return false;
@@ -100,14 +100,13 @@ impl Expression {
         found.is_ok_and(|found| found.is_some())
     }
 
-    /// Whether it took too long, so that what it matches is not known.
+    /// Whether matching was abandoned as too expensive, so that the results are incomplete.
     pub fn is_given_up(&self) -> bool {
         self.is_given_up
     }
 }
 
-/// The topics that each of the expressions matches, all found in one pass; `None` for one that was
-/// given up.
+/// Resolves all `expressions` in one pass over the topics. An abandoned one yields `None`.
 pub(super) fn match_topics(
     mut expressions: Vec<Expression>,
     cluster: &dyn Cluster,
@@ -150,7 +149,7 @@ mod tests {
         }
     }
 
-    /// Its automaton has a state for nearly every way in which a name can end.
+    /// This regex needs a DFA state for nearly every suffix of a name.
     #[test]
     fn what_would_take_minutes_is_given_up() {
         let mut expression = compile("(?:.*a.{200}|b)+").expect("it compiles");

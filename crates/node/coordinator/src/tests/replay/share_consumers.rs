@@ -1,4 +1,4 @@
-//! Members of share groups, and the share coordinator that their groups ask.
+//! Simulated share group members and their share coordinator.
 
 use super::super::world::World;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
@@ -6,15 +6,15 @@ use keld_wire::Str;
 use keld_wire::messages::{InitializeShareGroupStateRequest, ShareGroupHeartbeatRequest};
 use std::collections::BTreeSet;
 
-/// What the members of one group know, and what the share coordinator was asked by it.
+/// The member epochs of one share group, and its pending initialization requests.
 #[derive(Debug, Default)]
-pub(super) struct Sharers {
+pub(super) struct TestShareGroup {
     epochs: [i32; 3],
     asked: Vec<InitializeShareGroupStateRequest>,
 }
 
-impl Sharers {
-    /// A member joins, reports or leaves. Bits of `reads` choose among topics.
+impl TestShareGroup {
+    /// Sends a join, heartbeat or leave. The bits of `reads` select topics.
     pub(super) fn report(
         &mut self,
         world: &mut World,
@@ -47,7 +47,7 @@ impl Sharers {
         self.asked.extend(answer.request);
     }
 
-    /// The share coordinator answers what it was asked.
+    /// Completes the pending initialization requests.
     pub(super) fn begin(&mut self, world: &mut World, group: &str, is_done: bool) {
         for request in std::mem::take(&mut self.asked) {
             let partitions: Vec<TopicIdPartition> = request
@@ -69,7 +69,7 @@ impl Sharers {
         }
     }
 
-    /// What goes before a group that is deleted.
+    /// Deletes the group's share state, the first phase of DeleteGroups.
     pub(super) fn delete_state(world: &mut World, group: &str) {
         let (token, now) = (world.token(), world.now);
         let (step, answer) = world.shard.delete_share_group_state(group, token, now);

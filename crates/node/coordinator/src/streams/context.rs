@@ -1,37 +1,37 @@
-//! What a request is decided on: the group, and what surrounds it.
+//! The read-only context in which a streams group request is evaluated.
 
 use super::StreamsGroup;
 use crate::cluster::{Cluster, StreamsSettings};
-use crate::consumer::Refusal;
+use crate::consumer::GroupError;
 use crate::now::Now;
 use keld_types::{ErrorCode, GroupId, MemberId};
 
-/// The group as it is, and what else counts. Deciding changes nothing.
+/// A read-only view of a streams group with its configuration, the cluster metadata and the time.
 #[derive(Clone, Debug)]
-pub(crate) struct Ground<'a> {
+pub(crate) struct GroupContext<'a> {
     pub(crate) id: &'a GroupId,
     pub(crate) group: &'a StreamsGroup,
     pub(crate) settings: StreamsSettings,
     pub(crate) cluster: &'a dyn Cluster,
-    /// The first assignment waits for more members.
+    /// Whether the initial rebalance delay is running.
     pub(crate) is_delayed: bool,
     pub(crate) now: Now,
 }
 
-impl Ground<'_> {
-    pub(super) fn unknown_member(&self, member: &MemberId) -> Refusal {
+impl GroupContext<'_> {
+    pub(super) fn unknown_member(&self, member: &MemberId) -> GroupError {
         let message = format!("Member {member} is not a member of group {}.", self.id);
-        Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
+        GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
     }
 
-    /// Refuses a new member of a full group.
-    pub(super) fn check_size(&self, member: &MemberId) -> Result<(), Refusal> {
+    /// Rejects a new member if the group is full.
+    pub(super) fn check_size(&self, member: &MemberId) -> Result<(), GroupError> {
         let size_max = self.settings.size_max;
         if self.group.members.len() < size_max || self.group.has_member(member) {
             return Ok(());
         }
         let message =
             format!("The streams group has reached its maximum capacity of {size_max} members.");
-        Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
+        Err(GroupError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
     }
 }

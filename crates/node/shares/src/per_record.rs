@@ -1,39 +1,38 @@
-//! Giving records one by one, where each may ask for something: its time, or its turn among those of
-//! its key.
+//! Per-record acquisition, for delayed delivery and per-key ordering.
 
-use crate::acquire::{Acquired, Lots, Wanted};
+use crate::acquire::{Acquired, AcquiredRanges, Wanted};
 use crate::partition::SharePartition;
-use crate::record::{LATER, Lock, Record, State};
-use crate::rules::Rules;
+use crate::record::{AFTER_EARLIER_KEY, Lock, Record, State};
+use crate::settings::Rules;
 use keld_types::Offset;
 use std::time::Duration;
 
-/// A record and what it asks for.
+/// A record's offset and its delivery constraints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Single {
-    /// Where it stands.
+    /// The record's offset.
     pub offset: Offset,
-    /// Of those with the same number one at a time is with a member.
+    /// The record's ordering key. Only one record per key is acquired at a time.
     pub key: Option<u64>,
-    /// Nobody gets it before.
+    /// The earliest time at which the record may be delivered.
     pub not_before: Duration,
 }
 
 impl SharePartition {
-    /// Lets the next record of a key be had where the one before is finished, or came back.
-    pub(crate) fn pass_turns(&mut self) {
+    /// Makes the next record of each key available once the previous one is finished or released.
+    pub(crate) fn advance_key_queues(&mut self) {
         let freed = self.window.freed();
-        if self.turns.by_key.is_empty() || self.turns.looked_at == freed {
+        if self.key_queues.by_key.is_empty() || self.key_queues.checked_at == freed {
             return;
         }
-        self.turns.looked_at = freed;
+        self.key_queues.checked_at = freed;
         let (window, mut next) = (&self.window, Vec::new());
-        self.turns.by_key.retain(|_, offsets| {
+        self.key_queues.by_key.retain(|_, offsets| {
             while offsets.first().is_some_and(|first| !window.is_outstanding(*first)) {
                 offsets.pop_first();
             }
-            if !offsets.iter().any(|offset| window.is_with_member(*offset)) {
-                next.extend(offsets.first().filter(|offset| window.waits_for_turn(**offset)));
+            if !offsets.iter().any(|offset| window.is_locked(*offset)) {
+                next.extend(offsets.first().filter(|offset| window.waits_for_key(**offset)));
             }
             !offsets.is_empty()
         });
@@ -45,8 +44,8 @@ impl SharePartition {
         }
     }
 
-    /// As [`acquire`](Self::acquire), for records that were looked at one by one: all that stand from
-    /// `from` up to `end`, in their order.
+    /// Like [`acquire`](Self::acquire), with per-record constraints. `singles` must list every
+    /// record from `from` up to `end`, in order.
     pub fn acquire_each(
         &mut self,
         wanted: &Wanted<'_>,
@@ -56,37 +55,37 @@ impl SharePartition {
         now: Duration,
     ) -> Vec<Acquired> {
         if from > self.window.end() {
-            // The log was cut since it was read.
+            // The log was truncated after the read.
             return Vec::new();
         }
         let lock = Lock { member: wanted.member.clone(), until: now + rules.lock };
-        let mut got = Lots::new(wanted.lot_size);
+        let mut got = AcquiredRanges::new(wanted.lot_size);
         let mut at = from.max(self.window.start());
         for single in singles {
             if single.offset < at {
                 continue;
             }
             if got.count >= wanted.records_max {
-                return self.given(got, lock.until);
+                return self.finish_acquire(got, lock.until);
             }
-            self.nothing_stands(at..single.offset);
+            self.archive_gap(at..single.offset);
             at = single.offset.next();
-            if !self.give_one(single, &lock, rules, now, &mut got) {
-                return self.given(got, lock.until);
+            if !self.acquire_one(single, &lock, rules, now, &mut got) {
+                return self.finish_acquire(got, lock.until);
             }
         }
-        self.nothing_stands(at..end);
-        self.given(got, lock.until)
+        self.archive_gap(at..end);
+        self.finish_acquire(got, lock.until)
     }
 
-    /// Gives a record if it may be had; false when nothing behind it is to be given either.
-    fn give_one(
+    /// Acquires one record if its constraints allow. Returns `false` to stop acquiring.
+    fn acquire_one(
         &mut self,
         single: &Single,
         lock: &Lock,
         rules: &Rules,
         now: Duration,
-        got: &mut Lots,
+        got: &mut AcquiredRanges,
     ) -> bool {
         let run = single.offset..single.offset.next();
         let seen = self.window.within(&run).next().map(|(_, record)| record.clone());
@@ -102,8 +101,8 @@ impl SharePartition {
             Some(single.not_before)
         } else {
             let has_turn =
-                single.key.is_none_or(|key| self.turns.has(key, single.offset, &self.window));
-            if has_turn { None } else { Some(LATER) }
+                single.key.is_none_or(|key| self.key_queues.has(key, single.offset, &self.window));
+            if has_turn { None } else { Some(AFTER_EARLIER_KEY) }
         };
         let record = match not_yet {
             Some(from) => Record { deliveries, state: State::Available { from } },
@@ -122,7 +121,7 @@ impl SharePartition {
             None => got.add(&run, given),
             Some(from) => {
                 self.parked += i64::from(deliveries == 0);
-                if from != LATER {
+                if from != AFTER_EARLIER_KEY {
                     self.available_again(run.start, from);
                 }
             }

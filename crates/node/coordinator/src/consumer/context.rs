@@ -1,4 +1,4 @@
-//! What a request is decided on: the group, and what surrounds it.
+//! The read-only context in which a consumer group request is evaluated.
 
 use super::ConsumerGroup;
 use crate::cluster::{Cluster, GroupSettings};
@@ -6,9 +6,9 @@ use crate::config::CoordinatorConfig;
 use crate::now::Now;
 use keld_types::{ErrorCode, GroupId, MemberId};
 
-/// The group as it is, and what else counts. Deciding changes nothing.
+/// A read-only view of a consumer group with its configuration, the cluster metadata and the time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ground<'a> {
+pub(crate) struct GroupContext<'a> {
     pub(crate) id: &'a GroupId,
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) config: &'a CoordinatorConfig,
@@ -17,33 +17,33 @@ pub(crate) struct Ground<'a> {
     pub(crate) now: Now,
 }
 
-/// Why a request is refused, in Kafka's words.
+/// An error code and message for a rejected group request. The messages match Kafka's.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct GroupError {
     pub(crate) code: ErrorCode,
     pub(crate) message: String,
 }
 
-impl Refusal {
+impl GroupError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 }
 
-impl Ground<'_> {
-    pub(super) fn unknown_member(&self, member: &MemberId) -> Refusal {
+impl GroupContext<'_> {
+    pub(super) fn unknown_member(&self, member: &MemberId) -> GroupError {
         let message = format!("Member {member} is not a member of group {}.", self.id);
-        Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
+        GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
     }
 
-    /// Refuses a new member of a full group.
-    pub(super) fn check_size(&self, member: &MemberId) -> Result<(), Refusal> {
+    /// Rejects a new member if the group is full.
+    pub(super) fn check_size(&self, member: &MemberId) -> Result<(), GroupError> {
         let size_max = self.config.consumer_group_size_max;
         if self.group.members.len() < size_max || self.group.has_member(member) {
             return Ok(());
         }
         let message =
             format!("The consumer group has reached its maximum capacity of {size_max} members.");
-        Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
+        Err(GroupError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
     }
 }

@@ -1,24 +1,24 @@
-//! Whose turn it is among the records of a key.
+//! Per-key ordering: only the oldest unfinished record of a key can be acquired.
 
 use crate::window::Window;
 use keld_types::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The records of each key, in their order, of which something may still become.
+/// The offsets of each key's unfinished records, in order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct KeyQueues {
     pub(crate) by_key: BTreeMap<u64, BTreeSet<Offset>>,
-    /// What [`Window::freed`] was when they were looked at.
-    pub(crate) looked_at: u64,
+    /// The value of [`Window::freed`] when the queues were last checked.
+    pub(crate) checked_at: u64,
 }
 
-impl Turns {
-    /// Whether it is a record's turn, which is noted as one of its key.
+impl KeyQueues {
+    /// Adds `record` to its key's queue and returns whether it may be acquired now.
     pub(crate) fn has(&mut self, key: u64, record: Offset, window: &Window) -> bool {
         let offsets = self.by_key.entry(key).or_default();
         offsets.insert(record);
         let mut before = offsets.iter().take_while(|offset| **offset < record);
         !before.any(|offset| window.is_outstanding(*offset))
-            && !offsets.iter().any(|offset| window.is_with_member(*offset))
+            && !offsets.iter().any(|offset| window.is_locked(*offset))
     }
 }

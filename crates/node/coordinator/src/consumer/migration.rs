@@ -1,11 +1,11 @@
-//! Groups that change protocols while their members are there.
+//! Online upgrade and downgrade between classic and consumer groups.
 //!
-//! A classic group becomes a consumer group when a member of the new protocol joins it; the others go
-//! on with what they have, and learn from their next heartbeat that they have to join again. It
-//! becomes classic again when the last member of the new protocol has gone.
+//! A classic group is upgraded when a member that uses the consumer protocol joins. The other
+//! members keep their partitions and are told to rejoin on their next heartbeat. The group is
+//! downgraded when the last such member leaves.
 
-use super::ground::Ground;
-use super::member::{About, ClassicMember, Current, MemberState};
+use super::context::GroupContext;
+use super::member::{ClassicMember, CurrentAssignment, MemberInfo, MemberState};
 use super::protocol::{CONSUMER, read_assignment, read_subscription, write_assignment};
 use super::record::{self, AssignmentEpoch, GroupEpoch};
 use crate::assignor::Assignment;
@@ -19,13 +19,13 @@ use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Why the subscriptions of a group cannot be read.
+/// The reason given when a group's subscriptions cannot be parsed.
 const MALFORMED: &str = "because the embedded consumer protocol is malformed.";
-/// Why its assignments cannot be kept.
+/// The reason given when a group's assignments cannot be carried over.
 const CUSTOM: &str = "because an unsupported custom assignor is in use. Please refer to the \
                       documentation or switch to a default assignor before re-attempting the upgrade.";
 
-/// The records that make a classic group with members a consumer group, or why it cannot be one.
+/// Builds the records that upgrade a non-empty classic group, or returns why it cannot be upgraded.
 pub(crate) fn upgraded(
     id: &GroupId,
     classic: &ClassicGroup,
@@ -33,33 +33,33 @@ pub(crate) fn upgraded(
 ) -> Result<Vec<CoordinatorRecord>, &'static str> {
     let epoch = classic.generation().get();
     let protocol = classic.common_protocol().ok_or(MALFORMED)?;
-    let members: Vec<(MemberId, About, Assignment)> = classic
+    let members: Vec<(MemberId, MemberInfo, Assignment)> = classic
         .members()
         .map(|member| {
-            let (about, assigned) = upgraded_member(member, &protocol, cluster)?;
-            Ok((member.id.clone(), about, assigned))
+            let (info, assigned) = upgraded_member(member, &protocol, cluster)?;
+            Ok((member.id.clone(), info, assigned))
         })
         .collect::<Result<_, &'static str>>()?;
     let topics: BTreeSet<&TopicName> =
-        members.iter().flat_map(|(_, about, _)| &about.topics).collect();
+        members.iter().flat_map(|(_, info, _)| &info.topics).collect();
     let hashes = topics.iter().filter_map(|topic| cluster.topic_hash(topic.as_str()));
     let metadata_hash = topics_hash(hashes);
     let mut records = vec![group_tombstone(id)];
-    records.extend(members.iter().map(|(member, about, _)| record::member(id, member, about)));
+    records.extend(members.iter().map(|(member, info, _)| record::member(id, member, info)));
     records.push(record::group(id, GroupEpoch { epoch, metadata_hash }));
     records.extend(members.iter().map(|(member, _, target)| record::target(id, member, target)));
-    // Made by a member, long ago for the coordinator: who joins now is assigned to at once.
+    // A timestamp of 0 exempts the joining member from the assignment interval.
     records.push(record::assignment(id, AssignmentEpoch { epoch, made_at_ms: 0 }));
     for (member, _, assigned) in &members {
         let held = assigned.iter().map(|(topic, partitions)| {
             (*topic, partitions.iter().map(|partition| (*partition, epoch)).collect())
         });
-        let current = Current {
+        let current = CurrentAssignment {
             epoch,
             previous_epoch: epoch,
             state: MemberState::Stable,
             assigned: held.collect(),
-            ..Current::default()
+            ..CurrentAssignment::default()
         };
         records.push(record::current(id, member, &current));
     }
@@ -70,10 +70,10 @@ fn upgraded_member(
     member: &ClassicGroupMember,
     protocol: &str,
     cluster: &dyn Cluster,
-) -> Result<(About, Assignment), &'static str> {
+) -> Result<(MemberInfo, Assignment), &'static str> {
     let subscription = read_subscription(&member.metadata(protocol)).map_err(|_| MALFORMED)?;
     let assigned = read_assignment(&member.assignment, protocol, cluster).map_err(|_| CUSTOM)?;
-    let about = About {
+    let info = MemberInfo {
         instance_id: member.instance_id.clone(),
         rack_id: subscription.rack_id.as_deref().filter(|rack| !rack.is_empty()).map(Arc::from),
         client_id: member.client_id.clone(),
@@ -84,20 +84,20 @@ fn upgraded_member(
             session_timeout_ms: member.session_timeout_ms,
             protocols: member.protocols.clone(),
         }),
-        ..About::default()
+        ..MemberInfo::default()
     };
-    Ok((about, assigned))
+    Ok((info, assigned))
 }
 
-impl Ground<'_> {
-    /// The records that make this a classic group without these members, if all others speak the
-    /// classic protocol and that is allowed.
+impl GroupContext<'_> {
+    /// Builds the records that downgrade this group once the members `without` are gone. `None`
+    /// unless all others use the classic protocol and the policy allows it.
     pub(super) fn downgrade(&self, without: &[MemberId]) -> Option<Vec<CoordinatorRecord>> {
         let staying = self.group.members.iter().filter(|(id, _)| !without.contains(id));
-        let members: Vec<(&MemberId, &About, &ClassicMember)> = staying
+        let members: Vec<(&MemberId, &MemberInfo, &ClassicMember)> = staying
             .map(|(id, member)| {
-                let about = member.about.as_ref()?;
-                Some((id, about, about.classic.as_ref()?))
+                let info = member.info.as_ref()?;
+                Some((id, info, info.classic.as_ref()?))
             })
             .collect::<Option<_>>()?;
         let (leader, _, first) = members.first()?;
@@ -107,7 +107,7 @@ impl Ground<'_> {
         let is_common =
             |name: &Arc<str>| members.iter().all(|(_, _, classic)| classic.names().contains(name));
         let protocol = first.protocols.iter().map(|(name, _)| name).find(|it| is_common(it))?;
-        let written = members.iter().map(|(id, about, classic)| {
+        let written = members.iter().map(|(id, info, classic)| {
             let offered = classic.protocols.iter().find(|(name, _)| name == protocol);
             let subscription = offered.map(|(_, metadata)| metadata.clone()).unwrap_or_default();
             let current = self.group.members.get(*id).and_then(|it| it.current.as_ref());
@@ -115,10 +115,10 @@ impl Ground<'_> {
                 .map(|current| write_assignment(&subscription, &current.assigned, self.cluster));
             MemberMetadata {
                 member_id: Str::from(id.as_str()),
-                group_instance_id: about.instance_id.as_deref().map(Str::from),
-                client_id: Str::from(&*about.client_id),
-                client_host: Str::from(&*about.client_host),
-                rebalance_timeout: about.rebalance_timeout_ms,
+                group_instance_id: info.instance_id.as_deref().map(Str::from),
+                client_id: Str::from(&*info.client_id),
+                client_host: Str::from(&*info.client_host),
+                rebalance_timeout: info.rebalance_timeout_ms,
                 session_timeout: classic.session_timeout_ms,
                 subscription,
                 assignment: assignment.unwrap_or_default(),

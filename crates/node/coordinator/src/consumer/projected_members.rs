@@ -1,42 +1,42 @@
-//! The members as they will be once a decision is applied.
+//! A view of a consumer group's members as they will be after the current request.
 
 use super::ConsumerGroup;
-use super::member::About;
-use super::pattern::Pattern;
+use super::member::MemberInfo;
+use super::regex_subscription::Pattern;
 use keld_types::{MemberId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A group without some members, and with one that is new or has changed.
+/// A group's members with some removed and at most one added or updated.
 #[derive(Debug)]
-pub(super) struct Outlook<'a> {
+pub(super) struct ProjectedMembers<'a> {
     group: &'a ConsumerGroup,
-    /// Members that go, and the one that changes as it was.
+    /// Removed members, and the old version of the updated one.
     gone: BTreeSet<&'a MemberId>,
-    come: Option<(&'a MemberId, &'a About)>,
-    /// Patterns that were matched anew, and with `None` those that nobody uses any more.
+    come: Option<(&'a MemberId, &'a MemberInfo)>,
+    /// Newly resolved regexes. `None` marks one that is no longer used.
     patterns: &'a BTreeMap<Arc<str>, Option<Pattern>>,
 }
 
-impl<'a> Outlook<'a> {
+impl<'a> ProjectedMembers<'a> {
     pub(super) fn new(
         group: &'a ConsumerGroup,
         gone: impl IntoIterator<Item = &'a MemberId>,
-        come: Option<(&'a MemberId, &'a About)>,
+        come: Option<(&'a MemberId, &'a MemberInfo)>,
         patterns: &'a BTreeMap<Arc<str>, Option<Pattern>>,
     ) -> Self {
         let changed = come.map(|(id, _)| id);
         Self { group, gone: gone.into_iter().chain(changed).collect(), come, patterns }
     }
 
-    /// Every member that has said something of itself.
-    pub(super) fn members(&self) -> Vec<(&'a MemberId, &'a About)> {
+    /// All members that have metadata.
+    pub(super) fn members(&self) -> Vec<(&'a MemberId, &'a MemberInfo)> {
         let staying = self.group.members.iter().filter(|(id, _)| !self.gone.contains(id));
-        let staying = staying.filter_map(|(id, member)| Some((id, member.about.as_ref()?)));
+        let staying = staying.filter_map(|(id, member)| Some((id, member.info.as_ref()?)));
         staying.chain(self.come).collect()
     }
 
-    /// What a pattern matches.
+    /// The resolved topics of a regex.
     pub(super) fn matched(&self, pattern: &str) -> Option<&'a Pattern> {
         match self.patterns.get(pattern) {
             Some(news) => news.as_ref(),
@@ -44,21 +44,21 @@ impl<'a> Outlook<'a> {
         }
     }
 
-    /// The topics that somebody reads, in the order of their names.
+    /// All subscribed topics, sorted by name.
     pub(super) fn topics(&self) -> BTreeSet<&'a TopicName> {
         let index = &self.group.index;
         let mut readers: BTreeMap<&TopicName, usize> =
             index.topics.iter().map(|(topic, count)| (topic, *count)).collect();
         let mut patterns: BTreeMap<&str, usize> =
             index.patterns.iter().map(|(pattern, count)| (&**pattern, *count)).collect();
-        let gone = self.gone.iter().filter_map(|id| self.group.members.get(*id)?.about.as_ref());
-        for about in gone {
-            for topic in &about.topics {
+        let gone = self.gone.iter().filter_map(|id| self.group.members.get(*id)?.info.as_ref());
+        for info in gone {
+            for topic in &info.topics {
                 if let Some(count) = readers.get_mut(topic) {
                     *count -= 1;
                 }
             }
-            if let Some(count) = patterns.get_mut(&*about.pattern) {
+            if let Some(count) = patterns.get_mut(&*info.pattern) {
                 *count -= 1;
             }
         }
@@ -66,9 +66,9 @@ impl<'a> Outlook<'a> {
             readers.into_iter().filter(|(_, count)| *count > 0).map(|(topic, _)| topic).collect();
         let mut in_use: BTreeSet<&str> =
             patterns.into_iter().filter(|(_, count)| *count > 0).map(|(it, _)| it).collect();
-        if let Some((_, about)) = self.come {
-            topics.extend(&about.topics);
-            in_use.insert(&about.pattern);
+        if let Some((_, info)) = self.come {
+            topics.extend(&info.topics);
+            in_use.insert(&info.pattern);
         }
         let matched = in_use.into_iter().filter_map(|pattern| self.matched(pattern));
         topics.extend(matched.flat_map(|found| &found.topics));

@@ -1,0 +1,62 @@
+//! The interface between a coordinator shard and the broker's driver.
+//!
+//! A shard is the state of one partition of an internal topic, and does no I/O. The driver appends
+//! its records, reports their offsets and the high watermark, fires its timers and sends its
+//! replies.
+
+use crate::now::Now;
+use crate::record::CoordinatorRecord;
+use crate::step::Step;
+use keld_types::{ErrorCode, Offset, ProducerId, TopicId, TopicName};
+use std::time::Duration;
+
+/// The state machine of a coordinator for one partition of its internal topic.
+///
+/// ```text
+/// replay* --finish_loading--> serving --give_up--> (drop it)
+/// ```
+///
+/// For each [`Step`] the driver sends the replies. If there are records, it appends them as one
+/// batch and calls [`appended`](Self::appended) or [`append_failed`](Self::append_failed) before
+/// any other method.
+pub trait Machine: Send + 'static {
+    /// The reply type. It can be built from an error code that fails the whole request.
+    type Reply: From<ErrorCode> + Send + 'static;
+
+    /// Replays the record at `offset`. `producer` is set if the record is transactional.
+    fn replay(&mut self, record: &CoordinatorRecord, offset: Offset, producer: Option<ProducerId>);
+
+    /// Replays the marker that ends a producer's transaction.
+    fn replay_marker(&mut self, producer: ProducerId, committed: bool);
+
+    /// Ends the replay, starts the timers and begins serving requests.
+    fn finish_loading(&mut self, now: Now) -> Step<Self::Reply>;
+
+    /// The number of records that could not be parsed and were skipped.
+    fn skipped_records(&self) -> u64;
+
+    /// When [`fire`](Self::fire) must next be called, if any timer is set.
+    fn next_deadline(&self) -> Option<Duration>;
+
+    /// Runs one expired timer. Returns `None` if none has expired.
+    fn fire(&mut self, now: Now) -> Option<Step<Self::Reply>>;
+
+    /// Reports that the last step's records were appended at `base_offset`.
+    fn appended(&mut self, base_offset: Offset, now: Now) -> Step<Self::Reply>;
+
+    /// Reports that the last step's records could not be appended.
+    fn append_failed(&mut self, error: ErrorCode, now: Now) -> Step<Self::Reply>;
+
+    /// Reports that all records below `high_watermark` are committed.
+    fn committed(&mut self, high_watermark: Offset, now: Now) -> Step<Self::Reply>;
+
+    /// Whether anything is waiting for a commit.
+    fn has_uncommitted(&self) -> bool;
+
+    /// Reports that `topics` were deleted.
+    fn topics_deleted(&mut self, topics: Vec<(TopicName, TopicId)>, now: Now) -> Step<Self::Reply>;
+
+    /// Unloads the shard when this broker stops leading the partition. Waiting requests fail with
+    /// `NOT_COORDINATOR`. The shard must not be used afterwards.
+    fn give_up(&mut self, now: Now) -> Step<Self::Reply>;
+}

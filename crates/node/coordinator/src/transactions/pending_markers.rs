@@ -1,0 +1,41 @@
+//! Work that the shard hands to the driver: transaction markers to write and producer IDs to
+//! allocate.
+//!
+//! The driver keeps one request parked with the shard, which completes when there is work. Work
+//! lost with the driver is issued again when the log is reloaded.
+
+use super::transaction::{Producer, TransactionVersion};
+use keld_types::{TopicPartition, TransactionalId};
+
+/// A transaction whose outcome is committed and whose markers must be written.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EndedTransaction {
+    /// The transactional ID.
+    pub transactional_id: TransactionalId,
+    /// The producer ID and epoch for the markers. With version 2 the epoch is newer than the
+    /// records'.
+    pub producer: Producer,
+    /// Whether the transaction commits rather than aborts.
+    pub committed: bool,
+    /// The transaction version, which determines how partitions validate the marker's epoch.
+    pub version: TransactionVersion,
+    /// The partitions that need a marker.
+    pub partitions: Vec<TopicPartition>,
+}
+
+/// The transaction markers to write, and whether the shard needs a producer ID.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Errands {
+    /// Transactions whose markers to write and report with
+    /// [`crate::TransactionShard::markers_written`].
+    pub ended: Vec<EndedTransaction>,
+    /// A timed-out transaction needs a new producer ID to be aborted. Supply one with
+    /// [`crate::TransactionShard::take_producer_id`].
+    pub needs_producer_id: bool,
+}
+
+impl Errands {
+    pub(super) fn is_empty(&self) -> bool {
+        self.ended.is_empty() && !self.needs_producer_id
+    }
+}

@@ -1,0 +1,40 @@
+//! A share group's delivery settings.
+
+use std::time::Duration;
+
+/// Upper limit of the exponential redelivery backoff.
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(3600);
+
+/// The current delivery settings of one share group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rules {
+    /// `share.record.lock.duration.ms`: how long a member may hold a record.
+    pub lock: Duration,
+    /// `share.delivery.count.limit`: maximum deliveries per record.
+    pub deliveries_max: i16,
+    /// `share.partition.max.record.locks`: maximum unfinished records per partition.
+    pub locks_max: i64,
+    /// `share.retry.backoff.ms`: the delay after the first failed delivery. Doubles after each
+    /// further one.
+    pub retry_pause: Duration,
+    /// Whether failed records go to a dead-letter topic before they are archived (KIP-1191).
+    pub has_dead_letters: bool,
+}
+
+impl Rules {
+    /// The delivery count from which records are redelivered in smaller groups (KAFKA-19889), so
+    /// that one poison record does not use up its neighbours' delivery attempts.
+    pub(crate) fn isolation_threshold(&self) -> i16 {
+        (self.deliveries_max / 2 + self.deliveries_max % 2).max(2)
+    }
+
+    /// The time at which a record released now may be redelivered. Zero means immediately.
+    pub(crate) fn available_from(&self, deliveries: i16, now: Duration) -> Duration {
+        if deliveries < 1 || self.retry_pause.is_zero() {
+            return Duration::ZERO;
+        }
+        let doublings = u32::try_from(deliveries - 1).unwrap_or(0).min(20);
+        let pause = self.retry_pause.saturating_mul(1 << doublings);
+        now + pause.min(RETRY_BACKOFF_MAX.max(self.retry_pause))
+    }
+}
