@@ -28,7 +28,7 @@ pub(crate) struct PeriodicTasks {
     pub(crate) balance: Option<PeriodicTask>,
     /// Unclean leader election for topics that allow it.
     pub(crate) unclean: Option<PeriodicTask>,
-    /// Removal of expired delegation tokens. `None` without `delegation.token.secret.key`.
+    /// Removes expired delegation tokens. `None` without `delegation.token.secret.key`.
     pub(crate) tokens: Option<PeriodicTask>,
 }
 

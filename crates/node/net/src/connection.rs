@@ -2,7 +2,7 @@
 //! task at a time.
 //!
 //! ```text
-//! socket -> Receive -> handler -> in flight (in order) -> SendQueue -> socket
+//! socket -> read buffer -> handler -> in flight (in order) -> SendQueue -> socket
 //! ```
 //!
 //! The next request is dispatched only when nothing is in flight, or when it and all in-flight

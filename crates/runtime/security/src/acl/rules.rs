@@ -155,7 +155,7 @@ impl fmt::Display for Refusal {
 type ByName = BTreeMap<Box<str>, BTreeMap<(PrincipalId, HostRange), (u32, u32)>>;
 
 impl Rules {
-    /// Rules for a node that has not loaded the ACLs yet. Only super users are authorized.
+    /// The state of a node that has not loaded the ACLs yet. Only super users are authorized.
     pub fn not_loaded(config: &RulesConfig) -> Self {
         Self { is_loaded: false, ..Self::new(config, &[]) }
     }
