@@ -1,0 +1,77 @@
+//! A view of a consumer group's members as they will be after the current request.
+
+use super::ConsumerGroup;
+use super::member::MemberInfo;
+use super::regex_subscription::Pattern;
+use keld_types::{MemberId, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A group's members with some removed and at most one added or updated.
+#[derive(Debug)]
+pub(super) struct ProjectedMembers<'a> {
+    group: &'a ConsumerGroup,
+    /// Removed members, and the old version of the updated one.
+    gone: BTreeSet<&'a MemberId>,
+    come: Option<(&'a MemberId, &'a MemberInfo)>,
+    /// Newly resolved regexes. `None` marks one that is no longer used.
+    patterns: &'a BTreeMap<Arc<str>, Option<Pattern>>,
+}
+
+impl<'a> ProjectedMembers<'a> {
+    pub(super) fn new(
+        group: &'a ConsumerGroup,
+        gone: impl IntoIterator<Item = &'a MemberId>,
+        come: Option<(&'a MemberId, &'a MemberInfo)>,
+        patterns: &'a BTreeMap<Arc<str>, Option<Pattern>>,
+    ) -> Self {
+        let changed = come.map(|(id, _)| id);
+        Self { group, gone: gone.into_iter().chain(changed).collect(), come, patterns }
+    }
+
+    /// All members that have metadata.
+    pub(super) fn members(&self) -> Vec<(&'a MemberId, &'a MemberInfo)> {
+        let staying = self.group.members.iter().filter(|(id, _)| !self.gone.contains(id));
+        let staying = staying.filter_map(|(id, member)| Some((id, member.info.as_ref()?)));
+        staying.chain(self.come).collect()
+    }
+
+    /// The resolved topics of a regex.
+    pub(super) fn matched(&self, pattern: &str) -> Option<&'a Pattern> {
+        match self.patterns.get(pattern) {
+            Some(news) => news.as_ref(),
+            None => self.group.patterns.get(pattern),
+        }
+    }
+
+    /// All subscribed topics, sorted by name.
+    pub(super) fn topics(&self) -> BTreeSet<&'a TopicName> {
+        let index = &self.group.index;
+        let mut readers: BTreeMap<&TopicName, usize> =
+            index.topics.iter().map(|(topic, count)| (topic, *count)).collect();
+        let mut patterns: BTreeMap<&str, usize> =
+            index.patterns.iter().map(|(pattern, count)| (&**pattern, *count)).collect();
+        let gone = self.gone.iter().filter_map(|id| self.group.members.get(*id)?.info.as_ref());
+        for info in gone {
+            for topic in &info.topics {
+                if let Some(count) = readers.get_mut(topic) {
+                    *count -= 1;
+                }
+            }
+            if let Some(count) = patterns.get_mut(&*info.pattern) {
+                *count -= 1;
+            }
+        }
+        let mut topics: BTreeSet<&TopicName> =
+            readers.into_iter().filter(|(_, count)| *count > 0).map(|(topic, _)| topic).collect();
+        let mut in_use: BTreeSet<&str> =
+            patterns.into_iter().filter(|(_, count)| *count > 0).map(|(it, _)| it).collect();
+        if let Some((_, info)) = self.come {
+            topics.extend(&info.topics);
+            in_use.insert(&info.pattern);
+        }
+        let matched = in_use.into_iter().filter_map(|pattern| self.matched(pattern));
+        topics.extend(matched.flat_map(|found| &found.topics));
+        topics
+    }
+}

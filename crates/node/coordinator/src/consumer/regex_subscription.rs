@@ -1,0 +1,169 @@
+//! Resolves regex subscriptions against the names of all topics.
+//!
+//! As in Kafka, the syntax is RE2-like, without lookaround or backreferences. Matching uses a lazy
+//! DFA. A regex whose DFA grows with nearly every name is abandoned, because it could block all
+//! groups for minutes.
+
+use crate::cluster::Cluster;
+use keld_types::TopicName;
+use regex::RegexBuilder;
+use regex_automata::hybrid::dfa::{Cache, DFA};
+use regex_automata::nfa::thompson;
+use regex_automata::util::syntax;
+use regex_automata::{Anchored, Input};
+use std::collections::BTreeSet;
+
+/// Size limit of a compiled regex. Typical ones need a few kilobytes.
+const COMPILED_BYTES_MAX: usize = 1 << 20;
+
+/// Size of the lazy DFA's state cache, which is cleared when full.
+const STATES_BYTES_MAX: usize = 1 << 20;
+
+/// A DFA that refills its cache while matching fewer bytes per state than this is abandoned.
+const BYTES_PER_STATE_MIN: usize = 100;
+
+/// The topics that a regex subscription matches.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Pattern {
+    pub(crate) topics: BTreeSet<TopicName>,
+    /// The topics version that the regex was resolved against.
+    pub(crate) version: i64,
+    pub(crate) matched_at_ms: i64,
+}
+
+/// A compiled regex that must match a whole name.
+#[derive(Debug)]
+pub struct Expression {
+    automaton: DFA,
+    states: Cache,
+    is_given_up: bool,
+}
+
+/// Compiles a regex for topic names, or returns the reason it is invalid. Tries ASCII mode first,
+/// since topic names are ASCII and it makes most regexes much smaller.
+pub(super) fn compile(pattern: &str) -> Result<Expression, String> {
+    compile_as(pattern, &[false, true])
+}
+
+fn compile_as(pattern: &str, kinds: &[bool]) -> Result<Expression, String> {
+    // Validate the bare pattern first, so that the wrapping cannot make an invalid one valid.
+    RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build().map_err(|error| {
+        let text = error.to_string();
+        let reason = text.lines().last().unwrap_or_default();
+        reason.trim_start_matches("error: ").trim_end_matches('.').to_owned()
+    })?;
+    // The newline variant terminates a trailing comment under the `x` flag.
+    let whole = [format!("^(?:{pattern})$"), format!("^(?:{pattern}\n)$")];
+    let built = kinds
+        .iter()
+        .flat_map(|is_unicode| whole.iter().map(move |text| automaton(text, *is_unicode)));
+    let mut reason = String::new();
+    for built in built {
+        match built {
+            Ok(automaton) => {
+                let states = automaton.create_cache();
+                return Ok(Expression { automaton, states, is_given_up: false });
+            }
+            Err(error) => reason = error,
+        }
+    }
+    Err(reason)
+}
+
+fn automaton(text: &str, is_unicode: bool) -> Result<DFA, String> {
+    let states = DFA::config()
+        .cache_capacity(STATES_BYTES_MAX)
+        .skip_cache_capacity_check(true)
+        .minimum_cache_clear_count(Some(1))
+        .minimum_bytes_per_state(Some(BYTES_PER_STATE_MIN));
+    let nodes = thompson::Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
+    let mut builder = DFA::builder();
+    builder.configure(states).thompson(nodes);
+    builder.syntax(syntax::Config::new().unicode(is_unicode).utf8(is_unicode));
+    builder.build(text).map_err(|error| error.to_string())
+}
+
+impl Expression {
+    /// Compiles a regex for arbitrary Unicode names, or returns the reason it is invalid.
+    pub fn new(pattern: &str) -> Result<Self, String> {
+        compile_as(pattern, &[true])
+    }
+
+    /// Whether `name` matches. Always `false` once matching has been abandoned.
+    pub fn matches(&mut self, name: &str) -> bool {
+        if self.is_given_up {
+            return false;
+        }
+        let input = Input::new(name).anchored(Anchored::Yes).earliest(true);
+        let found = self.automaton.try_search_fwd(&mut self.states, &input);
+        self.is_given_up = found.is_err();
+        found.is_ok_and(|found| found.is_some())
+    }
+
+    /// Whether matching was abandoned as too expensive, so that the results are incomplete.
+    pub fn is_given_up(&self) -> bool {
+        self.is_given_up
+    }
+}
+
+/// Resolves all `expressions` in one pass over the topics. An abandoned one yields `None`.
+pub(super) fn match_topics(
+    mut expressions: Vec<Expression>,
+    cluster: &dyn Cluster,
+) -> Vec<Option<BTreeSet<TopicName>>> {
+    let mut found = vec![BTreeSet::new(); expressions.len()];
+    cluster.see_topics(&mut |topic| {
+        for (expression, found) in expressions.iter_mut().zip(&mut found) {
+            if expression.matches(topic.as_str()) {
+                found.insert(topic.clone());
+            }
+        }
+    });
+    let known =
+        |(expression, found): (&Expression, _)| (!expression.is_given_up()).then_some(found);
+    expressions.iter().zip(found).map(known).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_names_match() {
+        let cases: [(&str, &[&str], &[&str]); 5] = [
+            ("orders-.*", &["orders-", "orders-eu"], &["orders", "old-orders-eu"]),
+            (r"\w+", &["a_1"], &["a-1"]),
+            ("a|ab", &["a", "ab"], &["abb"]),
+            ("(?i)(?x) ORDERS # all", &["orders"], &["order"]),
+            (r"\p{Ll}+", &["a"], &["A"]),
+        ];
+        for (pattern, matching, others) in cases {
+            let mut expression = compile(pattern).expect("it compiles");
+            for name in matching {
+                assert!(expression.matches(name), "{pattern} {name}");
+            }
+            for name in others {
+                assert!(!expression.matches(name), "{pattern} {name}");
+            }
+            assert!(!expression.is_given_up(), "{pattern}");
+        }
+    }
+
+    /// This regex needs a DFA state for nearly every suffix of a name.
+    #[test]
+    fn what_would_take_minutes_is_given_up() {
+        let mut expression = compile("(?:.*a.{200}|b)+").expect("it compiles");
+        let mut seed: u32 = 1;
+        let mut name = || -> String {
+            let letter = |_| {
+                seed = seed.wrapping_mul(1_103_515_245).wrapping_add(12_345);
+                if seed & 0x10000 == 0 { 'a' } else { 'b' }
+            };
+            (0..249).map(letter).collect()
+        };
+        assert!((0..10_000).any(|_| {
+            expression.matches(&name());
+            expression.is_given_up()
+        }));
+    }
+}

@@ -1,0 +1,42 @@
+//! Connection counts per key, such as an IP address or a principal.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Open connections per key. Keys with no connections are removed.
+#[derive(Debug)]
+pub(crate) struct ConnectionCounts<K>(Mutex<BTreeMap<K, usize>>);
+
+impl<K> Default for ConnectionCounts<K> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<K: Ord + Clone> ConnectionCounts<K> {
+    /// Increments the count of `key` unless it has reached `limit`. Returns whether it did.
+    pub(crate) fn add(&self, key: &K, limit: usize) -> bool {
+        let mut counts = self.lock();
+        let count = counts.get(key).copied().unwrap_or(0);
+        let has_room = count < limit;
+        if has_room {
+            counts.insert(key.clone(), count + 1);
+        }
+        has_room
+    }
+
+    /// Decrements the count of `key`.
+    pub(crate) fn remove(&self, key: &K) {
+        let mut counts = self.lock();
+        if let Some(count) = counts.get_mut(key) {
+            *count -= 1;
+            if *count == 0 {
+                counts.remove(key);
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<K, usize>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

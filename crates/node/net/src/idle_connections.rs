@@ -1,0 +1,72 @@
+//! Tracks idle connections, so that the longest idle one can be closed when file descriptors run
+//! short.
+//!
+//! A connection is listed when it releases its read buffer and unlisted on its next byte, so busy
+//! connections never touch the list. A second list tracks connections in their handshake.
+
+use keld_env::Monotonic;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The time the connection became idle, and its ID.
+type Key = (Monotonic, u64);
+
+/// Connections that can be evicted, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct IdleConnections(Mutex<BTreeMap<Key, Arc<AtomicBool>>>);
+
+/// A connection's entry in [`IdleConnections`].
+#[derive(Debug)]
+pub(crate) struct IdleEntry {
+    key: Key,
+    must_end: Arc<AtomicBool>,
+}
+
+impl IdleEntry {
+    /// The flag that is set when the connection is evicted.
+    pub(crate) fn signal(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.must_end)
+    }
+
+    /// Whether the connection was evicted and must close.
+    pub(crate) fn must_end(&self) -> bool {
+        self.must_end.load(Ordering::Acquire)
+    }
+}
+
+impl IdleConnections {
+    fn held(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<AtomicBool>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn enter(&self, since: Monotonic, connection: u64) -> IdleEntry {
+        let quiet = IdleEntry { key: (since, connection), must_end: Arc::default() };
+        self.held().insert(quiet.key, Arc::clone(&quiet.must_end));
+        quiet
+    }
+
+    pub(crate) fn leave(&self, quiet: &IdleEntry) {
+        self.held().remove(&quiet.key);
+    }
+
+    /// If the list has `max` entries, evicts the oldest and returns its connection ID. Fails if
+    /// that entry is not older than `until`.
+    pub(crate) fn make_room(&self, max: usize, until: Monotonic) -> Result<Option<u64>, ()> {
+        let mut held = self.held();
+        if held.len() < max {
+            return Ok(None);
+        }
+        let first = held.first_entry().filter(|first| first.key().0 < until).ok_or(())?;
+        let ((_, connection), must_end) = first.remove_entry();
+        must_end.store(true, Ordering::Release);
+        Ok(Some(connection))
+    }
+
+    /// Evicts the longest idle connection and returns its ID.
+    pub(crate) fn evict_oldest(&self) -> Option<u64> {
+        let ((_, connection), must_end) = self.held().pop_first()?;
+        must_end.store(true, Ordering::Release);
+        Some(connection)
+    }
+}

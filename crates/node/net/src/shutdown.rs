@@ -1,0 +1,85 @@
+//! The server's shutdown phase, and waking connections when it changes.
+//!
+//! A connection registers its waker once and loads one atomic per turn. It does not poll a shared
+//! notification, so connections on different workers share no lock.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+
+/// Shutdown phase of the server. Only advances: `Serving -> Stopping -> Aborting`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Phase {
+    /// Requests are read and handled.
+    Serving,
+    /// No more requests are read. In-flight requests complete.
+    Stopping,
+    /// Connections close immediately.
+    Aborting,
+}
+
+/// The current shutdown phase and the wakers of all connections.
+#[derive(Debug, Default)]
+pub(crate) struct ShutdownState {
+    phase: AtomicU8,
+    wakers: Mutex<BTreeMap<u64, Waker>>,
+}
+
+impl ShutdownState {
+    fn wakers(&self) -> MutexGuard<'_, BTreeMap<u64, Waker>> {
+        self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn now(&self) -> Phase {
+        match self.phase.load(Ordering::Acquire) {
+            0 => Phase::Serving,
+            1 => Phase::Stopping,
+            _ => Phase::Aborting,
+        }
+    }
+
+    /// Advances to `phase` and wakes all connections. The phase never moves back.
+    pub(crate) fn enter(&self, phase: Phase) {
+        // Update under the lock, so that a concurrent registration cannot miss the change.
+        let wakers = {
+            let held = self.wakers();
+            self.phase.fetch_max(phase as u8, Ordering::AcqRel);
+            held.values().cloned().collect::<Vec<_>>()
+        };
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Wakes one connection's task.
+    pub(crate) fn wake(&self, connection: u64) {
+        let waker = self.wakers().get(&connection).cloned();
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Registers a connection's waker. The caller must check the phase again afterwards.
+    pub(crate) fn register(&self, connection: u64, waker: Waker) {
+        self.wakers().insert(connection, waker);
+    }
+
+    pub(crate) fn forget(&self, connection: u64) {
+        self.wakers().remove(&connection);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::task::noop_waker;
+
+    #[test]
+    fn phases_only_go_on() {
+        let phases = ShutdownState::default();
+        phases.register(7, noop_waker());
+        assert_eq!(phases.now(), Phase::Serving);
+        phases.enter(Phase::Aborting);
+        phases.enter(Phase::Stopping);
+        assert_eq!(phases.now(), Phase::Aborting);
+        phases.forget(7);
+        assert!(phases.wakers().is_empty());
+    }
+}

@@ -1,0 +1,263 @@
+//! Replication of the metadata log: serving fetches, and applying the leader's records and
+//! snapshots.
+
+use crate::core::Core;
+use crate::error::QuorumError;
+use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
+use crate::pending::{Incoming, read_incoming};
+use crate::rpc::NO_BYTES;
+use crate::voters::KnownVoters;
+use bytes::Bytes;
+use keld_log::ReadBounds;
+use keld_metadata::snapshot::SnapshotId;
+use keld_metadata::{ClusterDelta, ClusterImage, ImageLoader, LoadedDelta, Provenance};
+use keld_raft::{
+    BatchSummary, EpochAnswer, FetchAnswer, FetchOutcome, FetchSnapshotAnswer, Input,
+    OffsetAndEpoch, RaftCode, RequestId, Response,
+};
+use keld_record::batches;
+use keld_types::Offset;
+
+/// Maximum size of a fetched snapshot.
+const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
+
+impl Core {
+    /// Processes one event.
+    pub(crate) fn take(&mut self, event: Event, now_ms: i64) -> Result<(), QuorumError> {
+        match event {
+            Event::InboundRequest(asked) => self.handle_request(asked, now_ms),
+            Event::Responded { from, request_id, answer, located } => {
+                for (id, address) in located {
+                    self.addresses.learn(id, address);
+                    self.step(Input::Located(id), now_ms)?;
+                }
+                if let PeerResponse::Fetch(_, bytes) | PeerResponse::FetchSnapshot(_, bytes) =
+                    &answer
+                {
+                    self.tally.fetched_bytes += bytes.len() as u64;
+                }
+                let response = match answer {
+                    PeerResponse::Vote(answer) => Response::Vote(answer),
+                    PeerResponse::BeginQuorumEpoch(answer) => Response::BeginQuorumEpoch(answer),
+                    PeerResponse::EndQuorumEpoch(answer) => Response::EndQuorumEpoch(answer),
+                    PeerResponse::Fetch(answer, bytes) => match self.read_fetched(answer, bytes) {
+                        Some(answer) => Response::Fetch(answer),
+                        None => return self.step(Input::Failed { to: from, request_id }, now_ms),
+                    },
+                    PeerResponse::FetchSnapshot(answer, bytes) => {
+                        if answer.size > SNAPSHOT_BYTES_MAX {
+                            tracing::error!(size = answer.size, "snapshot is too large");
+                            return self.step(Input::Failed { to: from, request_id }, now_ms);
+                        }
+                        self.incoming.chunk = bytes;
+                        Response::FetchSnapshot(answer)
+                    }
+                };
+                self.step(Input::Response { from, request_id, response }, now_ms)?;
+                self.incoming = Incoming::default();
+                Ok(())
+            }
+            Event::Failed { to, request_id, is_refused: false } => {
+                self.step(Input::Failed { to, request_id }, now_ms)
+            }
+            Event::Failed { to, request_id, is_refused: true } => {
+                self.step(Input::Refused { to, request_id }, now_ms)
+            }
+            Event::ChangeVoter(request) => self.change_voter(request, now_ms),
+            Event::Resign => self.step(Input::Resign, now_ms),
+        }
+    }
+
+    fn handle_request(&mut self, asked: InboundRequest, now_ms: i64) -> Result<(), QuorumError> {
+        if let Some((id, address)) = asked.located {
+            self.addresses.learn(id, address);
+            self.step(Input::Located(id), now_ms)?;
+        }
+        let request_id = RequestId::new(self.next_request_id);
+        self.next_request_id += 1;
+        self.asked.insert(request_id, (asked.reply, asked.bytes_max));
+        self.step(Input::Request { from: asked.from, request_id, request: asked.request }, now_ms)
+    }
+
+    /// Parses the batches of a fetch response, up to the first corrupt one. Returns `None` if the
+    /// first batch is corrupt.
+    fn read_fetched(&mut self, mut answer: FetchAnswer, bytes: Bytes) -> Option<FetchAnswer> {
+        self.incoming = Incoming::default();
+        if !matches!(answer.outcome, FetchOutcome::Records(_)) || bytes.is_empty() {
+            return Some(answer);
+        }
+        let mut known = self.voters.latest().clone();
+        for batch in batches(bytes) {
+            let read = batch
+                .map_err(|error| error.to_string())
+                .and_then(|batch| read_incoming(&batch, &mut known).map_err(|e| e.to_string()));
+            match read {
+                Ok(batch) => self.incoming.batches.push(batch),
+                Err(error) => {
+                    tracing::error!(%error, "the leader's metadata records are damaged; refused");
+                    break;
+                }
+            }
+        }
+        if self.incoming.batches.is_empty() {
+            return None;
+        }
+        let summaries = self.incoming.batches.iter().map(|batch| batch.summary).collect();
+        answer.outcome = FetchOutcome::Records(summaries);
+        Some(answer)
+    }
+
+    /// Appends and syncs the first `summaries.len()` fetched batches.
+    pub(crate) fn append_incoming(
+        &mut self,
+        summaries: &[BatchSummary],
+        now_ms: i64,
+    ) -> Result<(), QuorumError> {
+        let mut incoming = std::mem::take(&mut self.incoming.batches);
+        incoming.truncate(summaries.len());
+        let all = match &incoming[..] {
+            [only] => only.bytes.clone(),
+            many => many.iter().flat_map(|batch| batch.bytes.iter().copied()).collect(),
+        };
+        self.snapshots.bytes_since += all.len() as u64;
+        self.log.append_as_follower(&all, self.raft.epoch(), now_ms)?;
+        for batch in incoming {
+            self.pending.push_back(batch.pending);
+            if let Some(known) = batch.voters {
+                let offset = batch.summary.base_offset;
+                self.voters.note(offset, known.clone());
+                self.note_voters(offset, &known, now_ms)?;
+            }
+        }
+        self.flush(now_ms)
+    }
+
+    pub(crate) fn truncate(&mut self, end: Offset, now_ms: i64) -> Result<(), QuorumError> {
+        tracing::info!(end = end.get(), "cutting what the leader's metadata log does not have");
+        self.log.truncate_to(end, now_ms)?;
+        while self.pending.pop_back_if(|batch| batch.last.offset >= end).is_some() {}
+        self.voters.truncate(end);
+        Ok(())
+    }
+
+    /// Sends the response to an inbound Raft request.
+    pub(crate) fn serve(&mut self, request_id: RequestId, response: Response, bytes: Bytes) {
+        let Some((reply, _)) = self.asked.remove(&request_id) else { return };
+        let leader_address = self.leader_address();
+        let log_start = self.log.log_start_offset();
+        if reply.send(ServedResponse { response, bytes, leader_address, log_start }).is_err() {
+            tracing::debug!("the node that asked the quorum is gone");
+        }
+    }
+
+    pub(crate) fn serve_records(
+        &mut self,
+        request_id: RequestId,
+        answer: FetchAnswer,
+        from: Offset,
+        end: Offset,
+    ) -> Result<(), QuorumError> {
+        let mut bytes = NO_BYTES;
+        if from < end {
+            let asked = self.asked.get(&request_id);
+            let bounds = ReadBounds {
+                offset_max: end,
+                bytes_max: asked.map_or(0, |(_, bytes_max)| *bytes_max),
+                min_one_batch: true,
+                with_aborted: false,
+            };
+            let data = self.log.read(from, &bounds)?;
+            bytes = data.read_all().map_err(QuorumError::file("read", self.log.dir()))?;
+        }
+        self.serve(request_id, Response::Fetch(answer), bytes);
+        Ok(())
+    }
+
+    pub(crate) fn serve_snapshot(
+        &mut self,
+        request_id: RequestId,
+        answer: EpochAnswer,
+        snapshot: OffsetAndEpoch,
+        position: u64,
+    ) -> Result<(), QuorumError> {
+        let bytes_max = self.asked.get(&request_id).map_or(0, |(_, bytes_max)| *bytes_max);
+        let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
+        let (code, size, bytes) = match self.files.chunk(id, position, bytes_max)? {
+            None => (RaftCode::SnapshotNotFound, 0, NO_BYTES),
+            Some((size, _)) if position >= size => (RaftCode::PositionOutOfRange, size, NO_BYTES),
+            Some((size, bytes)) => (RaftCode::None, size, bytes),
+        };
+        let response = Response::FetchSnapshot(FetchSnapshotAnswer {
+            answer: EpochAnswer { code, ..answer },
+            snapshot,
+            size,
+            position,
+            length: bytes.len() as u64,
+        });
+        self.serve(request_id, response, bytes);
+        Ok(())
+    }
+
+    pub(crate) fn write_chunk(
+        &mut self,
+        snapshot: OffsetAndEpoch,
+        position: u64,
+    ) -> Result<(), QuorumError> {
+        let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
+        let chunk = std::mem::take(&mut self.incoming.chunk);
+        if position == 0 {
+            tracing::info!(snapshot = %id, "fetching a metadata snapshot from the leader");
+            self.partial = Some(self.files.begin(id)?);
+        }
+        match &self.partial {
+            Some(partial) => partial.write(&chunk, position),
+            None => Ok(()),
+        }
+    }
+
+    /// Installs a fully fetched snapshot, replacing the log and the image.
+    pub(crate) fn install(
+        &mut self,
+        snapshot: OffsetAndEpoch,
+        now_ms: i64,
+    ) -> Result<(), QuorumError> {
+        let id = SnapshotId { end_offset: snapshot.offset, epoch: snapshot.epoch };
+        let finished = match self.partial.take() {
+            Some(partial) => self.files.finish(&partial, id)?,
+            None => None,
+        };
+        let Some(stored) = finished else {
+            return self.step(Input::SnapshotRefused(snapshot), now_ms);
+        };
+        self.log.truncate_fully_and_start_at(id.end_offset, now_ms)?;
+        let mut delta = ClusterDelta::new(&ClusterImage::empty());
+        for known in &stored.records {
+            delta.replay(&known.record)?;
+        }
+        let image = delta.finish(Provenance {
+            offset: id.end_offset + -1,
+            epoch: id.epoch,
+            timestamp_ms: stored.header.last_contained_timestamp_ms,
+        });
+        self.deltas.push(LoadedDelta::between(self.loader.image().clone(), &image));
+        self.loader = ImageLoader::new(image);
+        self.pending.clear();
+        self.snapshots.last = Some(id);
+        self.snapshots.bytes_since = 0;
+        self.snapshots.at_ms = now_ms;
+        tracing::info!(snapshot = %id, "took the leader's metadata snapshot");
+        let known = KnownVoters {
+            kraft_version: stored.header.kraft_version,
+            record: stored.header.voters,
+            in_log: true,
+        };
+        let is_dynamic = known.kraft_version > 0;
+        if let Some(record) = &known.record {
+            self.addresses.learn_voters(record);
+        }
+        let voters = is_dynamic.then(|| known.voter_set(&self.config));
+        self.voters = crate::voters::VoterHistory::new(known);
+        self.step(Input::SnapshotInstalled { snapshot, voters }, now_ms)?;
+        self.report_snapshots(now_ms)
+    }
+}

@@ -1,0 +1,81 @@
+//! Reloads the TLS configuration when its key or certificate files change.
+
+use super::error::InvalidProtection;
+use super::keystore::{StoreFiles, read_files};
+use keld_config::SslOptions;
+use keld_env::{Env, Monotonic};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Minimum interval between checks of the files.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) type BuildConfig<C> =
+    fn(&Env, &SslOptions, &StoreFiles) -> Result<Arc<C>, InvalidProtection>;
+
+/// A TLS configuration that is rebuilt when its files change.
+pub(super) struct ReloadingConfig<C> {
+    env: Env,
+    options: SslOptions,
+    make: BuildConfig<C>,
+    current: Mutex<Current<C>>,
+}
+
+struct Current<C> {
+    files: StoreFiles,
+    made: Arc<C>,
+    checked_at: Monotonic,
+}
+
+impl<C: Send + Sync + 'static> ReloadingConfig<C> {
+    /// Builds the initial configuration. Blocks while reading the files.
+    pub(super) fn new(
+        env: &Env,
+        options: &SslOptions,
+        make: BuildConfig<C>,
+    ) -> Result<Arc<Self>, InvalidProtection> {
+        let files = read_files(&*env.disk, options)?;
+        let made = make(env, options, &files)?;
+        let current = Mutex::new(Current { files, made, checked_at: env.clock.monotonic() });
+        Ok(Arc::new(Self { env: env.clone(), options: options.clone(), make, current }))
+    }
+
+    /// Returns the current configuration, after checking the files if a check is due.
+    pub(super) async fn get(self: &Arc<Self>) -> Arc<C> {
+        let now = self.env.clock.monotonic();
+        {
+            let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+            if now.saturating_sub(current.checked_at) < CHECK_INTERVAL {
+                return Arc::clone(&current.made);
+            }
+            current.checked_at = now;
+        }
+        let this = Arc::clone(self);
+        self.env.block("read certificates", move || this.look()).await;
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner).made)
+    }
+
+    fn look(&self) {
+        let files = match read_files(&*self.env.disk, &self.options) {
+            Ok(files) => files,
+            Err(error) => return tracing::error!(%error, "certificates stay as they were"),
+        };
+        if self.current.lock().unwrap_or_else(PoisonError::into_inner).files == files {
+            return;
+        }
+        match (self.make)(&self.env, &self.options, &files) {
+            Ok(made) => {
+                let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+                (current.files, current.made) = (files, made);
+                tracing::info!("certificates were renewed");
+            }
+            Err(error) => tracing::error!(%error, "certificates stay as they were"),
+        }
+    }
+}
+
+impl<C> std::fmt::Debug for ReloadingConfig<C> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Renewed").field("options", &self.options).finish_non_exhaustive()
+    }
+}
