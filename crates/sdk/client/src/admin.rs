@@ -1,7 +1,4 @@
-//! Administration: topics, configs, groups, records, the cluster.
-//!
-//! A call that is about several things answers for each of them; the outer error is for a call
-//! that got no answer at all. Retriable refusals are repeated until `api_timeout`.
+//! The admin client: topics, configs, groups, offsets, ACLs and the cluster.
 
 mod acls;
 mod cluster;
@@ -50,38 +47,41 @@ use keld_types::TopicPartition;
 use keld_wire::Str;
 use std::collections::BTreeMap;
 
-/// The answer about one of several things.
+/// The result for one resource of a batched admin call.
 pub type ApiResult<T> = Result<T, ApiError>;
 
-/// See the module's documentation.
+/// The admin client: manages topics, configs, groups, offsets, ACLs and the cluster.
+///
+/// Calls on several resources return one [`ApiResult`] per resource. The outer [`ClientError`]
+/// means that the whole call failed. Retriable failures of a call are retried until `api_timeout`
+/// (default 60 s).
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Client,
 }
 
 impl Admin {
-    /// Uses the client's connections.
+    /// Creates an admin client that shares the connections of `client`.
     pub fn new(client: Client) -> Self {
         Self { client }
     }
 
-    /// The client.
+    /// Returns the underlying client.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// `api_timeout` as the protocol writes it.
+    /// `api_timeout` in milliseconds.
     fn timeout_ms(&self) -> i32 {
         in_ms(self.client.config().api_timeout)
     }
 }
 
-/// Text of a nullable string.
 fn text(value: Option<&Str>) -> Option<String> {
     value.map(|text| text.to_string())
 }
 
-/// Partitions by topic, as requests group them.
+/// Groups partition indexes by topic.
 fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> BTreeMap<&'a str, Vec<i32>> {
@@ -92,7 +92,7 @@ fn by_topic<'a>(
     topics
 }
 
-/// A refusal of the whole call.
+/// Converts a response's top-level error code into a `Result`.
 fn check(
     what: &str,
     code: keld_types::ErrorCode,

@@ -1,6 +1,7 @@
-//! How the partitions of a group are shared among its members, and what members tell each other.
+//! Partition assignors for classic consumer groups.
 //!
-//! Names and blobs are those of the Java client, so that groups may be mixed.
+//! Strategy names and the subscription and assignment encodings match the Java client, so both
+//! clients can join the same group.
 
 mod balance;
 mod protocol;
@@ -13,23 +14,23 @@ use balance::{colocated, range, round_robin, sticky};
 use keld_types::{TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A strategy of `partition.assignment.strategy`.
+/// A partition assignment strategy (`partition.assignment.strategy`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Assignor {
-    /// `range`: of each topic, consecutive partitions.
+    /// `range`: each member gets a consecutive range of each topic's partitions.
     Range,
-    /// `roundrobin`: all partitions in turn.
+    /// `roundrobin`: all partitions are distributed across the members in turn.
     RoundRobin,
-    /// `cooperative-sticky`: balanced, and moves as little as it can; members keep reading what
-    /// stays theirs while the rest moves.
+    /// `cooperative-sticky`: a balanced assignment that moves as few partitions as possible. During
+    /// a rebalance, members keep consuming the partitions that do not move.
     CooperativeSticky,
-    /// `colocated`: partitions of one number go to one member, whichever topics they are of; moves as
-    /// little as it can, and is cooperative, too. For members that all know it.
+    /// `colocated`: partitions with the same index go to the same member, across all topics. Sticky
+    /// and cooperative. Keld-specific: every member of the group must support it.
     Colocated,
 }
 
 impl Assignor {
-    /// The name on the wire.
+    /// Returns the strategy's name in the group protocol.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -39,7 +40,7 @@ impl Assignor {
         }
     }
 
-    /// From the name on the wire, or the Java class's name.
+    /// Parses a strategy from its protocol name or its Java class name.
     pub fn from_name(name: &str) -> Option<Self> {
         let name = name.rsplit('.').next().unwrap_or(name);
         [Self::Range, Self::RoundRobin, Self::CooperativeSticky, Self::Colocated]
@@ -61,7 +62,7 @@ impl Assignor {
         matches!(self, Self::CooperativeSticky | Self::Colocated)
     }
 
-    /// Shares the partitions out. `partitions` has the count of every topic that exists.
+    /// Computes the assignment. `partitions` holds the partition count of every existing topic.
     pub(crate) fn assign(
         self,
         members: &BTreeMap<String, Subscription>,
@@ -76,23 +77,22 @@ impl Assignor {
     }
 }
 
-/// What a member tells the leader.
+/// The subscription metadata that a member sends to the group leader.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Subscription {
-    /// The topics it reads.
+    /// Subscribed topics.
     pub(crate) topics: BTreeSet<TopicName>,
-    /// What it has from the last generation.
+    /// Partitions that the member owned in its last generation.
     pub(crate) owned: BTreeSet<TopicPartition>,
-    /// That generation, or −1.
+    /// The generation of `owned`, or −1.
     pub(crate) generation: i32,
-    /// Its `group.instance.id`: static members keep their place in the order.
+    /// `group.instance.id`, which keeps a static member's position in the sort order stable.
     pub(crate) instance_id: Option<String>,
-    /// Its `client.rack`.
     pub(crate) rack: Option<String>,
 }
 
-/// Takes out of an assignment what its owner has not given up yet: the owner revokes it on seeing
-/// this assignment and joins again, and only the next one hands it on (KIP-429).
+/// Removes from `assignment` the partitions that another member still owns. The owner revokes them
+/// and rejoins, and the next rebalance assigns them (KIP-429).
 fn withhold_moving(
     members: &BTreeMap<String, Subscription>,
     mut assignment: BTreeMap<String, Vec<TopicPartition>>,

@@ -1,4 +1,4 @@
-//! Brokers, metadata and coordinators: what admin, producer and consumer share.
+//! The connection pool and the metadata and coordinator caches shared by all client types.
 
 mod coordinators;
 
@@ -21,10 +21,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long nobody may answer before that is told; trying goes on.
+/// How long all brokers may be unreachable before the client logs it. Retries continue.
 const SILENCE_TOLD_AFTER: Duration = Duration::from_secs(2);
 
-/// Connections to a cluster and what is known of it. Cheap to clone.
+/// A handle to a cluster: a connection pool and a metadata cache. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -34,19 +34,20 @@ pub struct Client {
 #[derive(Debug)]
 struct Inner {
     env: Env,
-    /// The same, with connections as the settings want them.
+    /// `env` with the configured TLS and SASL applied to its connections.
     to_brokers: Env,
     config: ClientConfig,
-    /// One slot an address and lane.
+    /// One slot per address and lane. A lane is a separate set of connections: see `separate`.
     slots: Mutex<BTreeMap<(Address, u32), Slot>>,
     lanes: AtomicU32,
     state: Mutex<State>,
 }
 
-/// A connection, or those who wait for the one attempt at it. The attempt runs in a task of its
-/// own: a caller that nobody polls for a while must not hold up the others. They are told in the
-/// order they came in, since a producer's requests have to go out in that order; a
-/// `tokio::sync::watch` would wake them in a random one.
+/// An open connection, or the callers waiting for the single connection attempt.
+///
+/// The attempt runs in its own task, so a caller that is not being polled cannot block the others.
+/// Waiters are woken in arrival order to keep a producer's requests ordered. A `tokio::sync::watch`
+/// would wake them in random order.
 #[derive(Debug)]
 enum Slot {
     Connecting(Vec<oneshot::Sender<Result<Connection, ClientError>>>),
@@ -60,24 +61,24 @@ struct State {
     is_stale: bool,
     coordinators: BTreeMap<Coordinated, BrokerId>,
     transactions: TransactionLevel,
-    /// Which known broker is asked next when any will do.
+    /// Round-robin index of the broker for the next request that any broker can serve.
     turn: usize,
     silence: Option<Silence>,
 }
 
-/// What brokers told of the cluster's `transaction.version`.
+/// The cluster's finalized `transaction.version`, from ApiVersions responses.
 #[derive(Clone, Copy, Debug)]
 struct TransactionLevel {
-    /// Grows with each change of the cluster's features.
+    /// The finalized features epoch. It increases with every feature change.
     epoch: i64,
     level: i16,
 }
 
-/// No broker could be reached since.
+/// A period during which no broker has been reachable.
 #[derive(Debug)]
 struct Silence {
     since: Monotonic,
-    /// The last failure.
+    /// The most recent connection error.
     reason: Option<String>,
     is_told: bool,
 }
@@ -91,14 +92,15 @@ pub(crate) enum Topics {
 }
 
 impl Client {
-    /// Connects to the first bootstrap broker that answers and learns the brokers.
+    /// Connects to the first reachable bootstrap broker and fetches the broker list. Retries until
+    /// `api_timeout`.
     pub async fn connect(env: Env, config: ClientConfig) -> Result<Self, ClientError> {
         let client = Self::lazy(env, config);
         client.retrying("connecting", || client.refresh(Topics::None, false)).await?;
         Ok(client)
     }
 
-    /// Does not connect before the first call.
+    /// Creates a client that connects on its first request.
     pub fn lazy(env: Env, config: ClientConfig) -> Self {
         let refreshed = env.clock.monotonic();
         let to_brokers = protected_later(&env, &config.protection);
@@ -123,37 +125,40 @@ impl Client {
         }
     }
 
-    /// The same cluster over connections of its own. A broker answers the requests of a connection
-    /// in order, so whoever waits long (a fetch, a rebalance) must not share one.
+    /// Returns a client that shares the metadata cache but opens separate connections.
+    ///
+    /// A broker responds to a connection's requests in order, so a long-running request (a fetch, a
+    /// rebalance) would delay every other request on a shared connection.
     #[must_use]
     pub fn separate(&self) -> Self {
         let lane = self.inner.lanes.fetch_add(1, Ordering::Relaxed);
         Self { inner: Arc::clone(&self.inner), lane }
     }
 
-    /// The settings.
+    /// Returns the client's configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.inner.config
     }
 
-    /// The environment.
+    /// Returns the runtime environment: clock, network and task spawner.
     pub fn env(&self) -> &Env {
         &self.inner.env
     }
 
-    /// What is known of the cluster, without asking.
+    /// Returns the cached cluster metadata without sending a request.
     pub fn metadata(&self) -> Arc<ClusterMetadata> {
         Arc::clone(&self.state().metadata)
     }
 
-    /// Asks for the cluster's brokers and all topics.
+    /// Fetches metadata for all brokers and topics.
     pub async fn refresh_all(&self) -> Result<Arc<ClusterMetadata>, ClientError> {
         self.retrying("Metadata of all topics", || self.refresh(Topics::All, false)).await?;
         Ok(self.metadata())
     }
 
-    /// Asks for some topics; those that do not exist end up in `refused`. With `create`, brokers
-    /// that allow it create what is missing.
+    /// Fetches metadata for `topics`. Unknown topics are listed in [`ClusterMetadata::refused`].
+    ///
+    /// With `create`, brokers that allow automatic topic creation create the missing topics.
     pub async fn refresh_topics(
         &self,
         topics: impl IntoIterator<Item = TopicName>,
@@ -164,7 +169,9 @@ impl Client {
         Ok(self.metadata())
     }
 
-    /// A topic with partitions, asking until it is there or `api_timeout` has passed.
+    /// Returns a topic's metadata from the cache, or fetches it, retrying until `api_timeout`.
+    ///
+    /// Without `create`, an unknown topic fails immediately.
     pub async fn topic(
         &self,
         name: &TopicName,
@@ -177,7 +184,7 @@ impl Client {
         })
     }
 
-    /// Metadata that has a topic, asking until it is there or `api_timeout` has passed.
+    /// Returns metadata that includes topic `name`, retrying until `api_timeout`.
     pub(crate) async fn metadata_with(
         &self,
         name: &TopicName,
@@ -194,7 +201,7 @@ impl Client {
                 return Ok(metadata);
             }
             match metadata.refused.get(name) {
-                // Only a topic that is being created will come: asking for a missing one is final.
+                // An unknown topic is worth retrying only if it is being auto-created.
                 Some(error)
                     if !create
                         && (!error.code.is_retriable()
@@ -218,7 +225,7 @@ impl Client {
         .await
     }
 
-    /// A partition as last known.
+    /// Returns a partition's cached metadata.
     pub fn partition(
         &self,
         topic: &TopicName,
@@ -250,7 +257,7 @@ impl Client {
         .await
     }
 
-    /// Sends to one broker, once, at a version no higher than `version_max`.
+    /// Sends a request to `broker`, without retries, at a version no higher than `version_max`.
     pub async fn call_broker<R: Rpc>(
         &self,
         broker: BrokerId,
@@ -263,7 +270,7 @@ impl Client {
         self.drop_if_lost(&address, &connection, answer)
     }
 
-    /// Sends to one broker, where no answer is due.
+    /// Sends a request that has no response (Produce with `acks=0`).
     pub(crate) async fn send_unanswered<R: Rpc>(
         &self,
         broker: BrokerId,
@@ -275,7 +282,7 @@ impl Client {
         self.drop_if_lost(&address, &connection, sent)
     }
 
-    /// The versions one broker (any if `None`) has, and its features.
+    /// Returns the API versions and features of `broker`, or of any broker if `None`.
     pub async fn api_versions(
         &self,
         broker: Option<BrokerId>,
@@ -289,7 +296,7 @@ impl Client {
         Ok(versions)
     }
 
-    /// The cluster's `transaction.version`, as the newest of the connections was told it.
+    /// The cluster's `transaction.version`, at the highest features epoch seen on any connection.
     pub(crate) fn transaction_version(&self) -> i16 {
         self.state().transactions.level
     }
@@ -305,7 +312,7 @@ impl Client {
         }
     }
 
-    /// Asks once for metadata.
+    /// Sends one Metadata request and updates the cache.
     pub(crate) async fn refresh(&self, topics: Topics, create: bool) -> Result<(), ClientError> {
         let is_all = matches!(topics, Topics::All);
         let request = MetadataRequest {
@@ -336,21 +343,21 @@ impl Client {
         Ok(())
     }
 
-    /// Whether the metadata is older than `metadata_max_age`, or was made so.
+    /// Whether the metadata is older than `metadata_max_age` or was marked stale.
     pub(crate) fn is_stale(&self) -> bool {
         let now = self.env().clock.monotonic();
         let state = self.state();
         let age = now.saturating_sub(state.refreshed);
-        // A pause, so that a leader that is missing is not asked for in a tight loop.
+        // The backoff prevents a tight refresh loop while a partition has no leader.
         state.is_stale && age >= self.config().retry_backoff || age > self.config().metadata_max_age
     }
 
-    /// Makes the metadata count as old.
+    /// Marks the metadata as needing a refresh.
     pub(crate) fn make_stale(&self) {
         self.state().is_stale = true;
     }
 
-    /// Repeats a call until it works, fails for good, or `api_timeout` has passed.
+    /// Retries `call` until it succeeds, fails with a non-retriable error or exceeds `api_timeout`.
     pub(crate) async fn retrying<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         what: &str,
@@ -366,7 +373,7 @@ impl Client {
                 Ok(Ok(value)) => return Ok(value),
                 Ok(Err(error)) if error.is_retriable() => error,
                 Ok(Err(error)) => return Err(error),
-                // What went wrong before says more than that time ran out.
+                // The previous error is more informative than the timeout.
                 Err(timer::Elapsed) => {
                     let timeout = ClientError::Timeout { what: what.to_owned(), after };
                     return Err(last_error.unwrap_or(timeout));
@@ -383,7 +390,7 @@ impl Client {
         }
     }
 
-    /// A connection to any broker. Logs once, at level info, that none answers.
+    /// Returns a connection to any broker. Logs once, at info level, if none is reachable.
     async fn any(&self) -> Result<(Address, Connection), ClientError> {
         let clock = &*self.env().clock;
         let now = clock.monotonic();
@@ -430,7 +437,7 @@ impl Client {
         tracing::info!("{reason}; still trying");
     }
 
-    /// Those that are known in turn, then the bootstrap addresses.
+    /// Tries the known brokers round-robin, then the bootstrap addresses.
     async fn find_any(&self) -> Result<(Address, Connection), ClientError> {
         let (known, turn) = {
             let mut state = self.state();
@@ -452,7 +459,7 @@ impl Client {
                 }
             }
         }
-        // Nobody lets this client in: trying again would end the same way.
+        // Prefer an authentication failure, which is not retriable.
         Err(rejected.unwrap_or_else(|| ClientError::Bootstrap { reasons: reasons.join("; ") }))
     }
 
@@ -484,7 +491,7 @@ impl Client {
                     return Ok(connection.clone());
                 }
                 Some(Slot::Connecting(waiters)) => {
-                    // Those who gave up must not pile up.
+                    // Drop cancelled waiters so that the list stays bounded.
                     waiters.retain(|waiter| !waiter.is_closed());
                     waiters.push(waiter);
                 }
@@ -513,14 +520,14 @@ impl Client {
         };
         if let Some(Slot::Connecting(waiters)) = slot {
             for waiter in waiters {
-                // Whoever asked may have given up.
+                // The waiter may have been cancelled.
                 waiter.send(opened.clone()).ok();
             }
         }
     }
 
-    /// After a lost connection or an answer that never came, the next call opens a new one: behind
-    /// an unanswered request nothing else would be answered.
+    /// Removes the connection from the pool after a disconnect or a timeout. Responses arrive in
+    /// order, so one missing response would block all later requests.
     fn drop_if_lost<T>(
         &self,
         address: &Address,

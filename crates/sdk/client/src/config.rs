@@ -1,4 +1,4 @@
-//! Settings of a client, with Kafka's defaults.
+//! Client configuration, with Kafka's defaults.
 
 use keld_config::ConnectionProtection;
 use keld_env::Address;
@@ -7,30 +7,30 @@ use std::time::Duration;
 /// Settings shared by admin, producer and consumer.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// `bootstrap.servers`: where to ask for the brokers.
+    /// `bootstrap.servers`: the addresses used to discover the cluster's brokers.
     pub bootstrap: Vec<Address>,
-    /// `client.id`, as logs and quotas of the broker show it.
+    /// `client.id`: identifies the client in broker logs and quotas. Default: `keld`.
     pub client_id: String,
-    /// `request.timeout.ms`: how long one request may take.
+    /// `request.timeout.ms`: the timeout of a single request. Default: 30 s.
     pub request_timeout: Duration,
-    /// `default.api.timeout.ms`: how long a call with its retries may take.
+    /// `default.api.timeout.ms`: the timeout of a call, including retries. Default: 60 s.
     pub api_timeout: Duration,
-    /// `socket.connection.setup.timeout.ms`: how long opening a connection may take.
+    /// `socket.connection.setup.timeout.ms`: the timeout for opening a connection. Default: 10 s.
     pub connect_timeout: Duration,
-    /// `retry.backoff.ms`: the pause before trying again.
+    /// `retry.backoff.ms`: the backoff before the first retry. Default: 100 ms.
     pub retry_backoff: Duration,
-    /// `retry.backoff.max.ms`: the longest pause; pauses double up to it.
+    /// `retry.backoff.max.ms`: the limit up to which the backoff doubles. Default: 1 s.
     pub retry_backoff_max: Duration,
-    /// `metadata.max.age.ms`: how old the metadata may become.
+    /// `metadata.max.age.ms`: the age at which cached metadata is refreshed. Default: 5 minutes.
     pub metadata_max_age: Duration,
-    /// The largest answer that is read.
+    /// The maximum size of a response, in bytes. Default: 256 MiB.
     pub response_bytes_max: usize,
-    /// `security.protocol`, `ssl.*` and `sasl.*`: none unless set.
+    /// `security.protocol`, `ssl.*` and `sasl.*`. Default: plaintext, without authentication.
     pub protection: ConnectionProtection,
 }
 
 impl ClientConfig {
-    /// Kafka's defaults with these bootstrap brokers.
+    /// Creates the default configuration for the given bootstrap brokers.
     pub fn new(bootstrap: Vec<Address>) -> Self {
         Self {
             bootstrap,
@@ -46,7 +46,7 @@ impl ClientConfig {
         }
     }
 
-    /// The pause before attempt `attempt` (from 1), doubling up to the longest.
+    /// The exponential backoff before retry number `attempt`, counted from 1.
     pub(crate) fn backoff(&self, attempt: u32) -> Duration {
         let factor = 1u32 << attempt.saturating_sub(1).min(10);
         self.retry_backoff.saturating_mul(factor).min(self.retry_backoff_max)
@@ -58,13 +58,14 @@ impl ClientConfig {
 #[error("`{0}` is not an address: write host:port, several with commas between")]
 pub struct InvalidAddress(String);
 
-/// A duration as the protocol writes it.
+/// Converts to the protocol's 32-bit milliseconds, saturating.
 pub(crate) fn in_ms(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// Reads `host:port,host:port`; IPv6 in brackets; an optional `NAME://` in front is left out, and so
-/// may be the host where it is this machine.
+/// Parses a comma-separated list of `host:port` addresses.
+///
+/// IPv6 hosts go in brackets. A `NAME://` prefix is ignored. An empty host means `localhost`.
 pub fn parse_addresses(text: &str) -> Result<Vec<Address>, InvalidAddress> {
     let addresses: Vec<Address> = text
         .split(',')
@@ -84,7 +85,7 @@ fn parse_address(text: &str) -> Result<Address, InvalidAddress> {
     if port == 0 || host.contains(['[', ']', '/', ' ']) {
         return Err(invalid());
     }
-    // A port alone is one of this machine, as for Java's clients.
+    // An empty host means localhost, as in the Java client.
     let host = if host.is_empty() { "localhost" } else { host };
     Ok(Address { host: host.to_owned(), port })
 }

@@ -1,5 +1,5 @@
-//! One connection to a broker: `keld-transport`'s, with the bounds of the client's settings and
-//! errors that name the broker.
+//! A broker connection: wraps `keld-transport` with the configured timeouts and with errors that
+//! name the broker.
 
 use crate::config::ClientConfig;
 use crate::error::{ApiError, ClientError};
@@ -13,7 +13,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A handle; clones share the connection, which ends when the last is dropped.
+/// A handle to a broker connection, which closes when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     transport: keld_transport::Connection,
@@ -21,7 +21,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects and asks which versions the broker has.
+    /// Connects and negotiates API versions.
     pub(crate) async fn open(
         env: &Env,
         config: &ClientConfig,
@@ -66,12 +66,12 @@ impl Connection {
         self.transport.is_same(&other.transport)
     }
 
-    /// The range of versions of an API that both sides have.
+    /// The versions of `api` that both client and broker support.
     pub(crate) fn versions(&self, api: ApiKey) -> VersionRange {
         self.transport.versions(api)
     }
 
-    /// Sends a request at the highest common version and waits for the answer.
+    /// Sends a request at the highest common version and waits for the response.
     pub(crate) async fn call<R: Rpc>(
         &self,
         request: R,
@@ -91,7 +91,7 @@ impl Connection {
         answer(&*self.clock, self.transport.peer(), R::API_KEY, timeout, call).await
     }
 
-    /// Sends a request that is never answered (Produce with acks 0).
+    /// Sends a request that has no response (Produce with `acks=0`).
     pub(crate) async fn send_unanswered<R: Rpc>(
         &self,
         request: R,
@@ -102,7 +102,7 @@ impl Connection {
     }
 }
 
-/// Waits for an answer of `broker`, at most `timeout`.
+/// Waits up to `timeout` for a response from `broker`.
 async fn answer<T>(
     clock: &dyn Clock,
     broker: &Address,
@@ -119,7 +119,7 @@ async fn answer<T>(
     }
 }
 
-/// Nobody gets in: another try would end the same way.
+/// Converts a TLS or SASL failure into a non-retriable error.
 fn rejected(broker: &Address, refused: Refused) -> ClientError {
     match refused {
         Refused::Tls(reason) => {

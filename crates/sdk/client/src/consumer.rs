@@ -1,8 +1,8 @@
-//! Reading records: by hand-picked partitions, or as a member of a group.
+//! The consumer: reads manually assigned partitions, or subscribes as a member of a group.
 //!
-//! [`Consumer::poll`] does everything: it keeps the membership, finds positions, keeps fetches under
-//! way and hands out records. A task beside it sends heartbeats, so a slow reader stays in its group
-//! up to `max.poll.interval.ms`. Positions move when records are handed out; commits are of
+//! [`Consumer::poll`] maintains group membership, resolves positions, keeps fetches in flight and
+//! returns records. A background task sends heartbeats, so a slow consumer stays in its group for
+//! up to `max.poll.interval.ms`. Positions advance when records are returned, and commits store
 //! positions.
 
 mod buffer;
@@ -53,23 +53,26 @@ impl fmt::Debug for Subscription {
     }
 }
 
-/// What is known of one partition that is read.
+/// The consumer's state for one assigned partition.
 #[derive(Debug, Default)]
 struct Reading {
-    /// The next record to hand out.
+    /// The offset of the next record to return.
     position: Option<Offset>,
-    /// The leader epoch of the record before the position, where it is known.
+    /// The leader epoch of the record before `position`, if known.
     leader_epoch: Option<LeaderEpoch>,
-    /// Where to look for a position: set by seeks and resets.
+    /// A pending position lookup, set by seeks and offset resets.
     reset: Option<OffsetSpec>,
     is_paused: bool,
     high_watermark: Option<Offset>,
     buffer: Option<Buffer>,
-    /// Fetched last while others wait their turn.
+    /// Round-robin counter: partitions that were served most recently go last.
     turn: u64,
 }
 
-/// Reads records. One owner: polls are not concurrent.
+/// Consumes records from assigned partitions or as a member of a consumer group.
+///
+/// Call [`subscribe`](Self::subscribe) or [`assign`](Self::assign), then [`poll`](Self::poll) in a
+/// loop.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,
@@ -82,14 +85,14 @@ pub struct Consumer {
     events: Vec<RebalanceEvent>,
     committed_at: Monotonic,
     turn: u64,
-    /// Topics and partition counts when the group was joined, if this member leads it.
+    /// Partition counts by topic at the last join, if this member is the group leader.
     snapshot: Option<BTreeMap<TopicName, usize>>,
     matched: BTreeSet<TopicName>,
     retry_at: Option<Monotonic>,
 }
 
 impl Consumer {
-    /// A consumer with connections of its own.
+    /// Creates a consumer with its own connections. Fails if `config` is invalid.
     pub fn new(client: &Client, config: ConsumerConfig) -> Result<Self, ClientError> {
         let refuse = |what: &str| Err(ClientError::Misuse(what.to_owned()));
         if config.assignors.is_empty() {
@@ -120,7 +123,8 @@ impl Consumer {
         })
     }
 
-    /// Reads topics as a member of the group; what was read before is given up at the next poll.
+    /// Subscribes to `topics`, replacing the previous subscription at the next poll. Requires a
+    /// `group.id`.
     pub fn subscribe(
         &mut self,
         topics: impl IntoIterator<Item = TopicName>,
@@ -128,7 +132,7 @@ impl Consumer {
         self.set_subscription(Subscription::Topics(topics.into_iter().collect()))
     }
 
-    /// Reads every topic that passes the filter, also those that are made later.
+    /// Subscribes to every topic that matches `filter`, including topics created later.
     pub fn subscribe_matching(
         &mut self,
         filter: impl Fn(&TopicName) -> bool + Send + Sync + 'static,
@@ -150,7 +154,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads these partitions and no others, outside of any rebalance.
+    /// Replaces the assignment with `partitions`, without group rebalancing. Fails if the consumer
+    /// is subscribed.
     pub fn assign(
         &mut self,
         partitions: impl IntoIterator<Item = TopicPartition>,
@@ -168,22 +173,22 @@ impl Consumer {
         Ok(())
     }
 
-    /// The partitions that are read.
+    /// Returns the partitions currently assigned to this consumer.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.reading.keys().cloned().collect()
     }
 
-    /// What happened to the assignment since the last call.
+    /// Returns the rebalance events since the last call.
     pub fn take_events(&mut self) -> Vec<RebalanceEvent> {
         std::mem::take(&mut self.events)
     }
 
-    /// The member's id in the group, once it has one.
+    /// Returns the consumer's member ID, once the coordinator has assigned one.
     pub fn member_id(&self) -> Option<String> {
         self.group.as_ref().and_then(Group::member_id)
     }
 
-    /// Continues at an offset.
+    /// Sets the offset of the next record to return from `partition`.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<(), ClientError> {
         let reading = self.read_mut(partition)?;
         *reading = Reading {
@@ -195,7 +200,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Continues where the spec says, looked up at the next poll.
+    /// Seeks to the offset that `spec` selects. The offset is looked up at the next poll.
     pub fn seek_to(
         &mut self,
         partition: &TopicPartition,
@@ -211,14 +216,14 @@ impl Consumer {
         Ok(())
     }
 
-    /// Stops handing out records of partitions, without giving them up.
+    /// Stops returning records from `partitions`. They stay assigned.
     pub fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         partitions.iter().try_for_each(|partition| {
             self.read_mut(partition).map(|reading| reading.is_paused = true)
         })
     }
 
-    /// Hands out records of paused partitions again.
+    /// Resumes paused partitions.
     pub fn resume(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         partitions.iter().try_for_each(|partition| {
             self.read_mut(partition).map(|reading| reading.is_paused = false)
@@ -231,7 +236,7 @@ impl Consumer {
         })
     }
 
-    /// The offset of the next record to hand out, looked up if need be.
+    /// Returns the offset of the next record to be consumed, looking it up if necessary.
     pub async fn position(&mut self, partition: &TopicPartition) -> Result<Offset, ClientError> {
         self.read_mut(partition)?;
         let clock = Arc::clone(&self.client.env().clock);
@@ -250,14 +255,14 @@ impl Consumer {
         }
     }
 
-    /// How many records are left up to the high watermark that the last fetch saw.
+    /// Returns the consumer lag: the high watermark of the last fetch minus the position.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         let reading = self.reading.get(partition)?;
         Some((reading.high_watermark? - reading.position?).max(0))
     }
 
-    /// Where each partition goes on after the records that were handed out: what
-    /// [`commit`](Self::commit) commits, for a transaction that commits it instead.
+    /// Returns the current positions, which [`commit`](Self::commit) would commit. Use this to
+    /// commit offsets in a transaction instead.
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let positions = self.positions(|_| true).into_iter();
         positions
@@ -267,8 +272,10 @@ impl Consumer {
             .collect()
     }
 
-    /// The consumer's place in its group, for a transaction that commits its offsets. An error when
-    /// it has lost its partitions: others may have read on.
+    /// Returns the group metadata needed to commit offsets in a transaction.
+    ///
+    /// Fails if the consumer has lost its partitions, because other members may have consumed
+    /// further.
     pub fn group_metadata(&self) -> Result<GroupMetadata, ClientError> {
         let group = self.group()?;
         match self.committer() {
@@ -277,7 +284,7 @@ impl Consumer {
         }
     }
 
-    /// The group's committed offsets of partitions.
+    /// Fetches the group's committed offsets for `partitions`.
     pub async fn committed(
         &self,
         partitions: &[TopicPartition],
@@ -286,14 +293,16 @@ impl Consumer {
         fetch_offsets(&self.admin, group.id(), Some(partitions), false).await
     }
 
-    /// Commits the positions of everything that is read. An error when this consumer has lost its
-    /// partitions: others may have read on.
+    /// Commits the positions of all assigned partitions.
+    ///
+    /// Fails if the consumer has lost its partitions, because other members may have consumed
+    /// further.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         let positions = self.positions(|_| true);
         self.group()?.commit(&positions, self.committer()).await
     }
 
-    /// Commits offsets.
+    /// Commits the given offsets for the consumer's group.
     pub async fn commit_offsets(
         &mut self,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
@@ -344,8 +353,10 @@ impl Consumer {
             .collect()
     }
 
-    /// Waits for records, at most for `timeout`; none when there are none, or while the group
-    /// rebalances. Without auto-commit it may be dropped before it is done: nothing is lost.
+    /// Waits up to `timeout` for records. Returns an empty list if none arrive, for example during
+    /// a rebalance.
+    ///
+    /// With auto-commit off this method is cancel safe: dropping the future loses no records.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ClientError> {
         let clock = Arc::clone(&self.client.env().clock);
         let deadline = clock.monotonic() + timeout;
@@ -368,7 +379,7 @@ impl Consumer {
                 return Ok(records);
             }
             let wake = self.retry_at.take().map_or(deadline, |at| at.min(deadline));
-            // In a fixed order: the simulator must see the same run for the same seed.
+            // `biased` keeps simulation runs deterministic.
             tokio::select! {
                 biased;
                 joined = group::event(&mut self.group) => {
@@ -382,7 +393,7 @@ impl Consumer {
         }
     }
 
-    /// Commits if auto-commit is on, and leaves the group; at most for `timeout`.
+    /// Commits if auto-commit is on, then leaves the group. Waits up to `timeout`.
     pub async fn close(mut self, timeout: Duration) -> Result<(), ClientError> {
         let clock = Arc::clone(&self.client.env().clock);
         let deadline = clock.monotonic() + timeout;

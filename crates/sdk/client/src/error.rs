@@ -1,21 +1,21 @@
-//! What can go wrong, and what to do about it.
+//! Client error types and hints for resolving them.
 
 use keld_env::Address;
 use keld_types::{ErrorCode, TopicName, TopicPartition};
 use std::fmt;
 use std::time::Duration;
 
-/// An answer of a broker that is not "yes", about one thing that was asked.
+/// An error that a broker returned for a request or for one resource in it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApiError {
-    /// The protocol's code.
+    /// The Kafka error code.
     pub code: ErrorCode,
-    /// The broker's own words, if it sent any.
+    /// The broker's error message, if it sent one.
     pub message: Option<String>,
 }
 
 impl ApiError {
-    /// `Ok` for NONE.
+    /// Returns `Ok` if `code` is `NONE`, and an error otherwise.
     pub fn check(code: ErrorCode, message: Option<&str>) -> Result<(), Self> {
         if code.is_none() {
             Ok(())
@@ -24,7 +24,7 @@ impl ApiError {
         }
     }
 
-    /// What the user can do, where something can be done.
+    /// Returns a hint for resolving the error, if there is one.
     pub fn advice(&self) -> Option<&'static str> {
         advice(self.code)
     }
@@ -41,7 +41,7 @@ impl fmt::Display for ApiError {
 
 impl std::error::Error for ApiError {}
 
-/// Why a call failed.
+/// The error type of client calls.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClientError {
     /// No connection could be opened.
@@ -49,100 +49,101 @@ pub enum ClientError {
     Connect {
         /// The broker's address.
         address: Address,
-        /// What the system said.
+        /// The underlying connection error.
         reason: String,
     },
-    /// None of the bootstrap addresses answered.
+    /// No broker was reachable, including the bootstrap addresses.
     #[error("no bootstrap broker answered: {reasons}")]
     Bootstrap {
-        /// One reason for each address.
+        /// The connection error for each address, separated by semicolons.
         reasons: String,
     },
-    /// The connection ended before the answer came.
+    /// The connection closed before the response arrived.
     #[error("connection to {broker} was lost: {reason}")]
     Disconnected {
-        /// The broker.
+        /// The broker's address or ID.
         broker: String,
-        /// Why.
+        /// Why the connection closed.
         reason: String,
     },
-    /// No answer in time.
+    /// An operation timed out.
     #[error("{what} took longer than {} ms", .after.as_millis())]
     Timeout {
-        /// What was waited for.
+        /// The operation that timed out.
         what: String,
-        /// How long.
+        /// The timeout that elapsed.
         after: Duration,
     },
-    /// The broker has no version of an API that this client has.
+    /// The broker and the client have no version of an API in common.
     #[error("{broker} does not support {api} in a version this client speaks")]
     Unsupported {
-        /// The broker.
+        /// The broker's address.
         broker: String,
-        /// The API.
+        /// The API's name.
         api: &'static str,
     },
-    /// The broker's bytes cannot be read, or the request cannot be written at the broker's version.
+    /// A response could not be decoded, a request could not be encoded at the broker's version, or
+    /// TLS failed.
     #[error("{api} with {broker}: {reason}")]
     Protocol {
-        /// The broker.
+        /// The broker's address or ID.
         broker: String,
-        /// The API.
+        /// The API's name, or `TLS`.
         api: &'static str,
-        /// What is wrong.
+        /// A description of the failure.
         reason: String,
     },
-    /// The broker refused.
+    /// The broker returned an error code.
     #[error("{what}: {error}")]
     Api {
-        /// What was asked.
+        /// The operation that failed.
         what: String,
-        /// The answer.
+        /// The broker's error.
         error: ApiError,
     },
-    /// The metadata does not have what is needed.
+    /// A topic or partition is unknown or unavailable according to the cluster metadata.
     #[error("topic {topic} {reason}")]
     Topic {
-        /// The topic.
+        /// The topic's name.
         topic: TopicName,
-        /// What is wrong with it.
+        /// A description of the problem.
         reason: String,
     },
-    /// A record cannot be sent as it is.
+    /// A record cannot be sent, for example because it is too large.
     #[error("a record for topic {topic} cannot be sent: {reason}")]
     Record {
-        /// The topic.
+        /// The record's topic.
         topic: TopicName,
-        /// Why.
+        /// Why the record cannot be sent.
         reason: String,
     },
     /// A record was not delivered within `delivery.timeout.ms`.
     #[error("a record for {partition} was not delivered within {} ms: {last_error}", .after.as_millis())]
     Delivery {
-        /// The partition.
+        /// The record's partition.
         partition: TopicPartition,
-        /// The bound.
+        /// The delivery timeout that elapsed.
         after: Duration,
-        /// The last failure, or why it was never sent.
+        /// The last send error, or why the record was never sent.
         last_error: String,
     },
-    /// A partition has no position and none may be chosen.
+    /// A partition has no committed offset and `auto.offset.reset` is `none`.
     #[error("{partition} has no committed offset and `auto.offset.reset` is `none`")]
     NoOffset {
-        /// The partition.
+        /// The partition without an offset.
         partition: TopicPartition,
     },
-    /// Records that cannot be read.
+    /// Fetched records are corrupt or cannot be decoded.
     #[error("records of {partition} at offset {offset} cannot be read: {reason}")]
     Records {
-        /// The partition.
+        /// The partition that was fetched.
         partition: TopicPartition,
-        /// Where.
+        /// The offset at which decoding failed.
         offset: keld_types::Offset,
-        /// Why.
+        /// The decoding error.
         reason: String,
     },
-    /// The call makes no sense on this client.
+    /// The configuration is invalid, or the call is not allowed in the current state.
     #[error("{0}")]
     Misuse(String),
     /// The client was closed.
@@ -150,21 +151,21 @@ pub enum ClientError {
     Closed,
 }
 
-/// Some systems name the address in their reason, too.
+/// Strips the address from `reason`, where some network implementations repeat it.
 fn without_address<'a>(reason: &'a str, address: &Address) -> &'a str {
     reason.strip_prefix(&*format!("cannot connect to {address}: ")).unwrap_or(reason)
 }
 
 impl ClientError {
-    /// An attempt to write a record ended without a clear answer, and another could write it twice.
+    /// The error for a record whose produce outcome is unknown and whose retry could duplicate it.
     pub(crate) fn may_be_written(partition: &TopicPartition, last_error: String) -> Self {
         let what = format!("a record for {partition} may or may not have been written");
-        // What Kafka's own clients call it.
+        // Kafka's own clients report this code.
         let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
         Self::Api { what, error: ApiError { code, message: Some(last_error) } }
     }
 
-    /// A refusal about `what`; `Ok` for NONE.
+    /// Returns `Ok` if `code` is `NONE`, and otherwise an `Api` error for the operation `what`.
     pub(crate) fn check(
         what: impl FnOnce() -> String,
         code: ErrorCode,
@@ -173,7 +174,7 @@ impl ClientError {
         ApiError::check(code, message).map_err(|error| Self::Api { what: what(), error })
     }
 
-    /// Whether the same call may work a moment later, perhaps at another broker.
+    /// Whether a retry may succeed, possibly on another broker.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connect { .. }
@@ -193,14 +194,14 @@ impl ClientError {
         }
     }
 
-    /// Whether one side does not accept who the other is.
+    /// Whether this is a TLS or SASL authentication failure.
     pub(crate) fn is_rejection(&self) -> bool {
         let codes = [ErrorCode::SASL_AUTHENTICATION_FAILED, ErrorCode::UNSUPPORTED_SASL_MECHANISM];
         matches!(self, Self::Protocol { api: "TLS", .. })
             || self.code().is_some_and(|code| codes.contains(&code))
     }
 
-    /// The broker's code, if a broker refused.
+    /// Returns the Kafka error code of an [`Api`](Self::Api) error.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Api { error, .. } => Some(error.code),
@@ -220,7 +221,7 @@ impl ClientError {
         }
     }
 
-    /// What the user can do, where something can be done.
+    /// Returns a hint for resolving the error, if there is one.
     pub fn advice(&self) -> Option<&'static str> {
         match self {
             Self::Connect { .. } | Self::Bootstrap { .. } => {

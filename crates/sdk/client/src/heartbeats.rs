@@ -1,4 +1,4 @@
-//! The pace of heartbeats, which is the same in every kind of group whose broker assigns.
+//! Heartbeat scheduling for groups with broker-side assignment (share and streams groups).
 
 use crate::client::Client;
 use crate::error::ClientError;
@@ -7,21 +7,21 @@ use keld_types::GroupId;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// When the next heartbeat is due.
+/// Schedules heartbeats, with backoff after failures.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// How often in a row there was no answer, or one that says to ask again.
+    /// Consecutive retriable failures.
     failures: u32,
 }
 
 impl Pace {
-    /// Whether the coordinator may not have heard what was told last.
+    /// Whether the last heartbeat failed, so the coordinator may have missed its contents.
     pub(crate) fn is_again(&self) -> bool {
         self.failures > 0
     }
 
-    /// Waits until the next heartbeat is due, which is when the coordinator said or later after a failure,
-    /// or until there is something to tell. A failure that does not pass is given back.
+    /// Waits for the coordinator's heartbeat interval, or for the backoff after a failure. Returns
+    /// early when the member has an update to send. Returns non-retriable errors.
     pub(crate) async fn wait(
         &mut self,
         (client, group): (&Client, &GroupId),

@@ -1,9 +1,11 @@
-//! A client of the Kafka protocol: producer, consumer and admin.
+//! A Kafka client: producer, consumer and admin.
 //!
-//! Runs over [`keld_env::Env`], so also in the simulator; speaks to any broker of the protocol. A
-//! [`Client`] holds connections and the metadata cache and is cheap to clone; [`Admin`],
-//! [`Producer`] and [`Consumer`] are built on it. Every wait has a deadline, every error names the
-//! broker, topic or partition it is about and, where something can be done, says what.
+//! The client works with any broker that implements the Kafka protocol. It runs on
+//! [`keld_env::Env`], so it also runs in the simulator. A [`Client`] holds the connections and the
+//! metadata cache and is cheap to clone. [`Admin`], [`Producer`] and [`Consumer`] are built on it.
+//!
+//! Every wait has a timeout. Errors name the affected broker, topic or partition, and
+//! [`ClientError::advice`] suggests a fix where one is known.
 //!
 //! ```text
 //!            TransactionalProducer

@@ -1,4 +1,4 @@
-//! What the client knows of the cluster, from Metadata answers.
+//! Cluster metadata, cached from Metadata responses.
 
 use crate::error::ApiError;
 use keld_env::Address;
@@ -7,23 +7,23 @@ use keld_wire::messages::MetadataResponse;
 use keld_wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use std::collections::BTreeMap;
 
-/// A broker and where it listens.
+/// A broker's ID, address and rack.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerMetadata {
-    /// `node.id`.
+    /// The broker's `node.id`.
     pub id: BrokerId,
-    /// The address it advertises on the listener that was asked.
+    /// The broker's advertised address on the listener that the client uses.
     pub address: Address,
-    /// `broker.rack`.
+    /// The broker's `broker.rack`, if set.
     pub rack: Option<String>,
 }
 
-/// A partition and who has it.
+/// A partition's leader and replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionMetadata {
-    /// Its number.
+    /// The partition index.
     pub index: PartitionIndex,
-    /// Its leader; `None` while there is none.
+    /// The leader, or `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
@@ -31,50 +31,49 @@ pub struct PartitionMetadata {
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Replicas that are not there.
+    /// The offline replicas.
     pub offline: Vec<BrokerId>,
 }
 
-/// A topic.
+/// A topic and its partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicMetadata {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its id; zero from brokers that do not send it.
+    /// The topic ID, or zero if the broker does not send topic IDs.
     pub id: TopicId,
-    /// Whether it is one of the brokers' own.
+    /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// Its partitions by number.
+    /// The partitions, sorted by index.
     pub partitions: Vec<PartitionMetadata>,
 }
 
 impl TopicMetadata {
-    /// One of its partitions.
     pub(crate) fn partition(&self, index: PartitionIndex) -> Option<&PartitionMetadata> {
-        // They stand in order, and hardly ever is one missing.
+        // Partitions are sorted and rarely have gaps, so try a direct lookup first.
         let place = usize::try_from(index.get()).ok()?;
         let there = self.partitions.get(place).filter(|partition| partition.index == index);
         there.or_else(|| self.partitions.iter().find(|partition| partition.index == index))
     }
 }
 
-/// The cluster at one moment.
+/// A snapshot of the cluster's brokers and topics.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterMetadata {
     /// The cluster's id.
     pub cluster_id: Option<String>,
-    /// A broker that takes requests for the controller.
+    /// A broker that accepts requests for the controller.
     pub controller: Option<BrokerId>,
-    /// The living brokers.
+    /// The live brokers.
     pub brokers: BTreeMap<BrokerId, BrokerMetadata>,
-    /// The topics asked for so far.
+    /// The topics fetched so far.
     pub topics: BTreeMap<TopicName, TopicMetadata>,
-    /// Topics asked for that the broker refused, and why.
+    /// Requested topics for which the broker returned an error.
     pub refused: BTreeMap<TopicName, ApiError>,
 }
 
 impl ClusterMetadata {
-    /// A partition of a known topic.
+    /// Returns the metadata of a partition, if it is known.
     pub fn partition(
         &self,
         topic: &TopicName,
@@ -83,7 +82,7 @@ impl ClusterMetadata {
         self.topics.get(topic)?.partition(partition)
     }
 
-    /// Takes in an answer; topics it does not speak of are kept unless it speaks of all.
+    /// Merges a Metadata response. Topics absent from it are kept unless `is_all_topics` is set.
     pub(crate) fn merge(&mut self, response: &MetadataResponse, is_all_topics: bool) {
         self.cluster_id = response.cluster_id.as_ref().map(String::from);
         self.controller = broker_id(response.controller_id);
@@ -143,12 +142,11 @@ fn partition_metadata(partition: &MetadataResponsePartition) -> PartitionMetadat
     }
 }
 
-/// An id from the wire, where −1 is none.
+/// Converts a wire broker ID, where −1 means none.
 pub(crate) fn broker_id(id: i32) -> Option<BrokerId> {
     (id >= 0).then(|| BrokerId::new(id))
 }
 
-/// Ids from the wire.
 pub(crate) fn broker_ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().map(|id| BrokerId::new(*id)).collect()
 }

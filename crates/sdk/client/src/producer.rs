@@ -1,9 +1,9 @@
-//! Sending records: in batches, in order, at least once or, idempotent, once.
+//! The producer: batched, ordered, at-least-once delivery, without duplicates when idempotent.
 //!
-//! [`Producer::send`] chooses the partition and puts the record into the partition's open batch;
-//! one task sends batches to the leaders, several requests at once, and retries until
-//! `delivery.timeout.ms`. Records of a partition are appended in the order they were sent in: after
-//! a failure nothing more of the partition goes out before what failed has been sent again.
+//! [`Producer::send`] chooses the partition and appends the record to that partition's open batch.
+//! A background task sends batches to the leaders, with several requests in flight, and retries
+//! until `delivery.timeout.ms`. Order within a partition is preserved: after a failure, the failed
+//! batch is resent before any further batch of that partition.
 
 mod accumulator;
 mod batch;
@@ -36,27 +36,29 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 /// Settings of a producer, with Kafka's defaults.
 #[derive(Clone, Debug)]
 pub struct ProducerConfig {
-    /// `acks`.
+    /// `acks`: the acknowledgements required for a write. Default: all in-sync replicas.
     pub acks: RequiredAcks,
-    /// `enable.idempotence`: retries never write a record twice. Needs `acks` all.
+    /// `enable.idempotence`: retries never duplicate a record. Requires `acks=all`. Default:
+    /// `true`.
     pub idempotence: bool,
-    /// `compression.type` and its level.
+    /// `compression.type` and the compression level. Default: no compression.
     pub compression: CompressionWithLevel,
-    /// `linger.ms`: how long a batch waits for more records.
+    /// `linger.ms`: how long a batch waits for more records. Default: 5 ms.
     pub linger: Duration,
-    /// `batch.size`: bytes at which a batch is sent at once.
+    /// `batch.size`: the size in bytes at which a batch is sent without lingering. Default: 16 KiB.
     pub batch_bytes: usize,
-    /// `max.request.size`: the largest request, and the largest record.
+    /// `max.request.size`: the maximum size of a request or record, in bytes. Default: 1 MiB.
     pub request_bytes_max: usize,
-    /// `buffer.memory`: bytes of unsent records at which `send` waits.
+    /// `buffer.memory`: the bytes of buffered records at which `send` blocks. Default: 32 MiB.
     pub buffer_bytes: usize,
-    /// `max.block.ms`: how long `send` may wait for metadata and memory.
+    /// `max.block.ms`: how long `send` may wait for metadata and buffer memory. Default: 60 s.
     pub block_max: Duration,
-    /// `delivery.timeout.ms`: how long a record may take, retries included.
+    /// `delivery.timeout.ms`: the time limit for delivering a record, including retries. Default:
+    /// 120 s.
     pub delivery_timeout: Duration,
-    /// `max.in.flight.requests.per.connection`: at most 5 when idempotent.
+    /// `max.in.flight.requests.per.connection`. At most 5 with idempotence. Default: 5.
     pub in_flight_max: usize,
-    /// Whether to let the brokers create missing topics, where they are set to.
+    /// Whether brokers with `auto.create.topics.enable` may create missing topics. Default: `true`.
     pub create_topics: bool,
 }
 
@@ -78,7 +80,7 @@ impl Default for ProducerConfig {
     }
 }
 
-/// The broker remembers this many batches of a producer; more in flight could not be told apart.
+/// A broker keeps this many batches per producer for deduplication, which limits those in flight.
 const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
 
 impl ProducerConfig {
@@ -102,22 +104,23 @@ impl ProducerConfig {
 /// A record to be sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerRecord {
-    /// Where to.
+    /// The destination topic.
     pub topic: TopicName,
-    /// The partition; `None` lets the key decide, or without a key the producer.
+    /// The destination partition. With `None`, the key's hash selects it, or the sticky partitioner
+    /// if there is no key.
     pub partition: Option<PartitionIndex>,
-    /// Milliseconds since 1970; `None` for now.
+    /// Milliseconds since the Unix epoch. `None` uses the current time.
     pub timestamp: Option<i64>,
-    /// The key.
+    /// The record key.
     pub key: Option<Bytes>,
     /// The value; `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// The headers.
+    /// The record headers.
     pub headers: Vec<Header>,
 }
 
 impl ProducerRecord {
-    /// A record with a value and nothing else.
+    /// Creates a record with a value and no key or headers.
     pub fn new(topic: TopicName, value: impl Into<Bytes>) -> Self {
         Self {
             topic,
@@ -129,14 +132,14 @@ impl ProducerRecord {
         }
     }
 
-    /// The same with a key.
+    /// Sets the record's key.
     #[must_use]
     pub fn with_key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// An upper bound of its size in a batch.
+    /// An upper bound on the record's encoded size, in bytes.
     fn size_max(&self) -> usize {
         let headers: usize = self
             .headers
@@ -150,19 +153,21 @@ impl ProducerRecord {
     }
 }
 
-/// Where a record ended up.
+/// The partition, offset and timestamp of a produced record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordMetadata {
-    /// The partition.
+    /// The partition that the record was written to.
     pub partition: TopicPartition,
-    /// Its offset; [`Offset::NONE`] when the broker did not say (`acks=0`, or a batch that had
-    /// already been written).
+    /// The record's offset, or [`Offset::NONE`] if the broker did not return one (`acks=0`, or a
+    /// duplicate batch).
     pub offset: Offset,
-    /// Its timestamp, the broker's if the topic uses LogAppendTime.
+    /// Milliseconds since the Unix epoch. Set by the broker if the topic uses `LogAppendTime`.
     pub timestamp: i64,
 }
 
-/// Sends records. Cheap to clone; when the last clone is dropped, what is left is still sent.
+/// Sends records in batches. Cheap to clone.
+///
+/// Buffered records are still sent after the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Producer {
     handle: Arc<Handle>,
@@ -184,13 +189,13 @@ impl Drop for Handle {
 struct Shared {
     client: Client,
     config: ProducerConfig,
-    /// Whose transactions all records belong to.
+    /// Set for a transactional producer.
     transactional_id: Option<TransactionalId>,
     accumulator: Mutex<Accumulator>,
     memory: Arc<Semaphore>,
     /// Wakes the sending task.
     wake: Notify,
-    /// Wakes whoever waits for batches to be done.
+    /// Notifies `flush` callers when batches complete.
     progress: Notify,
 }
 
@@ -201,13 +206,13 @@ impl Shared {
 }
 
 impl Producer {
-    /// Starts a producer with connections of its own.
+    /// Starts a producer with its own connections. Fails if `config` is invalid.
     pub fn new(client: &Client, config: ProducerConfig) -> Result<Self, ClientError> {
         config.check()?;
         Ok(Self::start(client, config, None))
     }
 
-    /// The settings must have been checked.
+    /// Starts the sender task. The caller must have validated `config`.
     fn start(
         client: &Client,
         config: ProducerConfig,
@@ -229,8 +234,10 @@ impl Producer {
         Self { handle: Arc::new(Handle { shared }) }
     }
 
-    /// Takes a record; completes when it is in a batch, the [`Delivery`] when it is written. Waits
-    /// for metadata and memory up to `block_max`.
+    /// Appends a record to a batch. The returned [`Delivery`] resolves when the record is
+    /// acknowledged or fails.
+    ///
+    /// Waits up to `block_max` for topic metadata and buffer memory.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery, ClientError> {
         let shared = &*self.handle.shared;
         let size = record.size_max();
@@ -244,7 +251,7 @@ impl Producer {
             });
         }
         let permits = u32::try_from(size).map_err(|_| ClientError::Closed)?;
-        // Nearly always both are there, and no timer is needed.
+        // Fast path without a timer: metadata and memory are almost always available.
         let metadata = shared.client.metadata();
         if let Some(topic) = metadata.topics.get(&record.topic)
             && let Ok(memory) = Arc::clone(&shared.memory).try_acquire_many_owned(permits)
@@ -290,14 +297,14 @@ impl Producer {
         Ok(delivery)
     }
 
-    /// Sends what waits and completes when every record sent so far is written or has failed.
+    /// Sends all buffered records and waits until each one is acknowledged or has failed.
     pub async fn flush(&self) {
         let shared = &*self.handle.shared;
         let until = shared.accumulator().flush();
         shared.wake.notify_one();
         loop {
             let mut progress = pin!(shared.progress.notified());
-            // Counts from here on, so that nothing done between the look and the wait is missed.
+            // Register before the check, so that a notification between check and wait is not lost.
             progress.as_mut().enable();
             if shared.accumulator().is_done_until(until) {
                 return;
@@ -306,7 +313,7 @@ impl Producer {
         }
     }
 
-    /// Flushes, at most for `timeout`, then fails what is left and takes no more records.
+    /// Flushes for up to `timeout`, then closes the producer and all its clones to new records.
     pub async fn close(self, timeout: Duration) -> Result<(), ClientError> {
         let shared = Arc::clone(&self.handle.shared);
         let clock = &*shared.client.env().clock;
@@ -321,7 +328,7 @@ impl Producer {
     }
 }
 
-/// A topic that the metadata was asked for.
+/// Looks up a topic whose metadata has already been requested.
 fn known<'m>(
     metadata: &'m ClusterMetadata,
     topic: &TopicName,

@@ -1,7 +1,9 @@
-//! The schemas of the registry by the topic `_schemas` itself: no registry has to be reachable.
+//! Schema lookup that reads the `_schemas` topic directly, without a running Schema Registry.
+//!
+//! Values use this wire format:
 //!
 //! ```text
-//! 0  4-byte id  [Protobuf: indexes of the message]  value
+//! 0  4-byte id  [Protobuf: message indexes]  value
 //! ```
 
 use std::collections::BTreeMap;
@@ -15,46 +17,46 @@ use serde_json::Value;
 
 use crate::{Client, ClientError, SharedLog};
 
-/// How many schemas one may refer to, directly or not.
+/// The maximum number of direct and transitive references of a schema.
 const REFERENCES_MAX: usize = 1000;
 
-/// Why a value cannot be read by its schema.
+/// An error from looking up a schema or decoding a value with it.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaFault {
-    /// The cluster does not answer.
+    /// Reading the `_schemas` topic failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The schema is not known, or the value is not as it says.
+    /// The schema is unknown or invalid, or the value does not match it.
     #[error("{0}")]
     Value(String),
 }
 
-/// Records of the topic by subject and version.
+/// `_schemas` record values by subject and version.
 type Versions = BTreeMap<(String, i64), Value>;
 
-/// The schemas of the default context.
+/// A cache of the schemas in the registry's default context, read from the `_schemas` topic.
 #[derive(Debug)]
 pub struct Schemas {
     log: SharedLog,
     next: Offset,
     versions: Versions,
-    /// What was read of them, by id.
+    /// Parsed schemas by ID.
     parsed: BTreeMap<i64, Arc<Schema>>,
 }
 
 impl Schemas {
-    /// Reads nothing yet.
+    /// Creates an empty cache. Schemas are read on first use.
     pub fn new(client: &Client) -> Self {
         let partition = TopicPartition::new(TopicName::new("_schemas"), PartitionIndex::new(0));
         let log = SharedLog::new(client, partition);
         Self { log, next: Offset::ZERO, versions: BTreeMap::new(), parsed: BTreeMap::new() }
     }
 
-    /// Reads what was registered since the last time.
+    /// Reads the schemas registered since the last call.
     pub async fn catch_up(&mut self) -> Result<(), ClientError> {
         let end = match self.log.end().await {
             Ok(end) => end,
-            // Nobody has registered anything.
+            // The topic does not exist until a registry has been used.
             Err(ClientError::Topic { .. }) => return Ok(()),
             Err(error) => return Err(error),
         };
@@ -79,7 +81,7 @@ impl Schemas {
         Ok(())
     }
 
-    /// The schema of an id.
+    /// Returns the schema with the given ID.
     pub async fn schema(&mut self, id: i64) -> Result<Arc<Schema>, SchemaFault> {
         if let Some(schema) = self.parsed.get(&id) {
             return Ok(Arc::clone(schema));
@@ -88,7 +90,7 @@ impl Schemas {
         if !self.versions.values().any(is_known) {
             self.catch_up().await?;
         }
-        // Other contexts have ids of their own.
+        // Schema IDs are scoped by context, so skip the other contexts.
         let mut own = self.versions.iter().filter(|((subject, _), _)| !subject.starts_with(":."));
         let record = own.find(|(_, value)| is_known(value)).map(|(_, value)| value);
         let record = record.ok_or_else(|| SchemaFault::Value(Self::not_known(id)))?;
@@ -97,7 +99,7 @@ impl Schemas {
         Ok(schema)
     }
 
-    /// The id of a subject's latest schema.
+    /// Returns the ID of a subject's latest cached schema version.
     pub async fn latest(&mut self, subject: &str) -> Result<Option<i64>, SchemaFault> {
         if self.next == Offset::ZERO {
             self.catch_up().await?;
@@ -119,18 +121,18 @@ impl Schemas {
             .map_err(|error| SchemaFault::Value(format!("schema {}: {error}", record["id"])))
     }
 
-    /// The id of the schema that data name, where they do; ids begin with 1.
+    /// Returns the schema ID in the wire-format header of `data`, if it has one. IDs start at 1.
     pub fn id_of(data: &[u8]) -> Option<i32> {
         let id = data.strip_prefix(&[0])?.first_chunk::<4>()?;
         Some(i32::from_be_bytes(*id)).filter(|id| *id > 0)
     }
 
-    /// Why data are not decoded whose schema nobody has registered.
+    /// Returns the error message for an unregistered schema ID.
     pub fn not_known(id: i64) -> String {
         format!("schema {id} is not known")
     }
 
-    /// A value as JSON, by the schema that it names, and that schema.
+    /// Decodes a wire-format value to JSON text and returns it with its schema.
     pub async fn decode(&mut self, value: &[u8]) -> Result<(String, Arc<Schema>), SchemaFault> {
         let framed = value.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
         let reason = "the value does not begin with a 0 and the id of a schema";
@@ -152,7 +154,7 @@ impl Schemas {
     }
 }
 
-/// The texts that a schema refers to, each after those that it refers to itself.
+/// Collects a schema's references as `(name, text)` pairs, dependencies first.
 fn resolve<'a>(versions: &'a Versions, record: &'a Value, found: &mut Vec<(&'a str, &'a str)>) {
     for reference in record["references"].as_array().into_iter().flatten() {
         let name = reference["name"].as_str().unwrap_or_default();
@@ -162,7 +164,7 @@ fn resolve<'a>(versions: &'a Versions, record: &'a Value, found: &mut Vec<(&'a s
         let subject = reference["subject"].as_str().unwrap_or_default().to_owned();
         let version = (subject, reference["version"].as_i64().unwrap_or_default());
         if let Some(record) = versions.get(&version) {
-            // Its place is kept, so that a circle ends.
+            // A placeholder entry ends reference cycles.
             let place = found.len();
             found.push((name, ""));
             resolve(versions, record, found);

@@ -1,9 +1,9 @@
-//! Reading records as a member of a share group: each is one member's for a while, who says what
-//! became of it (KIP-932).
+//! The share consumer (KIP-932): members acquire individual records for a limited time and
+//! acknowledge each one.
 //!
-//! [`ShareConsumer::poll`] does everything but heartbeats: it follows the group's assignment, keeps a
-//! session with each leader, hands out records and tells what became of those before. One request is
-//! under way to a broker at a time.
+//! [`ShareConsumer::poll`] follows the group's assignment, keeps a share session with each leader,
+//! returns records and sends the acknowledgements for earlier ones. At most one request per broker
+//! is in flight. A background task sends heartbeats.
 
 mod config;
 mod member;
@@ -34,7 +34,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Codes after which another broker may have the partition.
+/// Error codes that may mean the partition leader has changed.
 const MOVED: [ErrorCode; 5] = [
     ErrorCode::NOT_LEADER_OR_FOLLOWER,
     ErrorCode::FENCED_LEADER_EPOCH,
@@ -49,7 +49,7 @@ enum Answer {
     Acknowledged(ShareAcknowledgeResponse),
 }
 
-/// A request that came back.
+/// The outcome of a request to one broker.
 #[derive(Debug)]
 struct Returned {
     broker: BrokerId,
@@ -58,7 +58,7 @@ struct Returned {
 
 type UnderWay = FuturesUnordered<BoxFuture<Returned>>;
 
-/// Reads records that a group shares. One owner: polls are not concurrent.
+/// Consumes records as a member of a share group (KIP-932), with per-record acknowledgement.
 #[derive(Debug)]
 pub struct ShareConsumer {
     client: Client,
@@ -66,20 +66,19 @@ pub struct ShareConsumer {
     member: Member,
     topics: BTreeSet<TopicName>,
     sessions: BTreeMap<BrokerId, Session>,
-    /// Never locked, only owned: the lock lets the consumer be shared, which bare futures forbid.
+    /// The mutex is never locked. It only makes the consumer `Sync`, which boxed futures are not.
     under_way: Mutex<UnderWay>,
-    /// What came and was not handed out yet.
+    /// Fetched records that `poll` has not returned yet.
     ready: Vec<ShareRecord>,
-    /// What the last poll gave, while nothing was said of it; empty unless that means that it was
-    /// handled.
+    /// Unacknowledged records from the last poll. Used only with implicit acknowledgement.
     open: BTreeSet<(BrokerId, TopicIdPartition, Offset)>,
-    /// What brokers said to what this consumer said.
+    /// Acknowledgement results since the last commit, by partition.
     told: BTreeMap<TopicPartition, ApiResult<()>>,
     retry_at: Option<Monotonic>,
 }
 
 impl ShareConsumer {
-    /// A consumer with connections of its own.
+    /// Creates a share consumer with its own connections. Fails if `config` is invalid.
     pub fn new(client: &Client, config: ShareConsumerConfig) -> Result<Self, ClientError> {
         if config.poll_records_max < 1 {
             return Err(ClientError::Misuse("`max.poll.records` must be positive".to_owned()));
@@ -99,14 +98,16 @@ impl ShareConsumer {
         })
     }
 
-    /// Reads these topics, and no others from now on.
+    /// Subscribes to `topics`, replacing the previous subscription.
     pub fn subscribe(&mut self, topics: impl IntoIterator<Item = TopicName>) {
         self.topics = topics.into_iter().collect();
         self.member.subscribe(self.topics.clone());
     }
 
-    /// Waits for records, at most for `timeout`; none when there are none. Each is this consumer's
-    /// until it says what became of it, or `share.record.lock.duration.ms` has passed.
+    /// Waits up to `timeout` for records. Returns an empty list if none arrive.
+    ///
+    /// Each record stays locked to this consumer until it is acknowledged or
+    /// `share.record.lock.duration.ms` elapses.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ShareRecord>, ClientError> {
         if self.topics.is_empty() {
             let what = "a share consumer reads nothing until it subscribes to topics";
@@ -126,7 +127,7 @@ impl ShareConsumer {
                 return Ok(Vec::new());
             }
             let wake = self.retry_at.take().map_or(deadline, |at| at.min(deadline));
-            // In a fixed order: the simulator must see the same run for the same seed.
+            // `biased` keeps simulation runs deterministic.
             tokio::select! {
                 biased;
                 Some(returned) = under_way(&mut self.under_way).next() => self.take_in(returned)?,
@@ -136,7 +137,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Says what became of a record. The group is told by the next poll or commit.
+    /// Acknowledges a record. The next poll or commit sends the acknowledgement.
     pub fn acknowledge(&mut self, record: &ShareRecord, kind: AcknowledgeType) {
         self.open.remove(&(record.broker, record.place, record.record.offset));
         if let Some(session) = self.sessions.get_mut(&record.broker) {
@@ -144,8 +145,9 @@ impl ShareConsumer {
         }
     }
 
-    /// Tells the group what became of records, and waits until that is kept. By partition what came
-    /// of it: where it was refused, others may get the records again.
+    /// Sends pending acknowledgements and waits until the brokers have stored them.
+    ///
+    /// Returns a result per partition. Records of a failed partition may be redelivered.
     pub async fn commit(&mut self) -> Result<BTreeMap<TopicPartition, ApiResult<()>>, ClientError> {
         self.accept_open();
         let clock = Arc::clone(&self.client.env().clock);
@@ -158,8 +160,8 @@ impl ShareConsumer {
         Ok(std::mem::take(&mut self.told))
     }
 
-    /// Tells what became of records, gives back those of which nothing was said, and leaves the group;
-    /// at most for `timeout`.
+    /// Sends pending acknowledgements, releases unacknowledged records and leaves the group. Waits
+    /// up to `timeout`.
     pub async fn close(mut self, timeout: Duration) -> Result<(), ClientError> {
         let clock = Arc::clone(&self.client.env().clock);
         let deadline = clock.monotonic() + timeout;
@@ -190,7 +192,7 @@ impl ShareConsumer {
         records
     }
 
-    /// Waits until everybody has heard what was said; ends the sessions then, if they are to end.
+    /// Sends all pending acknowledgements and awaits the responses. `is_last` closes the sessions.
     async fn settle(&mut self, is_last: bool) -> Result<(), ClientError> {
         loop {
             let due = self.sessions.iter().filter(|(_, session)| {
@@ -212,7 +214,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Has a session with the leader of each partition that the group gave this member.
+    /// Updates the share sessions to match the assigned partitions and their current leaders.
     async fn follow_assignment(&mut self) -> Result<(), ClientError> {
         let assignment = self.member.assignment()?;
         let is_known = |id: &TopicId, client: &Client| {
@@ -246,7 +248,7 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// Asks each leader for records, unless it is being asked.
+    /// Sends a request to each leader that has none in flight.
     fn ask(&mut self, now: Monotonic) {
         let mut renewing = Vec::new();
         for (broker, session) in &mut self.sessions {
@@ -262,7 +264,7 @@ impl ShareConsumer {
             } else if !session.wanted.is_empty() || session.has_news() {
                 let request = session.fetch(self.member.id(), &self.config);
                 let (client, broker) = (self.client.clone(), *broker);
-                // An answer may take as long as it waits for records.
+                // The broker may hold the fetch for up to `fetch_wait_max`.
                 let timeout = client.config().request_timeout + self.config.fetch_wait_max;
                 under_way(&mut self.under_way).push(Box::pin(async move {
                     let version_max = ShareFetchRequest::LATEST_STABLE_VERSION;
@@ -396,7 +398,7 @@ impl ShareConsumer {
                         self.ready.push(ShareRecord { record, deliveries, broker, place });
                         at = at.next();
                     }
-                    // Compaction removed it.
+                    // Compaction removed the record at this offset.
                     Ok(_) => {
                         session.say_gap(place, at);
                         at = at.next();
@@ -411,7 +413,7 @@ impl ShareConsumer {
                 next = records.next();
             }
         }
-        // What was read before the damage is handed out; whoever gets the rest meets the damage, too.
+        // Return the records before the corruption. The next consumer of the rest gets the error.
         next.map(|_| ()).or_else(|error| if self.ready.is_empty() { Err(error) } else { Ok(()) })
     }
 
@@ -432,13 +434,13 @@ impl ShareConsumer {
         Some(TopicPartition::new(topic.name.clone(), place.partition))
     }
 
-    /// Makes the metadata be asked for again, after a pause.
+    /// Schedules a metadata refresh after a backoff.
     fn forget_metadata(&mut self) {
         self.client.make_stale();
         self.wait_a_moment();
     }
 
-    /// Lets the next wait end after a short pause.
+    /// Makes the poll loop wake up after `retry_backoff`.
     fn wait_a_moment(&mut self) {
         let at = self.client.env().clock.monotonic() + self.client.config().retry_backoff;
         self.retry_at = Some(self.retry_at.map_or(at, |known| known.min(at)));

@@ -1,11 +1,12 @@
-//! Membership in a streams group (KIP-1071): the broker hands out tasks, and copies of the state of tasks.
+//! Streams group membership (KIP-1071): the broker assigns active and standby tasks.
 //!
 //! ```text
-//! joining (epoch 0) --answered--> member --thrown out--> lost: its owner drops everything, and joins anew
+//! joining (epoch 0) --response--> member --fenced--> lost: the application drops its tasks and rejoins
 //! ```
 //!
-//! A task of its own sends the heartbeats. What the member is to have comes with their answers; what it has
-//! is told by [`StreamsMember::report`], and only then do others get what it gave up.
+//! A background task sends heartbeats, whose responses carry the target assignment. The application
+//! reports the tasks it owns with [`StreamsMember::report`]. Only then can revoked tasks move to
+//! other members.
 
 use crate::admin::{NewTopic, StreamsTasks, TaskIds};
 use crate::client::Client;
@@ -23,44 +24,47 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The epoch with which a member leaves; one that is expected back says −2.
+/// The member epoch that leaves the group. A static member that will return sends −2.
 const GONE: i32 = -1;
 const AWAY: i32 = -2;
 
-/// A part of an application's topology, as the broker needs to know it.
+/// A subtopology, as a member describes it to the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsPart {
-    /// Its id: tasks are named by it.
+    /// The subtopology ID, which is part of each task's ID.
     pub id: String,
-    /// Topics of others that it reads.
+    /// The external source topics.
     pub sources: Vec<TopicName>,
-    /// Topics of the application's own that it reads.
+    /// The internal repartition topics that the subtopology reads.
     pub repartitions: Vec<NewTopic>,
-    /// Topics that keep its state.
+    /// The changelog topics of its state stores.
     pub changelogs: Vec<NewTopic>,
-    /// Topics of the application's own that it writes, for another part.
+    /// The internal repartition topics that it writes for another subtopology.
     pub written: Vec<TopicName>,
 }
 
-/// Settings of a member.
+/// Configuration of a [`StreamsMember`].
 #[derive(Clone, Debug)]
 pub struct StreamsMemberConfig {
-    /// `application.id`.
+    /// The group ID (`application.id`).
     pub group: GroupId,
-    /// The same for all members of a process: a task and its copy are kept apart.
+    /// An ID shared by all members in one process. A task and its standby go to different
+    /// processes.
     pub process_id: String,
     /// `group.instance.id`: the member keeps its tasks over a restart.
     pub instance_id: Option<String>,
-    /// `application.server`: where the process answers questions.
+    /// `application.server`: the endpoint on which the process serves interactive queries.
     pub endpoint: Option<Address>,
-    /// How long giving a task up may take.
+    /// The time allowed for revoking tasks.
     pub rebalance_timeout: Duration,
-    /// The application.
+    /// The application's subtopologies.
     pub topology: Vec<StreamsPart>,
 }
 
-/// See the module's documentation. Dropping it ends the heartbeats; the group misses it when its session
-/// has timed out.
+/// A member of a streams group (KIP-1071). It sends heartbeats and receives task assignments.
+///
+/// Dropping it stops the heartbeats, and the coordinator removes the member after the session
+/// timeout.
 #[derive(Debug)]
 pub struct StreamsMember {
     shared: Arc<Shared>,
@@ -72,20 +76,20 @@ struct Shared {
     config: StreamsMemberConfig,
     id: String,
     state: Mutex<State>,
-    /// There is something to tell.
+    /// Notified to send a heartbeat immediately.
     news: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
     epoch: i32,
-    /// What it is to have, where its owner has not heard yet.
+    /// A target assignment that the application has not taken yet.
     target: Option<Result<StreamsTasks, ClientError>>,
-    /// What it has.
+    /// The tasks that the application last reported.
     owned: StreamsTasks,
-    /// Whether the coordinator has yet to hear of it.
+    /// Whether `owned` has changed since the last heartbeat.
     is_owned_news: bool,
-    /// What the group's status says, while something is in the way.
+    /// The group's status details, while a problem blocks the group.
     obstacle: Option<String>,
     is_lost: bool,
     is_closed: bool,
@@ -96,7 +100,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The member can do nothing more.
+    /// Ends the membership with `error`.
     fn lose(&self, error: ClientError) {
         let mut state = self.state();
         state.is_lost = true;
@@ -105,7 +109,7 @@ impl Shared {
 }
 
 impl StreamsMember {
-    /// Joins in the background.
+    /// Starts a background task that joins the group and sends heartbeats.
     pub fn join(client: &Client, config: StreamsMemberConfig) -> Self {
         let client = client.separate();
         let id = client.env().random.uuid().to_string();
@@ -116,13 +120,14 @@ impl StreamsMember {
         Self { shared }
     }
 
-    /// What the member is to have, if that has changed since the last call. After an error it is none any
-    /// more: others may have its tasks.
+    /// Returns the target assignment if it changed since the last call.
+    ///
+    /// An error means that the membership is lost and other members may own its tasks.
     pub fn take_target(&self) -> Option<Result<StreamsTasks, ClientError>> {
         self.shared.state().target.take()
     }
 
-    /// Tells what the member has now.
+    /// Reports the tasks that the member now owns to the coordinator.
     pub fn report(&self, owned: StreamsTasks) {
         let mut state = self.shared.state();
         state.owned = owned;
@@ -131,12 +136,12 @@ impl StreamsMember {
         self.shared.news.notify_one();
     }
 
-    /// What keeps the group from working, in the broker's words.
+    /// Returns the broker's description of any problem that blocks the group.
     pub fn obstacle(&self) -> Option<String> {
         self.shared.state().obstacle.clone()
     }
 
-    /// The member's place, for a transaction that commits its offsets.
+    /// Returns the group metadata needed to commit offsets in a transaction.
     pub fn metadata(&self) -> Result<GroupMetadata, ClientError> {
         let state = self.shared.state();
         if state.is_lost || state.epoch <= 0 {
@@ -153,7 +158,8 @@ impl StreamsMember {
         })
     }
 
-    /// Leaves, and with it all tasks; one with an instance id is expected back.
+    /// Leaves the group. A static member (one with an instance ID) leaves temporarily and keeps its
+    /// tasks.
     pub async fn leave(self) -> Result<(), ClientError> {
         let shared = &self.shared;
         let was_member = {
@@ -180,7 +186,7 @@ impl Drop for StreamsMember {
     }
 }
 
-/// A request that says who sends it and nothing else.
+/// A heartbeat request with only the member's identity set.
 fn named(shared: &Shared) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest {
         group_id: Str::from(shared.config.group.as_str()),
@@ -200,7 +206,7 @@ async fn ask(
     shared.client.call_coordinator(&shared.config.group, request, version_max, timeout).await
 }
 
-/// Joins, and tells the coordinator that the member lives, until its owner is gone or it is lost.
+/// Joins and sends heartbeats until the member is closed or loses its membership.
 async fn heartbeats(shared: Arc<Shared>) {
     let mut pace = Pace::default();
     loop {
@@ -221,7 +227,7 @@ async fn heartbeats(shared: Arc<Shared>) {
     }
 }
 
-/// What a member says; everything while it joins.
+/// Builds a heartbeat request. A joining member (epoch 0) sends every field.
 fn report(
     shared: &Shared,
     (epoch, owned): &(i32, Option<StreamsTasks>),
@@ -289,7 +295,7 @@ fn info(topic: &NewTopic) -> request::TopicInfo {
     }
 }
 
-/// Takes in what the coordinator says; when it wants to hear again.
+/// Applies a heartbeat response and returns the heartbeat interval.
 fn take(shared: &Shared, response: StreamsGroupHeartbeatResponse) -> Result<Duration, ClientError> {
     let group = &shared.config.group;
     shared.client.check_coordinator(group, response.error_code);

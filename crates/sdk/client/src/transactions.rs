@@ -1,17 +1,16 @@
-//! Transactions: records in several partitions, and offsets of groups, that consumers with
-//! `isolation.level=read_committed` see all or none of.
+//! The transactional producer: writes records and consumer offsets atomically, as seen by consumers
+//! with `isolation.level=read_committed`.
 //!
 //! ```text
-//! init --> idle --begin--> open --commit or abort--> ending --answered--> idle
-//!                                                      |
-//!                     fenced, or refused for good: over <-- from everywhere
+//! init --> idle --begin--> open --commit or abort--> ending --response--> idle
+//!
+//! any phase --fenced or fatal error--> failed
 //! ```
 //!
-//! Both generations of the protocol are spoken. Below level 2 of `transaction.version` the
-//! coordinator is told of each partition before the first record goes there, and an epoch is kept
-//! until something fails. From level 2 on (KIP-890) partitions are added by being written to, and
-//! every end makes the epoch of the next transaction. Which one it is, is looked at between
-//! transactions.
+//! Both transaction protocols are supported. Below `transaction.version` 2, the producer adds each
+//! partition to the transaction before its first record, and keeps its epoch until a failure. From
+//! version 2 (KIP-890), a write adds the partition implicitly and every commit or abort bumps the
+//! epoch. The protocol is selected between transactions.
 
 mod coordinator;
 mod error;
@@ -31,35 +30,37 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Settings of transactions, with Kafka's defaults.
+/// Transaction settings of a [`TransactionalProducer`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TransactionConfig {
-    /// `transactional.id`: names the producer across restarts. Of two that run under one name the
-    /// older is fenced.
+    /// `transactional.id`: identifies the producer across restarts. A new producer with the same ID
+    /// fences the old one.
     pub id: TransactionalId,
-    /// `transaction.timeout.ms`: the coordinator aborts what is open for longer.
+    /// `transaction.timeout.ms`: the coordinator aborts transactions that stay open longer.
+    /// Default: 60 s.
     pub timeout: Duration,
 }
 
 impl TransactionConfig {
-    /// Kafka's defaults with this `transactional.id`.
+    /// Creates the default configuration for the given `transactional.id`.
     pub fn new(id: TransactionalId) -> Self {
         Self { id, timeout: Duration::from_secs(60) }
     }
 }
 
-/// Sends records in transactions, one after the other.
+/// Sends records in transactions, one transaction at a time.
 ///
 /// ```text
 /// producer.begin()?;
-/// producer.send(record).await?;                          // as often as it takes
+/// producer.send(record).await?;                          // any number of times
 /// producer.send_offsets(&consumer.next_offsets(), &consumer.group_metadata()?).await?;
 /// producer.commit().await?;                              // after an `Abortable` error: abort
 /// ```
 ///
-/// What is open when it is dropped is aborted by the coordinator when the transaction's timeout has
-/// passed, or when the next producer of the name begins; [`close`](Self::close) does it at once.
+/// If the producer is dropped with an open transaction, the coordinator aborts it at the
+/// transaction timeout or when a new producer initializes the same ID. [`close`](Self::close)
+/// aborts it immediately.
 #[derive(Debug)]
 pub struct TransactionalProducer {
     producer: Producer,
@@ -68,9 +69,9 @@ pub struct TransactionalProducer {
     identity: Identity,
     enlistment: Enlistment,
     phase: Phase,
-    /// Whether there may be something that the coordinator has to end.
+    /// Whether the transaction may contain partitions or offsets, so that EndTxn is needed.
     has_members: AtomicBool,
-    /// Whether a coordinator's answer keeps the transaction from being committed.
+    /// Whether a failed call has made the transaction abort-only.
     has_failed: AtomicBool,
     members: Mutex<Members>,
 }
@@ -79,9 +80,9 @@ pub struct TransactionalProducer {
 enum Phase {
     Idle,
     Open,
-    /// The coordinator was asked; whether it has heard is not known.
+    /// EndTxn may have been sent, and its outcome is unknown.
     Ending(Ending),
-    /// Ended, but the next transaction needs another epoch.
+    /// The transaction has ended, but the next one needs a new epoch.
     Renewing(Ending),
     Over(TransactionError),
 }
@@ -92,18 +93,18 @@ enum Ending {
     Abort,
 }
 
-/// What takes part in the open transaction.
+/// The state of the open transaction.
 #[derive(Debug, Default)]
 struct Members {
-    /// Partitions that the coordinator was told of.
+    /// Partitions added with AddPartitionsToTxn.
     announced: BTreeSet<TopicPartition>,
-    /// Why the transaction cannot be committed, unless a record says so.
+    /// The first failed call. The inner producer tracks delivery failures.
     failure: Option<TransactionError>,
 }
 
 impl TransactionalProducer {
-    /// Takes the transactional id over: every other producer of it is fenced, and what it has open
-    /// is aborted.
+    /// Initializes the transactional ID. This fences other producers with that ID and aborts their
+    /// open transaction.
     pub async fn init(
         client: &Client,
         config: ProducerConfig,
@@ -144,10 +145,11 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Takes a record as [`Producer::send`] does. After an error the transaction cannot be
-    /// committed; neither can it after a [`Delivery`] that failed.
+    /// Sends a record in the open transaction, like [`Producer::send`].
+    ///
+    /// After an error or a failed [`Delivery`], the transaction can only be aborted.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery, TransactionError> {
-        // Records that were not written are the producer's to tell of: nothing is locked for them here.
+        // The inner producer reports delivery failures itself, so this path takes no lock for them.
         if self.phase != Phase::Open || self.has_failed.load(Ordering::Relaxed) {
             self.check_open()?;
         }
@@ -160,7 +162,7 @@ impl TransactionalProducer {
         sent.map_err(|error| self.failed(TransactionError::of_record(error)))
     }
 
-    /// Tells the coordinator where a record goes, before the first one that goes there.
+    /// Adds the record's partition to the transaction, unless it is already part of it.
     async fn announce(
         &self,
         mut record: ProducerRecord,
@@ -179,8 +181,9 @@ impl TransactionalProducer {
         Ok(record)
     }
 
-    /// Makes the offsets of a consumer's group part of the transaction: they are committed with it.
-    /// Refused when the consumer is no member any more, as others may have read on.
+    /// Adds a consumer group's offsets to the transaction, to be committed with it.
+    ///
+    /// Fails if the consumer is no longer a group member, because others may have consumed further.
     pub async fn send_offsets(
         &self,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
@@ -196,7 +199,7 @@ impl TransactionalProducer {
         committed.map_err(|error| self.failed(error))
     }
 
-    /// Waits for the records and commits the transaction.
+    /// Flushes the pending records and commits the transaction.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         self.end(Ending::Commit).await
     }
@@ -206,7 +209,7 @@ impl TransactionalProducer {
         self.end(Ending::Abort).await
     }
 
-    /// Aborts what is open, at most for `timeout`, and takes nothing more.
+    /// Aborts any open transaction and closes the producer. Waits up to `timeout`.
     pub async fn close(mut self, timeout: Duration) -> Result<(), TransactionError> {
         let deadline = self.clock.monotonic() + timeout;
         let clock = Arc::clone(&self.clock);
@@ -256,7 +259,7 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Waits until no record is under way, and whether the transaction may end like this.
+    /// Waits until no record is in flight, then checks that the transaction may end with `how`.
     async fn settle(&mut self, how: Ending) -> Result<(), TransactionError> {
         match how {
             Ending::Commit => self.producer.flush().await,
@@ -268,8 +271,8 @@ impl TransactionalProducer {
         }
     }
 
-    /// Has the coordinator end the transaction; gives whether the next one needs another epoch than
-    /// there is now.
+    /// Sends EndTxn. Returns whether the producer must request a new epoch for the next
+    /// transaction.
     async fn tell(&mut self, how: Ending) -> Result<bool, TransactionError> {
         let before = self.identity;
         let has_failed = self.failure().is_some();
@@ -281,7 +284,8 @@ impl TransactionalProducer {
                     self.phase = Phase::Open;
                     return Err(self.failed(error));
                 }
-                // There is nothing to abort, or not as this producer: another epoch settles both.
+                // The coordinator has nothing to abort for this producer. A new epoch resets both
+                // sides.
                 Err(TransactionError::Abortable(error)) => {
                     tracing::debug!(%error, "the transaction is not known");
                     is_unknown = true;
@@ -293,7 +297,7 @@ impl TransactionalProducer {
         let is_upgraded =
             (self.enlistment, enlistment) == (Enlistment::Announced, Enlistment::Written);
         self.enlistment = enlistment;
-        // After a failure nobody knows which sequences the partitions expect.
+        // After a failure, the sequence numbers that the partitions expect are unknown.
         Ok(is_unknown || is_upgraded || has_failed && self.identity == before)
     }
 
@@ -312,8 +316,8 @@ impl TransactionalProducer {
         failure.or_else(|| self.producer.failure().map(TransactionError::of_record))
     }
 
-    /// Notes a failure of the open transaction. What nobody has answered counts as one: it cannot be
-    /// committed without what may be missing.
+    /// Makes the open transaction abort-only. A call with an unknown outcome counts as a failure,
+    /// because a commit could omit its data.
     fn failed(&self, error: TransactionError) -> TransactionError {
         let error = match error {
             TransactionError::Unanswered(error) => TransactionError::Abortable(error),
@@ -324,7 +328,7 @@ impl TransactionalProducer {
         error
     }
 
-    /// Notes that the producer is of no more use, if the error says so.
+    /// Marks the producer as permanently failed if `error` is fatal or a fencing error.
     fn over(&mut self, error: TransactionError) -> TransactionError {
         if error.is_final() {
             self.phase = Phase::Over(error.clone());

@@ -1,4 +1,5 @@
-//! Events of `tracing` in the form that pipes have, with what the spans around them say.
+//! Converts `tracing` events, with the fields of their enclosing spans, to the JSON that pipes
+//! accept.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,14 +14,15 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::queue::Queue;
 
-/// Hands events over; see the crate's documentation.
+/// A `tracing` layer that queues events for delivery to Keld. Created by
+/// [`Events::layer`](crate::Events::layer).
 #[derive(Clone, Debug)]
 pub struct EventLayer {
     queue: Arc<Queue>,
     service: Arc<str>,
 }
 
-/// What a span says of itself.
+/// The recorded fields of a span or event.
 #[derive(Default)]
 struct Members(Map<String, Value>);
 

@@ -1,5 +1,6 @@
-//! What happens in Rust programs, for Keld: a layer for `tracing` that sends events to a pipe with
-//! `source=http`.
+//! A `tracing` layer that sends an application's events to Keld.
+//!
+//! Events go to a pipe (a built-in connector) with `source=http`.
 //!
 //! ```no_run
 //! use tracing_subscriber::prelude::*;
@@ -10,9 +11,10 @@
 //! events.close(std::time::Duration::from_secs(5));
 //! ```
 //!
-//! A program never waits for its events: they are sent by a thread of their own, again until they are
-//! answered. While Keld is away they are kept in memory, up to a bound; half of the room is for warnings
-//! and errors alone. What finds none is counted, and told as soon as there is somebody to tell.
+//! Logging never waits for the network. A background thread sends the events and retries until the
+//! pipe responds. Up to 16 MiB of events are buffered in memory, of which half is reserved for
+//! warnings and errors. Events that do not fit are dropped, and their count is sent with the next
+//! batch.
 
 mod layer;
 mod queue;
@@ -25,7 +27,7 @@ pub use layer::EventLayer;
 use queue::Queue;
 use sender::Place;
 
-/// Events on their way.
+/// A handle to the event buffer and its sender thread.
 #[derive(Clone, Debug)]
 pub struct Events {
     queue: Arc<Queue>,
@@ -33,7 +35,9 @@ pub struct Events {
 }
 
 impl Events {
-    /// Sends the events of a service to a pipe; the error says what is wrong with the URL.
+    /// Starts a thread that sends events to the pipe at `url`, labelled with `service`.
+    ///
+    /// Fails if `url` is not of the form `http://host[:port][/path]` or the thread cannot start.
     pub fn to(url: &str, service: &str) -> Result<Self, String> {
         let place = Place::parse(url)?;
         let queue = Arc::new(Queue::default());
@@ -41,17 +45,18 @@ impl Events {
         Ok(Self { queue, service: service.into() })
     }
 
-    /// The layer for a subscriber.
+    /// Returns a layer to add to a `tracing` subscriber.
     pub fn layer(&self) -> EventLayer {
         EventLayer::new(Arc::clone(&self.queue), Arc::clone(&self.service))
     }
 
-    /// How many events found no room, or were refused.
+    /// Returns the number of events dropped because the buffer was full or the pipe rejected them.
     pub fn lost(&self) -> u64 {
         self.queue.lost()
     }
 
-    /// Waits until all events are answered, so long at most. Whether they are.
+    /// Waits up to `patience` until the pipe has responded to all buffered events. Returns `false`
+    /// on timeout.
     pub fn close(&self, patience: Duration) -> bool {
         self.queue.drained(patience)
     }

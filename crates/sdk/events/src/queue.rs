@@ -1,13 +1,13 @@
-//! Events that wait to be sent, within a bound.
+//! The bounded buffer of events waiting to be sent.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What waiting events may take.
+/// The buffer's capacity, in bytes.
 const BYTES_MAX: usize = 16 << 20;
 
-/// The most that is sent together.
+/// The size at which a batch is complete, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Default)]
@@ -20,10 +20,10 @@ pub(crate) struct Queue {
 struct State {
     events: VecDeque<String>,
     bytes: usize,
-    /// Taken, and not answered yet.
+    /// Whether a batch is in flight.
     is_sending: bool,
     lost: u64,
-    /// Of those, how many were told of.
+    /// How many of the lost events have been reported to the pipe.
     told: u64,
 }
 
@@ -32,7 +32,7 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes an event, if there is room for its like.
+    /// Queues an event, or counts it as lost. Non-critical events may use only half of the buffer.
     pub(crate) fn put(&self, event: String, is_critical: bool) {
         let mut state = self.lock();
         let most = if is_critical { BYTES_MAX } else { BYTES_MAX / 2 };
@@ -46,7 +46,8 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// Waits for events; their lines, how many they are, and how many were lost that nobody was told of.
+    /// Waits for events. Returns a batch as NDJSON, its event count and the number of unreported
+    /// losses.
     pub(crate) fn take(&self) -> (String, u64, u64) {
         let state = self.lock();
         let waited = self.changed.wait_while(state, |state| state.events.is_empty());
@@ -64,7 +65,8 @@ impl Queue {
         (lines, count, state.lost - state.told)
     }
 
-    /// What was taken is answered; so many lost ones were told of, and so many were refused.
+    /// Completes the batch in flight, which reported `told` losses and had `refused` events
+    /// rejected.
     pub(crate) fn done(&self, told: u64, refused: u64) {
         let mut state = self.lock();
         state.is_sending = false;
@@ -78,7 +80,7 @@ impl Queue {
         self.lock().lost
     }
 
-    /// Waits until nothing is left, so long at most.
+    /// Waits until the buffer is empty and nothing is in flight. Returns `false` on timeout.
     pub(crate) fn drained(&self, patience: Duration) -> bool {
         let is_left = |state: &mut State| state.is_sending || !state.events.is_empty();
         let waited = self.changed.wait_timeout_while(self.lock(), patience, is_left);

@@ -1,4 +1,4 @@
-//! The thread that sends events, again until they are answered.
+//! The sender thread, which posts batches and retries until the pipe responds.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -9,13 +9,13 @@ use serde_json::json;
 
 use crate::queue::Queue;
 
-/// How long connecting, and then each answer, may take. A pipe answers within half of it.
+/// The connect, read and write timeout. A pipe responds within half of it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Pauses after a failure grow from the first to the last.
+/// The initial and the maximum retry backoff.
 const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
-/// Where a pipe listens.
+/// The address and path of a pipe's HTTP endpoint.
 #[derive(Debug)]
 pub(crate) struct Place {
     authority: String,
@@ -40,7 +40,7 @@ impl Place {
         Ok(Self { authority: format!("{authority}{port}"), path: format!("/{path}") })
     }
 
-    /// Sends a body; the status of the answer.
+    /// Posts `body` and returns the HTTP status.
     fn post(&self, body: &str) -> io::Result<u16> {
         let mut error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.authority.to_socket_addrs()? {
@@ -70,7 +70,7 @@ impl Place {
     }
 }
 
-/// Starts the thread; it ends with the program.
+/// Starts the sender thread, which runs until the process exits.
 #[allow(clippy::disallowed_methods, reason = "programs of others have no `env`")]
 pub(crate) fn start(place: Place, queue: Arc<Queue>) -> io::Result<()> {
     let run = move || {
@@ -84,7 +84,7 @@ pub(crate) fn start(place: Place, queue: Arc<Queue>) -> io::Result<()> {
             let refused = loop {
                 match place.post(&lines) {
                     Ok(200..300) => break 0,
-                    // No second attempt makes them better.
+                    // A retry cannot fix these errors.
                     Ok(400 | 413 | 422) => break count,
                     _ => {
                         std::thread::sleep(pause);

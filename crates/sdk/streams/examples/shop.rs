@@ -1,13 +1,13 @@
-//! A shop's running reports: what each minute sells and to whom, what people look for, what they leave in
-//! their carts.
+//! Live reports for a web shop: sales per minute, top searches, abandoned carts and enriched
+//! orders.
 //!
 //! ```sh
 //! keld dev                                   # in one terminal
-//! cargo run -p keld-streams --example shop   # in another: visitors come, and the figures change
+//! cargo run -p keld-streams --example shop   # in another: simulates visitors and prints the reports
 //! ```
 //!
-//! `shop ADDRESS reports` only keeps the reports, for events that come from elsewhere. Start it as often as
-//! you like, and end it as you like: the processes share the work, and every event counts once.
+//! `shop ADDRESS reports` only computes the reports, for events produced elsewhere. Instances can
+//! be started and killed at any time: they share the work and count every event exactly once.
 
 use keld_client::{
     Admin, Client, ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, NewTopic, OffsetReset,
@@ -31,7 +31,8 @@ const REPORTS: [&str; 4] = ["shop.sales", "shop.top-searches", "shop.left-behind
 /// How many lines a report has.
 const LINES: usize = 5;
 
-/// Events are JSON under the number of the visitor's cart, customers under their own.
+/// Builds the topology. Events are JSON keyed by cart number. Customers are keyed by customer
+/// number.
 fn reports() -> Topology {
     let topology = Topology::new();
     let [orders, searches, clicks] =
@@ -48,7 +49,7 @@ fn reports() -> Topology {
         .map(|minute, sum| (minute.window.start, json!(sum)))
         .to("shop.sales");
 
-    // How often each was sought; of these, the first few.
+    // Count each query, then keep the most frequent ones.
     searches
         .group_by(move |_, search| text(&search["query"]))
         .count("queries")
@@ -66,7 +67,7 @@ fn reports() -> Topology {
         .map_values(|_, top| json!(top))
         .to("shop.top-searches");
 
-    // Who has not bought a minute later has gone.
+    // A cart with no order within one minute is abandoned.
     let chosen = clicks.filter(|_, click| click["action"] == "add");
     let soon = JoinWindows { before: Duration::ZERO, after: MINUTE, grace: Duration::ZERO };
     chosen
@@ -119,17 +120,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(shown.ok_or("it panicked")??)
 }
 
-/// Makes the topics of the events and of the reports.
+/// Connects and creates the event and report topics.
 async fn open(env: Env, config: ClientConfig) -> Result<Client, keld_client::ClientError> {
     let client = Client::connect(env, config).await?;
     let topic = |name: &&str| NewTopic::new(TopicName::new(*name)).with_partitions(3);
     let topics: Vec<NewTopic> = EVENTS.iter().chain(&REPORTS).map(topic).collect();
-    // Those that are there already stay as they are.
+    // Existing topics are left unchanged.
     Admin::new(client.clone()).create_topics(&topics, false).await?;
     Ok(client)
 }
 
-/// Lets a visitor come ten times a second, who searches, chooses, and in two of three cases buys.
+/// Simulates ten visitors per second. Each searches, adds a product and, two times in three, buys
+/// it.
 async fn visit(env: &Env, client: &Client) -> Result<(), Box<dyn Error + Send + Sync>> {
     let products = [("boots", 8_995), ("rain coat", 6_490), ("scarf", 2_450), ("teapot", 3_200)];
     let customers = [("Ada", "London"), ("Emmy", "Erlangen"), ("Sofia", "Stockholm")];
@@ -157,10 +159,10 @@ async fn visit(env: &Env, client: &Client) -> Result<(), Box<dyn Error + Send + 
     Ok(())
 }
 
-/// The newest of all reports.
+/// The latest values of all reports.
 #[derive(Default)]
 struct Board {
-    /// Cents by minutes since 1970.
+    /// Sales in cents, by minute since the Unix epoch.
     sales: BTreeMap<i64, u64>,
     searches: Vec<(String, u64)>,
     left_behind: VecDeque<String>,
@@ -236,7 +238,7 @@ async fn show(client: &Client) -> Result<(), Box<dyn Error + Send + Sync>> {
     let mut consumer = Consumer::new(client, config)?;
     consumer.subscribe(REPORTS.map(TopicName::new))?;
     let mut board = Board::default();
-    // A terminal is cleared; a file gets one after the other.
+    // Clear the screen on a terminal. Otherwise append.
     let clear = if stdout().is_terminal() { "\x1b[2J\x1b[H" } else { "\n" };
     loop {
         let records = consumer.poll(MINUTE).await?;

@@ -1,9 +1,9 @@
-//! A topology at work on a cluster.
+//! Runs a topology against a cluster, with exactly-once processing.
 //!
-//! Each thread is a member of the application's group, with a consumer and a transactional producer. What it
-//! writes, what it keeps and how far it has read are committed together, several times a second: after
-//! whatever failure all of it is there, or none. Other processes with the same application id share the
-//! work, and take over from those that end.
+//! Each thread is a member of the application's group and has a consumer and a transactional
+//! producer. Output records, state changes and input offsets are committed in one transaction,
+//! several times per second. Processes with the same application ID share the tasks and take over
+//! from failed ones.
 
 mod global;
 mod layout;
@@ -32,43 +32,45 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use worker::Worker;
 
-/// Why an application ended, or did not begin.
+/// Why an application failed to start or stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApplicationError {
-    /// The topology cannot run anywhere.
+    /// The topology is invalid.
     #[error(transparent)]
     Topology(#[from] TopologyError),
-    /// The topics are not as the topology needs them, or others use them.
+    /// A topic is missing or has the wrong partition count, or a different topology uses the
+    /// application ID.
     #[error("{0}")]
     Topics(String),
-    /// The cluster does not answer, or refuses.
+    /// A request to the cluster failed permanently.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The cluster refuses transactions.
+    /// The transactional producer failed permanently.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
-    /// What was kept cannot be read.
+    /// Stored state cannot be deserialized.
     #[error(transparent)]
     State(#[from] UnreadableState),
-    /// State cannot be kept on disk: make room, or set another `directory`.
+    /// The state directory is unusable. Free disk space or change [`Settings::directory`].
     #[error("no state can be kept in the directory: {0}")]
     Directory(String),
-    /// Questions cannot be answered at the address of `serve_at`.
+    /// The HTTP server cannot listen on [`Settings::serve_at`].
     #[error("{0}")]
     Listen(String),
-    /// The same work fails again and again, as its transaction is refused or somebody does not answer.
+    /// A transaction was aborted more than 30 times in a row.
     #[error("the same transaction was aborted again and again: {0}")]
     Stuck(String),
-    /// The system has no threads left.
+    /// The operating system could not start the threads.
     #[error("cannot start threads: {0}")]
     Threads(#[from] std::io::Error),
-    /// A function of a step with state, or of a table, panicked. Its transaction is not committed.
+    /// A user function of a stateful operator or a table panicked. Its transaction is not
+    /// committed.
     #[error("a thread of the application panicked; its last words are on standard error")]
     Panic,
 }
 
-/// State that is not of the topology's types.
+/// Stored state that does not match the topology's types.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UnreadableState(String);
@@ -79,7 +81,7 @@ impl From<StateError> for ApplicationError {
     }
 }
 
-/// An application that runs in threads of its own.
+/// A running stream processing application, with its own threads.
 ///
 /// ```no_run
 /// use keld_streams::{Application, Settings, Topology};
@@ -92,8 +94,8 @@ impl From<StateError> for ApplicationError {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// Dropping it ends it as a crash would: what was not committed is done again by others, once the group
-/// has missed it.
+/// Dropping it is equivalent to a crash: other instances redo the uncommitted work after the
+/// session timeout. Use [`stop`](Self::stop) for a clean shutdown.
 #[derive(Debug)]
 pub struct Application {
     asker: Asker,
@@ -103,12 +105,12 @@ pub struct Application {
 }
 
 impl Application {
-    /// Makes the topics that the application keeps for itself, and begins.
+    /// Creates the missing internal and output topics and starts the processing threads.
     pub fn start(topology: Topology, settings: Settings) -> Result<Self, ApplicationError> {
         let description = topology.describe();
         let plan = Arc::new(topology.into_plan()?);
         let threads = settings.threads.max(1);
-        // Those that write state wait for the disk half of the time.
+        // Extra blocking threads, because state writers spend half their time waiting for the disk.
         let runtime = OsRuntime::start(threads, 4)?;
         let env = runtime.env();
         let prepare = {
@@ -125,7 +127,7 @@ impl Application {
         if let Some(at) = process.settings.serve_at.clone() {
             let opening = asker.clone();
             let opened = runtime.block_on(async move { site::open(opening, &at).await });
-            // Nobody has set it before.
+            // This is the only place that sets the endpoint.
             process.endpoint.set(opened.ok_or(ApplicationError::Panic)??).ok();
         }
         let (end, ended) = mpsc::channel();
@@ -133,7 +135,7 @@ impl Application {
             let (end, process) = (end.clone(), Arc::clone(&process));
             let task = async move {
                 if let Err(error) = global::follow(process, client).await {
-                    // Whoever started it may have stopped waiting.
+                    // The `Application` may have been dropped.
                     end.send(Err(error)).ok();
                 }
             };
@@ -142,7 +144,7 @@ impl Application {
         for thread in 0..threads {
             let (end, work) = (end.clone(), Worker::run(Arc::clone(&process), thread));
             let task = async move {
-                // Said at once: other threads may work on for ever.
+                // Report immediately, because the other threads may run forever.
                 let ended = AssertUnwindSafe(work).catch_unwind().await;
                 end.send(ended.unwrap_or(Err(ApplicationError::Panic))).ok();
             };
@@ -151,12 +153,12 @@ impl Application {
         Ok(Self { asker, ended: Mutex::new(ended), threads, runtime })
     }
 
-    /// Waits until the application ends, which it does only when it cannot go on, or when
-    /// [`stop`](Self::stop) is called.
+    /// Blocks until the application ends, which happens only on a fatal error or
+    /// [`stop`](Self::stop).
     pub fn wait(&self) -> Result<(), ApplicationError> {
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         for _ in 0..self.threads {
-            // Without an answer the thread's task is gone.
+            // A closed channel means that the worker task is gone.
             let end = ended.recv().unwrap_or(Err(ApplicationError::Panic));
             self.asker.process.stop();
             end?;
@@ -164,7 +166,7 @@ impl Application {
         Ok(())
     }
 
-    /// Commits what is done, and leaves the rest to others at once.
+    /// Commits the work done so far and leaves the group, so that other instances can take over.
     pub fn stop(self) -> Result<(), ApplicationError> {
         self.asker.process.stop();
         let ended = self.wait();
@@ -172,23 +174,26 @@ impl Application {
         ended
     }
 
-    /// How many records this process has read, and how many went another way than most.
+    /// Returns this process's counts of read, late and dead-lettered records.
     pub fn counts(&self) -> Counts {
         self.asker.process.counts()
     }
 
-    /// Where questions are answered over HTTP, if [`Settings::serve_at`] says so.
+    /// Returns the address of the HTTP query server, if [`Settings::serve_at`] is set.
     pub fn address(&self) -> Option<String> {
         self.asker.process.endpoint.get().cloned()
     }
 
-    /// What a key has in a table or step, by the name of its state: as it was committed last, by whichever
-    /// process has the key. Others are asked where they have a [`Settings::serve_at`].
+    /// Returns the last committed value of `key` in the state store `name`.
+    ///
+    /// If another instance owns the key, the query is forwarded to it. That instance must have
+    /// [`Settings::serve_at`] set.
     pub fn get<K: Data, V: Data>(&self, name: &str, key: &K) -> Result<Option<V>, QuestionError> {
         self.ask(self.asker.clone().get_as(name.to_owned(), key.clone()))
     }
 
-    /// What a key has in each of its windows, by their starts.
+    /// Returns `(window start, value)` for each window of `key` in the windowed store `name`.
+    /// Window starts are Unix milliseconds.
     pub fn windows<K: Data, V: Data>(
         &self,
         name: &str,
@@ -197,7 +202,8 @@ impl Application {
         self.ask(self.asker.clone().windows_as(name.to_owned(), key.clone()))
     }
 
-    /// Keys from one to another, both included, in the order of their bytes; no more than so many.
+    /// Returns up to `count_max` entries of store `name` with keys in `from..=to`, ordered by their
+    /// serialized bytes.
     pub fn range<K: Data, V: Data>(
         &self,
         name: &str,

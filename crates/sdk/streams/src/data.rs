@@ -1,11 +1,11 @@
-//! Keys and values as types that know their bytes.
+//! Serialization of keys and values.
 //!
-//! The bytes are those of Kafka's own serializers: text is UTF-8, numbers are big-endian. What a type
-//! of yours is as JSON, [`Json`] writes and reads, by a schema if the type has one.
+//! Encodings match Kafka's serializers: strings are UTF-8 and numbers are big-endian. Implement
+//! [`Json`] to serialize your own types as JSON or with a registry schema.
 //!
-//! A record's key or value may be null. [`Field`] is what stands at the edge, in topics: any [`Data`],
-//! which refuses null, or an `Option` of it. What state is kept by is `Data`, so a record without a key
-//! cannot be counted by its key: the compiler says so.
+//! Record keys and values in topics can be null, so they are [`Field`]s: either a [`Data`] type,
+//! which rejects null, or an `Option` of one. State stores require `Data`, so grouping by a
+//! nullable key is a compile error.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -17,7 +17,7 @@ mod schemas;
 
 pub use schemas::Registered;
 
-/// Why bytes are not what they should be, or a value cannot be written.
+/// A serialization or deserialization error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct BadData {
@@ -26,12 +26,12 @@ pub struct BadData {
 }
 
 impl BadData {
-    /// With the reason, as a person would say it.
+    /// Creates an error with a human-readable reason.
     pub fn new(reason: impl Display) -> Self {
         Self { reason: reason.to_string(), is_passing: false }
     }
 
-    /// What is no fault of the data, and may be over soon.
+    /// Creates a transient error that the data did not cause, such as an unreachable registry.
     pub(crate) fn passing(reason: impl Display) -> Self {
         Self { is_passing: true, ..Self::new(reason) }
     }
@@ -40,45 +40,44 @@ impl BadData {
         self.is_passing
     }
 
-    /// Says what it is about.
+    /// Prefixes the reason with context.
     pub(crate) fn within(self, what: &str) -> Self {
         Self { reason: format!("{what}: {}", self.reason), ..self }
     }
 }
 
-/// A key or value that is there.
+/// A non-null key or value type that can be serialized.
 pub trait Data: Clone + Send + Sync + 'static {
-    /// Appends its bytes.
+    /// Appends the serialized value to `bytes`.
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData>;
 
-    /// Reads all of the bytes.
+    /// Deserializes a value from all of `bytes`.
     fn read(bytes: &[u8]) -> Result<Self, BadData>;
 
-    /// As JSON, for those who ask for state over HTTP: its bytes in hexadecimal digits, unless the type
-    /// knows better.
+    /// Converts the value to JSON for HTTP state queries. The default is its bytes as a hex string.
     fn to_json(&self) -> Result<Value, BadData> {
         encode(self).map(|bytes| Value::String(digits(&bytes)))
     }
 
-    /// What JSON of [`to_json`](Self::to_json) stands for.
+    /// The inverse of [`to_json`](Self::to_json).
     fn of_json(json: &Value) -> Result<Self, BadData> {
         let bytes = json.as_str().and_then(undigits);
         let bytes = bytes.ok_or_else(|| BadData::new("it is no text of hexadecimal digits"))?;
         Self::read(&bytes)
     }
 
-    /// What null is read as; an error for most.
+    /// Returns the value that null deserializes to. The default is an error.
     fn of_null() -> Result<Self, BadData> {
         Err(BadData::new("it is null, and its type has no null: read it as an `Option`"))
     }
 }
 
-/// A record's key or value, which may be null where the type has an `Option`.
+/// The type of a record's key or value: a [`Data`] type, or an `Option` of one to allow null.
 pub trait Field: Clone + Send + Sync + 'static {
-    /// Its bytes.
+    /// Serializes the value. `None` is null.
     fn to_field(&self) -> Result<Option<Bytes>, BadData>;
 
-    /// Reads it.
+    /// Deserializes the value. `None` is null.
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData>;
 }
 
@@ -102,37 +101,38 @@ impl<T: Data> Field for Option<T> {
     }
 }
 
-/// The bytes of a key or value.
+/// Serializes a key or value.
 pub(crate) fn encode(data: &impl Data) -> Result<Vec<u8>, BadData> {
     let mut bytes = Vec::new();
     data.write(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Bytes as hexadecimal digits.
+/// Encodes bytes as lowercase hex.
 pub(crate) fn digits(bytes: &[u8]) -> String {
     let digit = |half: u8| char::from_digit(u32::from(half), 16).unwrap_or('0');
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
-/// Bytes from hexadecimal digits.
+/// Decodes a hex string.
 pub(crate) fn undigits(text: &str) -> Option<Vec<u8>> {
     let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
     let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
     digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).ok()).collect()
 }
 
-/// A type that is written as JSON, `impl Json for Order {}`, or by a schema.
+/// Serializes a Serde type as JSON (`impl Json for Order {}`) or with a registry schema.
 ///
-/// What a schema has and the type does not is left out; what it may lack needs `#[serde(default)]`.
+/// Fields that the schema has and the type lacks are ignored. Fields that the schema may lack need
+/// `#[serde(default)]`.
 pub trait Json: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// By which schema of a registry it is written; without one it is plain JSON.
+    /// Returns the registry schema to serialize with. The default, `None`, means plain JSON.
     fn schema() -> Option<&'static Registered> {
         None
     }
 }
 
-/// How types that Serde knows are shown.
+/// Implements `to_json` and `of_json` with Serde.
 macro_rules! as_json {
     () => {
         fn to_json(&self) -> Result<Value, BadData> {
@@ -208,7 +208,7 @@ impl Data for Bytes {
     }
 }
 
-/// Nothing: written as no bytes, and read from whatever is there, null too.
+/// Serializes as zero bytes, and deserializes from anything, including null.
 impl Data for () {
     fn write(&self, _bytes: &mut Vec<u8>) -> Result<(), BadData> {
         Ok(())
@@ -261,8 +261,8 @@ macro_rules! numbers {
 
 numbers!(i32 u32 i64 u64 f64);
 
-/// Two in one, for keys of two parts: the first's length in four bytes, the first, the second. No
-/// serializer of Kafka's writes this.
+/// A composite key: the first element's length (4 bytes, big-endian), then both elements. Kafka has
+/// no equivalent serializer.
 impl<A: Data, B: Data> Data for (A, B) {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         write_part(&self.0, bytes)?;
@@ -286,7 +286,8 @@ impl<A: Data, B: Data> Data for (A, B) {
     }
 }
 
-/// Several in one: each with its length in four bytes before it. No serializer of Kafka's writes this.
+/// A list: each element is prefixed with its length (4 bytes, big-endian). Kafka has no equivalent
+/// serializer.
 impl<T: Data> Data for Vec<T> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         self.iter().try_for_each(|part| write_part(part, bytes))

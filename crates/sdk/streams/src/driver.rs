@@ -1,4 +1,4 @@
-//! Tries a topology out without a broker, with a clock that stands until it is moved.
+//! A test driver that runs a topology without a broker, on a manually advanced clock.
 
 use crate::data::{BadData, Data, Field};
 use crate::dsl::{Topology, TopologyError};
@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A topology at work in memory, as if each of its topics had one partition.
+/// Runs a topology in memory for tests, as if every topic had one partition.
 ///
 /// ```
 /// use keld_streams::{TestDriver, Topology};
@@ -34,12 +34,12 @@ pub struct TestDriver {
     wall_ms: i64,
     /// The next offset of each topic.
     offsets: BTreeMap<Topic, i64>,
-    /// What was written and not read yet.
+    /// Output records that the test has not read yet. The `None` key holds dead letters.
     written: BTreeMap<Option<Topic>, VecDeque<Written>>,
 }
 
 impl TestDriver {
-    /// Begins with empty topics, at the start of 1970 by the clock on the wall.
+    /// Creates a driver with empty topics and the wall clock at the Unix epoch.
     pub fn new(topology: Topology) -> Result<Self, TopologyError> {
         let plan = Arc::new(topology.into_plan()?);
         let globals = Globals::new(plan.globals.len());
@@ -49,7 +49,7 @@ impl TestDriver {
         Ok(Self { task, plan, globals, wall_ms: 0, offsets, written })
     }
 
-    /// One of the topics, to write to it or to read it.
+    /// Returns a handle for writing to or reading from topic `name`.
     ///
     /// # Panics
     ///
@@ -69,18 +69,18 @@ impl TestDriver {
             || self.plan.globals.iter().any(|global| global.topic == topic)
     }
 
-    /// Moves the clock on the wall. The time of the records stands: only they move it.
+    /// Advances the wall clock and runs due punctuations. Only records advance stream time.
     pub fn advance(&mut self, duration: Duration) {
         self.wall_ms += millis(duration);
         self.task.punctuate(self.wall_ms).unwrap_or_else(|error| unreadable(&error));
         self.deliver();
     }
 
-    /// What a table or step keeps by a key.
+    /// Returns the value of `key` in the state store `name`.
     ///
     /// # Panics
     ///
-    /// If no step has this name, or it keeps another type.
+    /// If there is no such store, or its types differ from `K` and `V`.
     pub fn state<K: Data, V: Data>(&mut self, name: &str, key: &K) -> Option<V> {
         let place = self.plan.stores.iter().position(|store| store.name == name);
         let store = StoreId(place.unwrap_or_else(|| panic!("no step keeps a state as `{name}`")));
@@ -91,7 +91,7 @@ impl TestDriver {
         found.unwrap_or_else(|error| unreadable(&error)).map(|(_, value)| value)
     }
 
-    /// The records that could not be worked on since the last call: what was read, and why not.
+    /// Returns the error message of each record that was dead-lettered since the last call.
     pub fn dead_letters(&mut self) -> Vec<String> {
         let dead = self.written.remove(&None).unwrap_or_default();
         let reason = |record: Written| {
@@ -103,7 +103,7 @@ impl TestDriver {
         dead.into_iter().map(reason).collect()
     }
 
-    /// How many records went another way than most.
+    /// Returns the counts of read, late and dead-lettered records.
     pub fn counts(&self) -> Counts {
         self.task.counts()
     }
@@ -129,7 +129,7 @@ impl TestDriver {
             .unwrap_or_else(|error| unreadable(&error));
     }
 
-    /// Puts what was written into its topics, and works on what the topology reads of it.
+    /// Moves output records to their topics and processes those that the topology reads.
     fn deliver(&mut self) {
         let mut waiting: VecDeque<(Topic, Source)> = VecDeque::new();
         loop {
@@ -162,7 +162,7 @@ fn unreadable(error: &StateError) -> ! {
     panic!("{error}")
 }
 
-/// A key or value that the test and the topic have the same type for.
+/// Unwraps a key or value, panicking if the test's type does not match the topic's.
 fn fitting<T>(field: Result<T, BadData>, topic: &Topic) -> T {
     field.unwrap_or_else(|error| panic!("the types of a record of {topic} do not fit: {error}"))
 }
@@ -176,11 +176,12 @@ pub struct TestTopic<'d, K, V> {
 }
 
 impl<K: Field, V: Field> TestTopic<'_, K, V> {
-    /// Writes a record, and has the topology work on it and on what comes of it.
+    /// Sends a record and runs the topology until all resulting records are processed. `timestamp`
+    /// is in Unix milliseconds.
     ///
     /// # Panics
     ///
-    /// If the key or the value cannot be written, or state cannot be read.
+    /// If the key or value cannot be serialized, or state cannot be read.
     pub fn send(&mut self, key: K, value: V, timestamp: i64) {
         let source = Source {
             topic: TopicName::new(self.topic.name("test")),

@@ -1,7 +1,7 @@
-//! The words that topologies are written in.
+//! The DSL for building topologies.
 //!
-//! Each call adds a step behind others and gives what comes out of it. Steps that keep something, or
-//! need a topic of their own, take a name: by it their state is found again, whatever else changes.
+//! Each call adds an operator and returns its output. Operators that have a state store or an
+//! internal topic take a name, which identifies their state across topology changes.
 
 mod describe;
 mod foreign;
@@ -31,14 +31,14 @@ use std::cell::{RefCell, RefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What is wrong with a topology.
+/// The problems that make a topology invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the topology cannot run: {}", .problems.join("; "))]
 pub struct TopologyError {
     problems: Vec<String>,
 }
 
-/// What an application reads, does and writes.
+/// The processing graph of an application: its sources, operators and sinks.
 ///
 /// ```
 /// use keld_streams::{TestDriver, Topology};
@@ -63,26 +63,26 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// One that does nothing yet.
+    /// Creates an empty topology.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The records of a topic, one after the other. Those that are not of these types become dead
-    /// letters.
+    /// Reads a topic as a stream. Records that fail to deserialize go to the dead-letter topic.
     pub fn stream<K: Field, V: Field>(&self, topic: &str) -> Stream<'_, K, V> {
         self.read(Topic::Outside(topic.to_owned()))
     }
 
-    /// A topic as a table: of each key the newest value, until a null deletes it. Its state is the topic
-    /// itself, which should be compacted.
+    /// Reads a topic as a table of the latest value per key. A null value deletes the key.
+    ///
+    /// The topic serves as the table's changelog and should be compacted.
     pub fn table<K: Data, V: Data>(&self, topic: &str) -> Table<'_, K, V> {
         let rows = self.stream::<K, Option<V>>(topic);
         Table::of_stream(&rows, topic, Log::Source)
     }
 
-    /// Has a table forget keys that have not changed for so long, by the time of the records: one of the
-    /// topology's tables, by the name of its state. What was written of them stays as it is.
+    /// Sets a TTL on the table whose store is `name`: keys expire once they are unchanged for
+    /// `unchanged_for` of stream time. Expiry emits no tombstones.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -127,7 +127,7 @@ impl Topology {
         self.plan().store(StorePlan::new(name, shape, Types::of::<K, V>(), node))
     }
 
-    /// Has a store's changes told at commits, where tables are told of no sooner.
+    /// Registers the callback that emits a store's changes at commit time, for `Updates::Last`.
     fn tell(&self, store: StoreId, tell: Arc<Tell>) {
         self.plan().stores[store.0].tell = Some(tell);
     }
@@ -140,7 +140,7 @@ impl Topology {
         self.plan().problems.push(what);
     }
 
-    /// The graph, if it can run.
+    /// Validates the topology and returns its plan.
     pub(crate) fn into_plan(self) -> Result<Plan, TopologyError> {
         let mut plan = self.plan.into_inner();
         plan.finish();

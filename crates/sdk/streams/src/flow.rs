@@ -1,21 +1,21 @@
-//! How records go from step to step.
+//! Record forwarding between operators.
 //!
-//! A step is a function that is called with a task's state and a record, and calls those behind it.
-//! Records are lent: what passes a step unchanged is not copied.
+//! An operator is a function that takes a task's state and a record and calls its downstream
+//! operators. Records are borrowed, so a record that passes through unchanged is not copied.
 
 use crate::state::{Failure, State};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// A record on its way.
+/// A borrowed record that flows through the topology.
 #[derive(Debug)]
 pub struct Record<'r, K, V> {
-    /// The key.
+    /// The record key.
     pub key: &'r K,
-    /// The value.
+    /// The record value.
     pub value: &'r V,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
 }
 
@@ -27,7 +27,7 @@ impl<K, V> Clone for Record<'_, K, V> {
 
 impl<K, V> Copy for Record<'_, K, V> {}
 
-/// What becomes of a key in a table: none where it was not, or is no more.
+/// A table update for one key. `old` is `None` for an insert, and `new` is `None` for a delete.
 #[derive(Debug)]
 pub(crate) struct Change<'c, V> {
     pub(crate) old: Option<&'c V>,
@@ -45,8 +45,8 @@ impl<V> Copy for Change<'_, V> {}
 
 pub(crate) type Done = Result<(), Failure>;
 
-/// Calls a function of the user's; if it panics, the record is at fault. Only for steps that keep nothing:
-/// another may have changed half of what belongs together.
+/// Calls a user function and turns a panic into a record failure. Use only in stateless operators,
+/// because a stateful one could be left half updated.
 pub(crate) fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
         let words = panic.downcast_ref::<String>().map(String::as_str);
@@ -55,15 +55,15 @@ pub(crate) fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
     })
 }
 
-/// A step of a stream.
+/// A stream operator.
 pub(crate) type Step<K, V> = dyn Fn(&mut State, Record<'_, K, V>) -> Done + Send + Sync;
 
-/// A step of a table.
+/// A table operator.
 pub(crate) type Update<K, V> = dyn Fn(&mut State, &K, Change<'_, V>) -> Done + Send + Sync;
 
-/// The steps behind one, in the order they were added. None comes after the first record.
+/// The downstream operators of one operator, in the order added. Frozen at the first record.
 pub(crate) struct Outlet<S: ?Sized> {
-    /// The place of the step that sends in the topology: what it sends is counted by it.
+    /// The node index of the sending operator, for its record counter.
     place: usize,
     adding: Mutex<Vec<Arc<S>>>,
     steps: OnceLock<Box<[Arc<S>]>>,
@@ -76,7 +76,7 @@ impl<S: ?Sized> fmt::Debug for Outlet<S> {
 }
 
 impl<S: ?Sized> Outlet<S> {
-    /// Behind the step of this place.
+    /// Creates the empty downstream list of the given node.
     pub(crate) fn of(place: usize) -> Arc<Self> {
         Arc::new(Self { place, adding: Mutex::default(), steps: OnceLock::new() })
     }
@@ -92,7 +92,7 @@ impl<S: ?Sized> Outlet<S> {
         })
     }
 
-    /// Calls each step. One that fails because of the record does not keep it from the others.
+    /// Calls each downstream operator. A record failure in one does not affect the others.
     fn each(&self, state: &mut State, call: impl Fn(&mut State, &S) -> Done) -> Done {
         state.count_step(self.place);
         for step in self.steps() {

@@ -1,13 +1,13 @@
-//! Stream processing as a library: records of topics become other records, and tables of them.
+//! A stream processing library: transforms, aggregates and joins topics with exactly-once
+//! semantics.
 //!
-//! A [`Topology`] says what is read, what is done with it, and where it goes. [`TestDriver`] tries it out
-//! in memory; an [`Application`] runs it on a cluster of Keld or Apache Kafka, in as many processes as you
-//! start.
+//! A [`Topology`] defines the sources, operators and sinks. [`TestDriver`] runs it in memory. An
+//! [`Application`] runs it against Keld or Apache Kafka, across any number of processes.
 //!
 //! ```text
-//! Topology --checked--> Plan --one for each partition--> Task: steps, with what they keep
-//! Stream, Table, ...                                       ^
-//!                                              TestDriver, Application
+//! Topology --validated--> Plan --one per partition--> Task: operators and their state stores
+//! Stream, Table, ...                                   ^
+//!                                          TestDriver, Application
 //! ```
 
 mod application;

@@ -1,8 +1,7 @@
-//! A topology as a graph: what is read, kept and written, and which of it one task does.
+//! The topology graph: sources, operators, stores and sinks, divided into subtopologies.
 //!
-//! Steps that hand records to each other, or read one topic, are a part of the topology. A part has a
-//! task for each partition of its topics. Where records have to change partition they go through a
-//! topic of the application's own, and there a part ends and another begins.
+//! Operators that forward records to each other or read the same topic form a subtopology, which
+//! has one task per input partition. A repartition topic separates two subtopologies.
 
 use crate::data::{BadData, Data, encode};
 use crate::flow::Done;
@@ -14,21 +13,21 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A step, by its place in the topology.
+/// The index of an operator in `Plan::nodes`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct NodeId(pub(crate) usize);
 
-/// A topic.
+/// A topic that the topology reads or writes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Topic {
-    /// One of the user's.
+    /// A user topic.
     Outside(String),
-    /// One by which records get to the partitions of their new keys.
+    /// An internal topic that moves records to the partitions of their new keys.
     Repartition(String),
 }
 
 impl Topic {
-    /// Its name in the cluster, as Kafka Streams has it.
+    /// The topic's name in the cluster, following the Kafka Streams convention.
     pub(crate) fn name(&self, application: &str) -> String {
         match self {
             Self::Outside(name) => name.clone(),
@@ -46,41 +45,41 @@ impl fmt::Display for Topic {
     }
 }
 
-/// A step.
+/// An operator in the topology graph.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
-    /// What it does, with the name that the user gave it.
+    /// The operator's kind and user-given name.
     pub(crate) name: String,
     pub(crate) inputs: Vec<NodeId>,
 }
 
-/// Reads the record that the state has, and sends it on.
+/// Deserializes the task's current record and forwards it.
 pub(crate) type Read = dyn Fn(&mut State) -> Done + Send + Sync;
 
-/// Where records come in.
+/// A source node, which reads a topic.
 pub(crate) struct Reader {
     pub(crate) topic: Topic,
     pub(crate) node: NodeId,
     pub(crate) read: Arc<Read>,
 }
 
-/// Where the changes of a store are kept.
+/// The topic from which a store is restored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Log {
-    /// In a topic of its own.
+    /// A dedicated changelog topic.
     Changelog,
-    /// In the topic that the store is a table of.
+    /// The table's own source topic.
     Source,
 }
 
-/// What the bytes of a store mean.
+/// Type-erased deserializers for a store's keys and values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Types {
-    /// Whether a key and a value are of the store's types; an error where that has to wait.
+    /// Whether a key and value deserialize to the store's types. Transient failures are errors.
     pub(crate) fit: fn(&[u8], &[u8]) -> Result<bool, BadData>,
     pub(crate) key: fn(&[u8]) -> Result<Value, BadData>,
     pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
-    /// The bytes of a key.
+    /// Serializes a key given as JSON.
     pub(crate) of_key: fn(&Value) -> Result<Vec<u8>, BadData>,
 }
 
@@ -97,7 +96,7 @@ impl Types {
         }
     }
 
-    /// Of windows: a key is followed by its window.
+    /// For window stores, whose keys end with the window.
     pub(crate) fn of_windows<K: Data, V: Data>() -> Self {
         let key = |bytes: &[u8]| {
             let (key, start) = window_of(bytes).ok_or_else(no_window)?;
@@ -106,7 +105,7 @@ impl Types {
         Self { key, ..Self::of::<K, V>() }
     }
 
-    /// The same for sessions.
+    /// For session stores, whose keys end with the session's bounds.
     pub(crate) fn of_sessions<K: Data, V: Data>() -> Self {
         let key = |bytes: &[u8]| {
             let (key, start, end) = session_of(bytes).ok_or_else(no_window)?;
@@ -120,10 +119,10 @@ fn no_window() -> BadData {
     BadData::new("it has no window")
 }
 
-/// Tells the steps behind a store of a change.
+/// Emits a store change to the downstream operators.
 pub(crate) type Tell = dyn Fn(&mut State, Changed) -> Done + Send + Sync;
 
-/// A store and whose it is.
+/// The definition of a state store and the operator that owns it.
 #[derive(Clone)]
 pub(crate) struct StorePlan {
     pub(crate) name: String,
@@ -131,7 +130,7 @@ pub(crate) struct StorePlan {
     pub(crate) log: Log,
     pub(crate) node: NodeId,
     pub(crate) types: Types,
-    /// For applications that are told of changes at commits only.
+    /// Used with `Updates::Last`, which emits changes only at commits.
     pub(crate) tell: Option<Arc<Tell>>,
 }
 
@@ -142,32 +141,32 @@ impl StorePlan {
     }
 }
 
-/// A topic that each process has as a whole.
+/// A global table: a topic that every process reads in full.
 #[derive(Clone, Debug)]
 pub(crate) struct GlobalPlan {
     pub(crate) topic: String,
     pub(crate) types: Types,
 }
 
-/// Which time a processor is called by.
+/// The clock and interval that schedule a processor's punctuation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Every {
-    /// That of the records: nothing happens while none come.
+    /// An interval of stream time, which advances only when records arrive.
     StreamTime(Duration),
-    /// That of the clock on the wall.
+    /// An interval of wall-clock time.
     WallClock(Duration),
 }
 
-/// Something that is done as time passes.
+/// A scheduled punctuation.
 pub(crate) struct Tick {
     pub(crate) every: Every,
     pub(crate) run: Arc<Punctuate>,
 }
 
-/// Is called with the time that it is.
+/// A punctuation callback. It receives the current time in Unix milliseconds.
 pub(crate) type Punctuate = dyn Fn(&mut State, i64) -> Done + Send + Sync;
 
-/// See the module's documentation.
+/// The complete topology graph, shared by all tasks.
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(crate) nodes: Vec<Node>,
@@ -176,9 +175,9 @@ pub(crate) struct Plan {
     pub(crate) stores: Vec<StorePlan>,
     pub(crate) globals: Vec<GlobalPlan>,
     pub(crate) ticks: Vec<Tick>,
-    /// How long keys of a store are kept that do not change, by its name.
+    /// Key TTLs in milliseconds, by store name.
     pub(crate) lifetimes: BTreeMap<String, i64>,
-    /// What the user has to mend.
+    /// Validation errors, reported in `TopologyError`.
     pub(crate) problems: Vec<String>,
 }
 
@@ -188,7 +187,7 @@ impl fmt::Debug for Plan {
     }
 }
 
-/// What one task does.
+/// A subtopology: the operators, input topics and stores of one task.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Part {
     pub(crate) nodes: Vec<NodeId>,
@@ -228,7 +227,7 @@ impl Plan {
         GlobalId(self.globals.len() - 1)
     }
 
-    /// A step's name becomes a part of the names of topics.
+    /// Checks that an operator name is valid as part of a topic name.
     pub(crate) fn check_name(&mut self, name: &str) {
         let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if name.is_empty() || !name.bytes().all(is_good) {
@@ -238,7 +237,7 @@ impl Plan {
         }
     }
 
-    /// Settles what is known only when all steps are there.
+    /// Applies TTLs and runs the checks that need the complete topology.
     pub(crate) fn finish(&mut self) {
         if self.readers.is_empty() {
             self.problems.push("it reads nothing: begin with `stream` or `table`".to_owned());
@@ -267,13 +266,13 @@ impl Plan {
         }
     }
 
-    /// The readers of a topic, by their places.
+    /// The indexes of the source nodes that read `topic`.
     pub(crate) fn readers_of(&self, topic: &Topic) -> Vec<usize> {
         let readers = self.readers.iter().enumerate();
         readers.filter(|(_, reader)| reader.topic == *topic).map(|(place, _)| place).collect()
     }
 
-    /// The parts, in the order of their first steps.
+    /// Splits the graph into subtopologies, ordered by their first operator.
     pub(crate) fn parts(&self) -> Vec<Part> {
         let mut leaders: Vec<usize> = (0..self.nodes.len()).collect();
         let mut join = |one: usize, other: usize| {

@@ -1,6 +1,6 @@
-//! What a task has: its stores, the record it works on, and what it wants written.
+//! A task's mutable state: its stores, its current input record and its pending output.
 //!
-//! Steps are the same for all tasks and keep nothing; whatever they remember is here.
+//! Operators are shared by all tasks and hold no state themselves.
 
 use crate::data::{BadData, Data};
 use crate::store::{DiskError, Entry, Kind, Raw, Shape, Store};
@@ -9,22 +9,22 @@ use keld_record::Header;
 use keld_types::TopicName;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A store, by its place in the topology.
+/// The index of a state store in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct StoreId(pub(crate) usize);
 
-/// A topic that is written to, by its place in the topology.
+/// The index of a sink in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct SinkId(pub(crate) usize);
 
-/// A global table, by its place in the topology.
+/// The index of a global table in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct GlobalId(pub(crate) usize);
 
-/// Why a step cannot go on.
+/// Why an operator failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Failure {
-    /// The record is at fault: it becomes a dead letter, and the next one is taken.
+    /// The record is invalid. It goes to the dead-letter topic and processing continues.
     Record(String),
     /// The state cannot be read.
     State(StateError),
@@ -45,24 +45,24 @@ impl From<StateError> for Failure {
     }
 }
 
-/// State that cannot be read.
+/// An error from reading a state store.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum StateError {
-    /// It is not of the type that the topology has for it.
+    /// The stored value does not match the type in the topology.
     #[error(
         "the state of `{store}` cannot be read: {reason}; if its type has changed, give the step another name"
     )]
     Type { store: String, reason: BadData },
-    /// The files are damaged: the cluster still has all of it.
+    /// The local files are corrupt. The store can be restored from the cluster.
     #[error("`{store}`: {error}")]
     Disk { store: String, error: DiskError },
-    /// Others have to answer first, such as a registry of schemas.
+    /// A transient failure of an external service, such as the schema registry.
     #[error(transparent)]
     Elsewhere(BadData),
 }
 
 impl StateError {
-    /// A value of a store that is not of its type.
+    /// Classifies a deserialization error of a stored value.
     pub(crate) fn unreadable(store: &str, reason: BadData) -> Self {
         match reason.is_passing() {
             true => Self::Elsewhere(reason),
@@ -71,7 +71,7 @@ impl StateError {
     }
 }
 
-/// A record as it came from a topic.
+/// An input record, before deserialization.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Source {
     pub(crate) topic: TopicName,
@@ -83,10 +83,10 @@ pub(crate) struct Source {
     pub(crate) headers: Vec<Header>,
 }
 
-/// A record that is to be written.
+/// A serialized output record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Written {
-    /// None for dead letters.
+    /// `None` for the dead-letter topic.
     pub(crate) sink: Option<SinkId>,
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
@@ -94,19 +94,19 @@ pub(crate) struct Written {
     pub(crate) headers: Vec<Header>,
 }
 
-/// How many records went another way than most.
+/// Counts of read, late and dead-lettered records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Counts {
-    /// Read from topics.
+    /// Records read from input topics.
     pub read: u64,
-    /// Came after their window had closed, and were left out of it.
+    /// Records dropped from a window because it had already closed.
     pub late: u64,
-    /// Could not be worked on, and went to the topic for dead letters.
+    /// Records that failed processing and went to the dead-letter topic.
     pub dead: u64,
 }
 
-/// The global tables of a process, which all of its tasks look into.
+/// A process's global tables, shared by all its tasks.
 #[derive(Debug)]
 pub(crate) struct Globals(Vec<Mutex<Store>>);
 
@@ -121,35 +121,35 @@ impl Globals {
     }
 }
 
-/// How a task behaves, beside its topology.
+/// The application settings that affect a task's behaviour.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Manners {
-    /// Tables tell of changes at commits only, and then of the last.
+    /// Whether tables emit only the last change per key, at each commit.
     pub(crate) is_patient: bool,
-    /// Late records become dead letters.
+    /// Whether late records go to the dead-letter topic.
     pub(crate) keeps_late: bool,
 }
 
-/// See the module's documentation.
+/// The mutable state of one task, passed to every operator.
 #[derive(Debug)]
 pub(crate) struct State {
     names: Arc<[String]>,
     pub(crate) stores: Vec<Store>,
     pub(crate) globals: Arc<Globals>,
     pub(crate) manners: Manners,
-    /// The record that is worked on; none while time passes.
+    /// The current input record. `None` during punctuation.
     pub(crate) source: Option<Source>,
     pub(crate) written: Vec<Written>,
-    /// The latest time of a record that was taken.
+    /// The largest record timestamp seen so far.
     pub(crate) stream_time: i64,
-    /// What the clock on the wall says.
+    /// The wall-clock time in Unix milliseconds.
     pub(crate) wall_ms: i64,
     pub(crate) counts: Counts,
-    /// How many records each step has sent on since that was taken last.
+    /// Records forwarded per operator since the counts were last collected.
     pub(crate) steps: Vec<u64>,
-    /// Whether the record that is worked on was found to be late before.
+    /// Whether the current record has already been dead-lettered as late.
     is_late: bool,
-    /// Where bytes are put together.
+    /// A reusable serialization buffer.
     scratch: Vec<u8>,
 }
 
@@ -177,14 +177,14 @@ impl State {
         }
     }
 
-    /// Begins with the next record.
+    /// Makes `source` the current record.
     pub(crate) fn take(&mut self, source: Source) {
         self.source = Some(source);
         self.counts.read += 1;
         self.is_late = false;
     }
 
-    /// Counts a record that a step sends on, or writes.
+    /// Counts a record forwarded or written by an operator.
     pub(crate) fn count_step(&mut self, place: usize) {
         if let Some(count) = self.steps.get_mut(place) {
             *count += 1;
@@ -195,19 +195,19 @@ impl State {
         &mut self.stores[id.0]
     }
 
-    /// The bytes of a key or value.
+    /// Serializes a key or value.
     pub(crate) fn raw(&mut self, data: &impl Data) -> Result<Raw, BadData> {
         self.scratch.clear();
         data.write(&mut self.scratch)?;
         Ok(Raw::from_slice(&self.scratch))
     }
 
-    /// A value of a store.
+    /// Deserializes a value of store `id`.
     pub(crate) fn read<V: Data>(&self, id: StoreId, value: &[u8]) -> Result<V, StateError> {
         V::read(value).map_err(|reason| StateError::unreadable(&self.names[id.0], reason))
     }
 
-    /// What a store's files gave.
+    /// Adds the store's name to a disk error.
     pub(crate) fn checked<T>(
         &self,
         id: StoreId,
@@ -216,7 +216,7 @@ impl State {
         found.map_err(|error| StateError::Disk { store: self.names[id.0].clone(), error })
     }
 
-    /// What a key has, with its time.
+    /// Returns the timestamp and value of `key`.
     pub(crate) fn get<V: Data>(
         &mut self,
         id: StoreId,
@@ -233,7 +233,7 @@ impl State {
         }
     }
 
-    /// Entries from one key to another, both included.
+    /// Returns the entries with keys in `from..=to`.
     pub(crate) fn range(
         &self,
         id: StoreId,
@@ -256,7 +256,7 @@ impl State {
         Ok(())
     }
 
-    /// Has a record written, with the headers of the one that is worked on.
+    /// Queues an output record with the current input record's headers.
     pub(crate) fn write(
         &mut self,
         sink: SinkId,
@@ -268,7 +268,7 @@ impl State {
         self.written.push(Written { sink: Some(sink), key, value, timestamp, headers });
     }
 
-    /// Counts that the record that is worked on came too late for a window.
+    /// Counts the current record as late, and dead-letters it once if configured.
     pub(crate) fn leave_out(&mut self) {
         self.counts.late += 1;
         if self.manners.keeps_late && !std::mem::replace(&mut self.is_late, true) {
@@ -276,7 +276,7 @@ impl State {
         }
     }
 
-    /// Makes the record that is worked on a dead letter.
+    /// Counts and logs a failure and sends the current record to the dead-letter topic.
     pub(crate) fn bury(&mut self, reason: &str) {
         self.counts.dead += 1;
         match &self.source {
@@ -288,7 +288,7 @@ impl State {
         }
     }
 
-    /// Writes the record that is worked on to the dead letters. Headers say why, by Kafka's names.
+    /// Queues the current record for the dead-letter topic, with Kafka Streams' error headers.
     fn letter(&mut self, reason: &str) {
         let Some(source) = &self.source else { return };
         let Source { topic, partition, offset, .. } = source;
@@ -301,7 +301,7 @@ impl State {
         ] {
             headers.push(Header::new(name, value));
         }
-        // Brokers refuse what is far ahead of the clock, which may be why it is a dead letter.
+        // Brokers reject timestamps far in the future, which may be why this record failed.
         let timestamp = source.timestamp.clamp(0, self.wall_ms.max(0));
         self.written.push(Written {
             sink: None,

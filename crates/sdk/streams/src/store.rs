@@ -1,10 +1,10 @@
-//! The state of one step on one partition: keys and values as bytes.
+//! A state store: one operator's keys and values for one partition, as bytes.
 //!
-//! Everything since the last commit can be taken back. What is too old goes at a commit, and is no change:
-//! whoever reads the changes knows the times, too.
+//! Changes since the last commit can be rolled back. Expired entries are dropped at commit without
+//! a changelog record, because a restore can derive the expiry from the timestamps.
 //!
-//! A store is in memory as long as there is room. Where it has a [`Drawer`], what was committed is written
-//! there now and then, and what nobody has asked for lately is then left to the disk.
+//! A store lives in memory while there is room. If it has a [`Drawer`], committed entries are
+//! written there periodically, and those not recently used can be evicted from memory.
 
 mod entry;
 mod keys;
@@ -21,18 +21,18 @@ use run::Run;
 use slots::{Before, Slot, Slots};
 use std::collections::BTreeMap;
 
-/// Behind every key: none begins with so many of these bytes.
+/// An upper bound for all keys: no key starts with this many `0xff` bytes.
 pub(crate) const KEYS_END: &[u8] = &[u8::MAX; 64];
 
-/// What a key takes in memory beside its bytes, roughly.
+/// The approximate memory overhead per key, in bytes.
 const SLOT_BYTES: usize = 144;
 
-/// What the disk lacks of a store.
+/// Store changes that are not on disk yet.
 #[derive(Debug)]
 pub(crate) enum Changes {
-    /// By key; none where an entry is gone.
+    /// Sorted by key. `None` is a deletion.
     Sorted(Vec<(Raw, Option<Entry>)>),
-    /// As they were restored.
+    /// In the order in which they were restored.
     Run(Run),
 }
 
@@ -45,51 +45,51 @@ impl Changes {
     }
 }
 
-/// A key whose entry may be another than at the last commit.
+/// A key's entry at the last commit and now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Changed {
     pub(crate) key: Raw,
     pub(crate) before: Option<Entry>,
-    /// None where it is gone.
+    /// `None` if the key was deleted.
     pub(crate) now: Option<Entry>,
 }
 
-/// Where entries are once they are written.
+/// Whether entries stay in memory after they are written to disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Afterwards {
     InMemoryToo,
-    /// Nothing is copied then, and nobody may ask the store until they are written.
+    /// Avoids a copy, but the store must not be read until the write completes.
     OnDiskOnly,
 }
 
-/// What is counted beside the entries.
+/// Store metadata that is persisted with the entries.
 #[derive(Clone, Copy, Debug)]
 struct Counters {
-    /// The latest time that was put, by which entries grow old.
+    /// The largest timestamp stored, which drives retention.
     latest: i64,
-    /// The latest time that the step has seen.
+    /// The largest timestamp that the operator has seen.
     seen: i64,
-    /// Of the last record among several of one key and time.
+    /// The last sequence number, which distinguishes records with equal key and timestamp.
     number: u32,
 }
 
-/// See the module's documentation.
+/// A key-value store with commit and rollback, held in memory and optionally spilled to disk.
 #[derive(Debug)]
 pub(crate) struct Store {
     shape: Shape,
     slots: Slots,
-    /// Keys that have changed since the last commit, in the order they did.
+    /// Keys changed since the last commit, in order of first change.
     changed: Vec<Raw>,
-    /// Keys by time. Some are gone by now, or have another time.
+    /// Keys by timestamp. May list keys that were since deleted or have a new timestamp.
     by_time: BTreeMap<i64, Vec<Raw>>,
     counters: Counters,
     counters_before: Counters,
-    /// What all of it takes in memory, roughly.
+    /// The approximate memory use, in bytes.
     bytes: usize,
     drawer: Option<Drawer>,
     /// Whether some entries are on disk only.
     is_partly_out: bool,
-    /// What was restored while all entries were on disk.
+    /// Changelog records restored while all entries were on disk.
     run: Run,
 }
 
@@ -110,12 +110,12 @@ impl Store {
         }
     }
 
-    /// Where entries are that memory may not have.
+    /// The on-disk keyspace, if some entries exist only there.
     fn out(&self) -> Option<&Drawer> {
         self.drawer.as_ref().filter(|_| self.is_partly_out)
     }
 
-    /// Brings a key back to memory, if it is on disk only.
+    /// Loads `key` into memory if it is only on disk.
     fn fetch(&mut self, key: &[u8]) -> Result<(), DiskError> {
         if let Some(drawer) = self.out()
             && self.slots.get(key).is_none()
@@ -142,7 +142,7 @@ impl Store {
         Ok(slot.entry.as_ref().filter(is_young))
     }
 
-    /// What a key had at the last commit.
+    /// Returns the entry of `key` as of the last commit.
     pub(crate) fn committed(&mut self, key: &[u8]) -> Result<Option<Entry>, DiskError> {
         match self.slots.get(key).and_then(|slot| slot.before.as_deref()) {
             Some(before) => self.entry_before(before, key),
@@ -157,7 +157,7 @@ impl Store {
         }
     }
 
-    /// Keys from one to another, both included, in order; no more than so many.
+    /// Returns up to `count_max` entries with keys in `from..=to`, in key order.
     pub(crate) fn range(
         &self,
         from: &[u8],
@@ -184,7 +184,7 @@ impl Store {
             match (here.peek(), next_stored) {
                 (None, None) => break,
                 (Some((key, _)), stored_key) if stored_key.is_none_or(|it| *key <= it) => {
-                    // What memory has is newer.
+                    // The entry in memory is newer than the one on disk.
                     let is_both = stored_key == Some(*key);
                     if let Some((key, slot)) = here.next()
                         && let Some(entry) = &slot.entry
@@ -201,14 +201,14 @@ impl Store {
         Ok(found)
     }
 
-    /// The same as it was at the last commit.
+    /// Like `range`, as of the last commit.
     pub(crate) fn committed_range(
         &mut self,
         from: &[u8],
         to: &[u8],
         count_max: usize,
     ) -> Result<Vec<(Raw, Entry)>, DiskError> {
-        // Those that are gone since, or came, may be among the first.
+        // Read extra entries, because uncommitted changes can alter which ones come first.
         let found = self.range(from, to, count_max.saturating_add(self.changed.len()))?;
         let mut found: BTreeMap<Raw, Entry> = found.into_iter().collect();
         for key in self.changed.clone() {
@@ -231,8 +231,8 @@ impl Store {
         self.set(key, None, true);
     }
 
-    /// Takes in what a commit gave, here or elsewhere. Once all entries were left to the disk it follows
-    /// them there, and nobody may ask the store before [`end_restore`](Self::end_restore).
+    /// Applies a changelog record. Once all entries are on disk, records are buffered for the disk
+    /// too, and the store must not be read before [`end_restore`](Self::end_restore).
     pub(crate) fn restore(&mut self, key: &[u8], entry: Option<(i64, &[u8])>) {
         if let Some((time, _)) = entry {
             let number = key.last_chunk::<4>().map_or(0, |last| u32::from_be_bytes(*last));
@@ -253,7 +253,7 @@ impl Store {
         }
     }
 
-    /// Keeps in memory what was restored and not written.
+    /// Moves restored records that were not written to disk into memory.
     pub(crate) fn end_restore(&mut self) {
         std::mem::take(&mut self.run).drain(|key, entry| self.keep(key, entry));
     }
@@ -263,7 +263,7 @@ impl Store {
         self.set(key, entry, false);
     }
 
-    /// Changes an entry. Unless it is a change that can be taken back, it counts as committed.
+    /// Sets or deletes an entry. Without `is_change` the update counts as already committed.
     fn set(&mut self, key: &[u8], entry: Option<Entry>, is_change: bool) {
         let time = entry.as_ref().and_then(|new| self.shape.kind.time_of(key, new.time));
         let new_size = size(key, entry.as_ref());
@@ -299,7 +299,8 @@ impl Store {
         self.bytes += new_size;
         if let Some(time) = time {
             self.counters.latest = self.counters.latest.max(time);
-            // A key that lives on is found by its first time, and looked at again then.
+            // An updated key stays indexed under its first timestamp and is rechecked when that
+            // expires.
             let is_listed = match self.shape.kind {
                 Kind::Buffer => known == Some(time),
                 Kind::Keys { .. } | Kind::Windows { .. } | Kind::Sessions { .. } => known.is_some(),
@@ -310,26 +311,26 @@ impl Store {
         }
     }
 
-    /// The first time that is not too old.
+    /// The earliest timestamp that has not expired.
     pub(crate) fn horizon(&self) -> i64 {
         let retention = self.shape.kind.retention();
         retention.map_or(i64::MIN, |retention| self.counters.latest - retention + 1)
     }
 
-    /// Notes a time that the step has seen; gives the latest before and now.
+    /// Records a timestamp that the operator has seen. Returns the previous and the new maximum.
     pub(crate) fn see(&mut self, time: i64) -> (i64, i64) {
         let before = self.counters.seen;
         self.counters.seen = before.max(time);
         (before, self.counters.seen)
     }
 
-    /// A number that tells records of one key and time apart.
+    /// Returns a sequence number that distinguishes records with equal key and timestamp.
     pub(crate) fn next_number(&mut self) -> u32 {
         self.counters.number = self.counters.number.wrapping_add(1);
         self.counters.number
     }
 
-    /// What was put for a key's windows that start between two times, both included, by their starts.
+    /// Returns the windows of `key` that start in `from..=to`, ordered by start.
     pub(crate) fn windows(
         &self,
         key: &[u8],
@@ -342,13 +343,13 @@ impl Store {
         }
         let (first, last) = (window_key(key, from, 0), window_key(key, to, u32::MAX));
         let found = self.range(&first, &last, usize::MAX)?.into_iter();
-        // Windows of longer and shorter keys may lie between.
+        // The range can include windows of longer or shorter keys.
         let of_key = found.filter(|(found, _)| found.len() == first.len());
         Ok(of_key.filter_map(|(at, entry)| Some((window_of(&at)?.1, entry))).collect())
     }
 
-    /// All entries whose time lies between two, both included, by time and then by key. Only for a store
-    /// that was made for it.
+    /// Returns the entries with timestamps in `from..=to`, ordered by timestamp and then key.
+    /// Requires `Shape::is_timed`.
     pub(crate) fn between(&mut self, from: i64, to: i64) -> Vec<(Raw, Entry)> {
         debug_assert!(self.shape.is_timed, "it may have left entries to the disk");
         let mut found = Vec::new();
@@ -358,7 +359,7 @@ impl Store {
         for (time, keys) in self.by_time.range_mut(from..=to) {
             keys.sort_unstable();
             keys.dedup();
-            // What is gone or has moved is looked at once; taking back lists it again.
+            // Remove stale index entries. A rollback adds them again.
             keys.retain(|key| {
                 let slot = self.slots.get(key);
                 let entry = slot
@@ -376,7 +377,7 @@ impl Store {
         !self.changed.is_empty()
     }
 
-    /// What has changed since the last commit, in the order it first did.
+    /// Returns the changes since the last commit, in order of first change.
     pub(crate) fn changes(&self) -> Result<Vec<Changed>, DiskError> {
         let mut changes = Vec::with_capacity(self.changed.len());
         for key in &self.changed {
@@ -390,21 +391,21 @@ impl Store {
         Ok(changes)
     }
 
-    /// Makes the changes last, and drops what is too old.
+    /// Commits the changes and drops expired entries.
     pub(crate) fn commit(&mut self) {
         let mut changed = std::mem::take(&mut self.changed);
         for key in changed.drain(..) {
             let Some(slot) = self.slots.get_mut(&key) else { continue };
             slot.before = None;
             slot.is_saved = false;
-            // The disk has yet to hear that it is gone.
+            // With a keyspace, the tombstone must stay until it is written to disk.
             if slot.entry.is_none() && self.drawer.is_none() {
                 self.forget(&key);
             }
         }
         self.changed = changed;
         self.counters_before = self.counters;
-        // What ends its time now may still be told of by the next record.
+        // Keep entries that expire right now: the next record may still emit them.
         let horizon = self.horizon().saturating_sub(1);
         while let Some(first) = self.by_time.first_entry()
             && *first.key() < horizon
@@ -433,7 +434,7 @@ impl Store {
         }
     }
 
-    /// Takes back everything since the last commit.
+    /// Undoes all changes since the last commit.
     pub(crate) fn roll_back(&mut self) {
         for key in std::mem::take(&mut self.changed) {
             let Some(slot) = self.slots.get_mut(&key) else { continue };
@@ -455,13 +456,13 @@ impl Store {
         self.counters = self.counters_before;
     }
 
-    /// What it takes in memory, roughly.
+    /// The approximate memory use, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes + self.run.bytes()
     }
 
-    /// Gives the store its place on disk. What the snapshot has is brought to memory while it takes no more
-    /// than so much; the rest stays where it is.
+    /// Attaches the store to its on-disk keyspace and loads up to `bytes_max` of the snapshot into
+    /// memory.
     pub(crate) fn open(
         &mut self,
         drawer: Drawer,
@@ -490,7 +491,8 @@ impl Store {
         Ok(())
     }
 
-    /// What the disk does not have yet, which counts as written from here on. Only right after a commit.
+    /// Takes the changes that are not on disk yet and marks them as saved. Call only right after a
+    /// commit.
     pub(crate) fn unsaved(
         &mut self,
         afterwards: Afterwards,
@@ -522,7 +524,7 @@ impl Store {
         Some((drawer, Changes::Sorted(changes), counters))
     }
 
-    /// Leaves to the disk what it has and nobody has asked for since the last call.
+    /// Evicts saved entries that have not been used since the last call.
     pub(crate) fn shrink(&mut self) {
         if self.drawer.is_none() {
             return;
@@ -531,7 +533,7 @@ impl Store {
         self.slots.retain(|key, slot| {
             let is_needed = !slot.is_saved || slot.before.is_some();
             let is_used = std::mem::take(&mut slot.is_used);
-            // That the disk has nothing, too, need not be remembered.
+            // Saved tombstones and cached misses need not stay in memory.
             let stays = is_needed || (slot.entry.is_some() && (is_used || !may_go));
             if stays {
                 bytes += size(key, slot.entry.as_ref());
@@ -551,7 +553,7 @@ impl Store {
     }
 }
 
-/// What a key and its entry take, roughly: what is short stands in the slot.
+/// The approximate memory use of a key and its entry. Up to 23 bytes are stored inline.
 fn size(key: &[u8], entry: Option<&Entry>) -> usize {
     let heap = |length: usize| if length > 23 { length + 16 } else { 0 };
     SLOT_BYTES + heap(key.len()) + entry.map_or(0, |entry| heap(entry.value.len()))

@@ -1,7 +1,7 @@
-//! A part of a topology at work on one partition: records in, records and changes of state out.
+//! A task: one subtopology running on one partition.
 //!
-//! It knows no broker and no clock: whoever drives it says what time it is and what becomes of what is
-//! written. Everything since the last commit can be taken back.
+//! A task does no network I/O and reads no clock. Its caller supplies records and the time, and
+//! takes the output records and state changes. Everything since the last commit can be rolled back.
 
 use crate::plan::{Every, Plan, Tick};
 use crate::state::{
@@ -12,26 +12,25 @@ use crate::window::millis;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The latest time that a record may have: the year 9999. What is behind it is no time, and sums with it
-/// would overflow.
+/// The largest valid record timestamp, the end of the year 9999. Larger ones could overflow sums.
 const TIMESTAMP_MAX: i64 = 253_402_300_799_999;
 
-/// What of a task changes beside its stores.
+/// The task state outside its stores that a rollback restores.
 #[derive(Clone, Debug)]
 struct Position {
     stream_time: i64,
-    /// When each tick of the plan is due next; none before the clock is known.
+    /// The next due time of each punctuation. `None` until first scheduled.
     due: Vec<Option<i64>>,
 }
 
-/// See the module's documentation.
+/// Processes the records of one partition of a subtopology.
 #[derive(Debug)]
 pub(crate) struct Task {
     plan: Arc<Plan>,
     state: State,
     due: Vec<Option<i64>>,
     committed: Position,
-    /// How far a record's time may be ahead of the clock.
+    /// How far a record's timestamp may be ahead of the wall clock, in milliseconds.
     ahead_max: i64,
 }
 
@@ -50,12 +49,12 @@ impl Task {
         }
     }
 
-    /// Bounds how far a record's time may be ahead of the clock.
+    /// Limits how far a record's timestamp may be ahead of the wall clock.
     pub(crate) fn set_ahead_max(&mut self, ahead_max: Duration) {
         self.ahead_max = millis(ahead_max);
     }
 
-    /// Why a record of this time becomes a dead letter, if it does.
+    /// Returns the reason to dead-letter a record with this timestamp, if there is one.
     pub(crate) fn fault_of_time(&self, timestamp: i64, wall_ms: i64) -> Option<String> {
         if !(0..=TIMESTAMP_MAX).contains(&timestamp) {
             return Some(format!("its timestamp is {timestamp}, which is no time since 1970"));
@@ -64,7 +63,7 @@ impl Task {
         is_ahead.then(|| format!("its timestamp {timestamp} is far ahead of the clock"))
     }
 
-    /// Takes a record, for these readers.
+    /// Processes a record through the source nodes `readers`.
     pub(crate) fn process(
         &mut self,
         readers: &[usize],
@@ -88,7 +87,7 @@ impl Task {
         Ok(())
     }
 
-    /// Lets time pass: calls what is due by the records' time and by that of the clock.
+    /// Runs the punctuations that are due by stream time or wall-clock time.
     pub(crate) fn punctuate(&mut self, wall_ms: i64) -> Result<(), StateError> {
         let Self { plan, state, due, .. } = self;
         state.wall_ms = wall_ms;
@@ -100,7 +99,7 @@ impl Task {
             let interval = millis(*interval).max(1);
             let at = *due.get_or_insert(first);
             if at <= now {
-                // However late it is, it is called once.
+                // Missed intervals are skipped: the punctuation runs only once.
                 *due = Some(at + ((now - at) / interval + 1) * interval);
                 state.source = None;
                 let done = run(state, now);
@@ -110,8 +109,8 @@ impl Task {
         Ok(())
     }
 
-    /// Has tables tell what has changed since the last commit, if they do it only now. Stores stand in the
-    /// order of the steps, so what one tells changes only those behind it.
+    /// With `Updates::Last`, emits the table changes since the last commit. Stores are in operator
+    /// order, so an emitted change affects only later stores.
     pub(crate) fn tell(&mut self) -> Result<(), StateError> {
         if !self.state.manners.is_patient {
             return Ok(());
@@ -129,7 +128,7 @@ impl Task {
         Ok(())
     }
 
-    /// What has been written since it was emptied last.
+    /// The pending output records, for the caller to drain.
     pub(crate) fn written(&mut self) -> &mut Vec<Written> {
         &mut self.state.written
     }
@@ -139,7 +138,7 @@ impl Task {
         self.state.stores.iter().any(Store::is_changed)
     }
 
-    /// What has changed since the last commit, by store.
+    /// The changes since the last commit, by store.
     pub(crate) fn changes(&self) -> Result<Vec<(StoreId, Vec<Changed>)>, StateError> {
         let stores = self.state.stores.iter().enumerate().filter(|(_, store)| store.is_changed());
         let changes = stores.map(|(place, store)| {
@@ -149,14 +148,14 @@ impl Task {
         changes.collect()
     }
 
-    /// Makes everything last.
+    /// Commits the stores, the stream time and the punctuation schedule.
     pub(crate) fn commit(&mut self) {
         let stream_time = self.state.stream_time;
         self.committed = Position { stream_time, due: self.due.clone() };
         self.state.stores.iter_mut().for_each(Store::commit);
     }
 
-    /// Takes back everything since the last commit.
+    /// Undoes everything since the last commit.
     pub(crate) fn roll_back(&mut self) {
         self.state.written.clear();
         self.state.stores.iter_mut().for_each(Store::roll_back);
@@ -172,7 +171,7 @@ impl Task {
         self.state.counts
     }
 
-    /// What its stores take in memory, roughly.
+    /// The approximate memory use of the task's stores, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.state.stores.iter().map(Store::bytes).sum()
     }

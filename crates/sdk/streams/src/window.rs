@@ -1,29 +1,28 @@
-//! Stretches of time that records are put together by.
+//! Window definitions for aggregations and joins.
 //!
-//! Times are those of records, in milliseconds since 1970. Grace is how long after a window's end late
-//! records still count; there is no default, since only you know how late yours come.
+//! Windows use record timestamps, in Unix milliseconds. The grace period is how long after a
+//! window's end late records are still accepted. It has no default, because it depends on the data.
 
 use crate::data::{BadData, Data};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A stretch of time.
+/// A time window, in Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Window {
-    /// Its first millisecond.
+    /// The start, inclusive.
     pub start: i64,
-    /// Its end: the first millisecond behind it for [`Windows::Tumbling`] and [`Windows::Hopping`], its
-    /// last for [`Windows::Sliding`] and [`Sessions`].
+    /// The end: exclusive for [`Windows::Tumbling`] and [`Windows::Hopping`], inclusive for
+    /// [`Windows::Sliding`] and [`Sessions`].
     pub end: i64,
 }
 
-/// A key within a window. Its bytes are the key's, the window's end and its start, as Kafka writes
-/// sessions.
+/// A key with its window. Serialized like a Kafka Streams session key: key, end, start.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Windowed<K> {
-    /// The key.
+    /// The record key.
     pub key: K,
-    /// The window.
+    /// The window that the key belongs to.
     pub window: Window,
 }
 
@@ -55,55 +54,56 @@ impl<K: Data> Data for Windowed<K> {
     }
 }
 
-/// How time is divided for a group's records.
+/// The time windows of a windowed aggregation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Windows {
-    /// One after the other: each record is in one.
+    /// Fixed-size windows that do not overlap. Each record is in exactly one.
     Tumbling {
-        /// How long each is.
+        /// The length of each window.
         size: Duration,
-        /// How late records may come.
+        /// How long after a window's end late records are accepted.
         grace: Duration,
     },
-    /// A new one begins each `advance`, so they overlap where `size` is longer.
+    /// Fixed-size windows that start every `advance`. They overlap if `size` is larger.
     Hopping {
-        /// How long each is.
+        /// The length of each window.
         size: Duration,
-        /// From the start of one to the start of the next.
+        /// The interval between window starts.
         advance: Duration,
-        /// How late records may come.
+        /// How long after a window's end late records are accepted.
         grace: Duration,
     },
-    /// One for each set of records that are at most `difference` apart.
+    /// One window for each distinct set of records that are at most `difference` apart.
     Sliding {
-        /// The most that lies between two records of a window.
+        /// The maximum time between two records in a window.
         difference: Duration,
-        /// How late records may come.
+        /// How long after a window's end late records are accepted.
         grace: Duration,
     },
 }
 
-/// Windows that last for as long as records of a key keep coming.
+/// Session windows, which last as long as records of a key keep arriving.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sessions {
-    /// The silence that ends one.
+    /// The inactivity gap that ends a session.
     pub gap: Duration,
-    /// How late records may come.
+    /// How long after the gap late records are accepted.
     pub grace: Duration,
 }
 
-/// Which records of two streams belong together: those of one key whose times are close.
+/// The window of a stream-stream join: records match if their keys are equal and their timestamps
+/// are close.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JoinWindows {
     /// How much earlier than the left record the right one may be.
     pub before: Duration,
     /// How much later than the left record the right one may be.
     pub after: Duration,
-    /// How late records may come.
+    /// How long after the join window late records are accepted.
     pub grace: Duration,
 }
 
-/// Windows of one length that begin at fixed times.
+/// Tumbling or hopping windows, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fixed {
     pub(crate) size: i64,
@@ -112,7 +112,7 @@ pub(crate) struct Fixed {
 }
 
 impl Fixed {
-    /// The windows that a time is in, earliest first. None begins before 1970.
+    /// The windows that contain `time`, earliest first. No window starts before the Unix epoch.
     pub(crate) fn at(self, time: i64) -> impl Iterator<Item = Window> {
         let first = (time - self.size + self.advance).max(0) / self.advance * self.advance;
         let starts = (0..).map(move |number| first.saturating_add(self.advance * number));
@@ -121,9 +121,10 @@ impl Fixed {
     }
 }
 
-/// As the times of records are counted.
+/// Converts a duration to milliseconds.
 pub(crate) fn millis(duration: Duration) -> i64 {
-    // A quarter of the range, so that sums of a time and a few of these stay within it.
+    // Capped at a quarter of the range, so that adding a few durations to a timestamp cannot
+    // overflow.
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX).min(i64::MAX / 4)
 }
 

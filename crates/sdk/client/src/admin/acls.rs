@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Admin calls for ACLs.
 
 use super::{Admin, ApiResult, check};
 use crate::error::{ApiError, ClientError};
@@ -6,7 +6,7 @@ use keld_security::acl::{Acl, AclFilter};
 use keld_wire::messages::{CreateAclsRequest, DeleteAclsRequest};
 
 impl Admin {
-    /// The entries that a filter chooses, in order.
+    /// Returns the ACLs that match `filter`, sorted.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         let response = self.client.call_any(filter.to_request()).await?;
         check("DescribeAcls", response.error_code, response.error_message.as_ref())?;
@@ -19,7 +19,8 @@ impl Admin {
         Ok(acls)
     }
 
-    /// Creates entries; one that is there already is taken as well. Answers in their order.
+    /// Creates ACLs and returns one result per ACL, in input order. An existing ACL is not an
+    /// error.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<ApiResult<()>>, ClientError> {
         let request = CreateAclsRequest {
             creations: acls.iter().map(Acl::to_creation).collect(),
@@ -31,7 +32,7 @@ impl Admin {
         Ok(results.collect())
     }
 
-    /// Deletes what filters choose, and tells what that was, in their order.
+    /// Deletes the ACLs that match each filter and returns them, in the order of `filters`.
     pub async fn delete_acls(
         &self,
         filters: &[AclFilter],

@@ -1,4 +1,4 @@
-//! The cluster: brokers, log directories, features, the quorum, producers.
+//! Admin calls for brokers, log directories, features, the metadata quorum and active producers.
 
 use super::{Admin, ApiResult, by_topic, check};
 use crate::error::{ApiError, ClientError};
@@ -29,14 +29,14 @@ const ENDPOINT_CONTROLLER: i8 = 2;
 pub struct FeatureUpdate {
     /// The feature, such as `metadata.version`.
     pub feature: String,
-    /// The level it shall have; 0 removes it.
+    /// The new finalized level. 0 disables the feature.
     pub level: i16,
     /// 1 upgrade, 2 safe downgrade, 3 unsafe downgrade.
     pub upgrade_type: i8,
 }
 
 impl Admin {
-    /// Describes the cluster: id, controller, brokers, with `fenced` also fenced ones.
+    /// Returns the cluster ID, controller and brokers. `fenced` includes fenced brokers.
     pub async fn describe_cluster(
         &self,
         fenced: bool,
@@ -50,7 +50,7 @@ impl Admin {
         Ok(response)
     }
 
-    /// Describes the controllers, where the bootstrap addresses are those of controllers.
+    /// Describes the controllers. The client must be bootstrapped with controller addresses.
     pub async fn describe_controllers(&self) -> Result<DescribeClusterResponse, ClientError> {
         let request = DescribeClusterRequest {
             endpoint_type: ENDPOINT_CONTROLLER,
@@ -61,7 +61,7 @@ impl Admin {
         Ok(response)
     }
 
-    /// Describes the log directories of brokers (all when empty), of these partitions or of all.
+    /// Describes the log directories of `brokers` (all if empty) for `partitions` (all if `None`).
     pub async fn describe_log_dirs(
         &self,
         brokers: &[BrokerId],
@@ -97,7 +97,7 @@ impl Admin {
         join_all(calls).await.into_iter().collect()
     }
 
-    /// Moves replicas of one broker to other log directories of it.
+    /// Moves replicas between the log directories of one broker. `moves` is keyed by target path.
     pub async fn alter_replica_log_dirs(
         &self,
         broker: BrokerId,
@@ -142,7 +142,7 @@ impl Admin {
         self.client.api_versions(broker).await
     }
 
-    /// Changes finalized levels of features, or with `validate_only` says whether it would.
+    /// Updates finalized feature levels. With `validate_only`, only checks the updates.
     pub async fn update_features(
         &self,
         updates: &[FeatureUpdate],
@@ -164,7 +164,7 @@ impl Admin {
         };
         let response = self.client.call_any(request).await?;
         check("UpdateFeatures", response.error_code, response.error_message.as_ref())?;
-        // From version 2 there is one answer for all.
+        // From version 2 the response has only a top-level result.
         let mut updated: BTreeMap<String, ApiResult<()>> =
             updates.iter().map(|update| (update.feature.clone(), Ok(()))).collect();
         for result in &response.results {
@@ -174,7 +174,7 @@ impl Admin {
         Ok(updated)
     }
 
-    /// The state of the metadata quorum.
+    /// Describes the KRaft metadata quorum.
     pub async fn describe_quorum(&self) -> Result<DescribeQuorumResponse, ClientError> {
         let request = DescribeQuorumRequest {
             topics: vec![TopicData {
@@ -192,7 +192,7 @@ impl Admin {
         Ok(response)
     }
 
-    /// Forgets a broker that will not come back.
+    /// Unregisters a broker that has been permanently removed.
     pub async fn unregister_broker(&self, broker: BrokerId) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest {
             broker_id: broker.get(),
@@ -203,7 +203,7 @@ impl Admin {
         check(&what, response.error_code, response.error_message.as_ref())
     }
 
-    /// The active producers of a partition, as its leader knows them.
+    /// Returns the active producers of a partition, from its leader.
     pub async fn describe_producers(
         &self,
         partition: &TopicPartition,

@@ -1,4 +1,4 @@
-//! Configurations of topics, brokers and groups.
+//! Admin calls for topic, broker and group configs.
 
 use super::{Admin, ApiResult, check, text};
 use crate::error::{ApiError, ClientError};
@@ -14,15 +14,15 @@ use keld_wire::messages::{
 use keld_wire::{Message, Str};
 use std::collections::BTreeMap;
 
-/// Things asked for in one DescribeConfigs request for a single setting.
+/// The maximum number of resources per DescribeConfigs request in `describe_config`.
 const DESCRIBE_RESOURCES_MAX: usize = 1_000;
 
-/// What kind of thing is configured.
+/// The type of a [`ConfigResource`]. Each variant lists its protocol code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ConfigResourceType {
     /// 2: a topic by name.
     Topic,
-    /// 4: a broker by id, or the defaults of all with an empty name.
+    /// 4: a broker by ID. An empty name selects the cluster-wide broker defaults.
     Broker,
     /// 8: log levels of a broker by id.
     BrokerLogger,
@@ -30,12 +30,12 @@ pub enum ConfigResourceType {
     ClientMetrics,
     /// 32: a group by name.
     Group,
-    /// A kind of a later release.
+    /// A resource type that this client does not know.
     Unknown(i8),
 }
 
 impl ConfigResourceType {
-    /// The protocol's number.
+    /// Returns the type's protocol code.
     pub const fn id(self) -> i8 {
         match self {
             Self::Topic => 2,
@@ -47,7 +47,7 @@ impl ConfigResourceType {
         }
     }
 
-    /// From the protocol's number.
+    /// Converts a protocol code to a resource type.
     pub const fn from_id(id: i8) -> Self {
         match id {
             2 => Self::Topic,
@@ -60,22 +60,22 @@ impl ConfigResourceType {
     }
 }
 
-/// A thing that is configured.
+/// A resource that has configs, such as a topic or a broker.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConfigResource {
-    /// Its kind.
+    /// The resource type.
     pub resource_type: ConfigResourceType,
-    /// Its name.
+    /// The resource name, or the broker ID in decimal.
     pub name: String,
 }
 
 impl ConfigResource {
-    /// Names a thing.
+    /// Creates a resource from its type and name.
     pub fn new(resource_type: ConfigResourceType, name: impl Into<String>) -> Self {
         Self { resource_type, name: name.into() }
     }
 
-    /// The broker that must be asked: a broker knows its own configuration only.
+    /// The broker that must serve the request, since a broker knows only its own configuration.
     fn broker(&self) -> Option<BrokerId> {
         match self.resource_type {
             ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => {
@@ -89,26 +89,26 @@ impl ConfigResource {
     }
 }
 
-/// A setting where it is, and where it comes from.
+/// A config's effective value and its source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigEntry {
-    /// Its name.
+    /// The config name.
     pub name: String,
-    /// Its value; `None` when it has none or it is secret.
+    /// The value, or `None` if it is unset or sensitive.
     pub value: Option<String>,
-    /// Whether it cannot be changed while the broker runs.
+    /// Whether the config cannot be changed at runtime.
     pub is_read_only: bool,
-    /// Whether its value is kept secret.
+    /// Whether the broker hides the value.
     pub is_sensitive: bool,
-    /// Where the value comes from: 1 topic, 2 broker, 3 default of all brokers, 4 the file,
-    /// 5 built in, 6 logger, 7 client metrics, 8 group; −1 unknown.
+    /// The value's source: 1 topic, 2 dynamic broker, 3 cluster-wide default, 4 static broker
+    /// config, 5 built-in default, 6 logger, 7 client metrics, 8 group, −1 unknown.
     pub source: i8,
-    /// Its type: 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class,
-    /// 9 password; 0 unknown.
+    /// The value's type: 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9
+    /// password, 0 unknown.
     pub config_type: i8,
-    /// What it is for, if that was asked.
+    /// The config's description, if documentation was requested.
     pub documentation: Option<String>,
-    /// The same setting further down, if that was asked.
+    /// The config's values by source, in order of precedence, if synonyms were requested.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
@@ -118,20 +118,20 @@ impl ConfigEntry {
         source_name(self.source)
     }
 
-    /// Whether the value is the built-in one.
+    /// Whether the value is the built-in default.
     pub const fn is_default(&self) -> bool {
         self.source == 5
     }
 }
 
-/// A setting further down that would apply if the one above were removed.
+/// A config's value from one source. It applies if no source of higher precedence sets one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigSynonym {
-    /// Its name there.
+    /// The config's name in that source.
     pub name: String,
-    /// Its value there.
+    /// The value in that source.
     pub value: Option<String>,
-    /// Its source, as in [`ConfigEntry::source`].
+    /// The source, coded as in [`ConfigEntry::source`].
     pub source: i8,
 }
 
@@ -156,24 +156,24 @@ const fn source_name(source: i8) -> &'static str {
     }
 }
 
-/// The settings of each thing that was asked for.
+/// The configs of each requested resource.
 pub type DescribedConfigs = BTreeMap<ConfigResource, ApiResult<Vec<ConfigEntry>>>;
 
-/// A change of one setting.
+/// An incremental change to one config.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConfigOperation {
     /// Sets the value.
     Set(String),
-    /// Removes it, so that the next synonym applies.
+    /// Removes the value, so that the next synonym applies.
     Delete,
-    /// Adds to a list.
+    /// Appends items to a list config.
     Append(String),
-    /// Takes out of a list.
+    /// Removes items from a list config.
     Subtract(String),
 }
 
 impl Admin {
-    /// Describes settings.
+    /// Returns all configs of `resources`, optionally with synonyms and documentation.
     pub async fn describe_configs(
         &self,
         resources: &[ConfigResource],
@@ -210,7 +210,7 @@ impl Admin {
         Ok(described)
     }
 
-    /// One setting of each of these things that can be asked for it: its value with its source.
+    /// Returns the config `name` of each resource. Resources that fail or lack it are omitted.
     pub async fn describe_config(
         &self,
         resources: &[ConfigResource],
@@ -237,7 +237,7 @@ impl Admin {
                         ConfigResourceType::from_id(result.resource_type),
                         result.resource_name.as_str(),
                     );
-                    // One that is gone meanwhile has no setting any more.
+                    // A resource that was deleted in the meantime has no configs.
                     if let Some(config) = result.configs.first() {
                         described.insert(resource, entry(config));
                     }
@@ -247,8 +247,9 @@ impl Admin {
         Ok(described)
     }
 
-    /// What one broker says under a name that it tells only to those who ask for just that: a line for
-    /// each entry. Nothing where it does not know the name.
+    /// Reads a hidden broker config, which Keld returns only when it is requested by name.
+    ///
+    /// Returns one line per entry, or an empty list if the broker does not know `name`.
     pub async fn describe_lines(
         &self,
         broker: BrokerId,
@@ -269,7 +270,7 @@ impl Admin {
         Ok(result.configs.iter().filter_map(|entry| text(entry.value.as_ref())).collect())
     }
 
-    /// Changes settings, or with `validate_only` says whether it would.
+    /// Alters configs incrementally. With `validate_only`, only checks the changes.
     pub async fn alter_configs(
         &self,
         changes: &BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>,
@@ -303,7 +304,7 @@ impl Admin {
         Ok(altered)
     }
 
-    /// Lists things that have settings; all kinds when `types` is empty.
+    /// Lists the config resources of the given types, or of all types if `types` is empty.
     pub async fn list_config_resources(
         &self,
         types: &[ConfigResourceType],
@@ -324,7 +325,7 @@ impl Admin {
             .collect())
     }
 
-    /// Sends to one broker, or to any.
+    /// Sends a request to `broker`, or to any broker if `None`, with retries.
     pub(super) async fn call_any_or_broker<R: keld_wire::Rpc + Clone>(
         &self,
         broker: Option<BrokerId>,

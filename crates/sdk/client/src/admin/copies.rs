@@ -1,4 +1,4 @@
-//! What single replicas have, to compare them.
+//! Reads batch checksums from individual replicas, to verify that they match.
 
 use super::{Admin, ApiResult};
 use crate::config::in_ms;
@@ -11,32 +11,34 @@ use keld_wire::{Records, Str};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The last version that names topics; later ones use ids.
+/// The last Fetch version that uses topic names instead of IDs.
 const VERSION: i16 = 12;
 
-/// The most that one answer has, but for a single larger batch.
+/// The maximum response size in bytes. A single larger batch is still returned.
 const ANSWER_BYTES_MAX: i32 = 50 << 20;
 
-/// A batch as a replica has it.
+/// The last offset and checksum of a record batch in a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoredBatch {
-    /// Offset of its last record.
+    /// The offset of the batch's last record.
     pub last_offset: Offset,
-    /// Its checksum.
+    /// The batch's CRC.
     pub crc: u32,
 }
 
-/// A stretch of a replica.
+/// A range of batches read from one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaPart {
-    /// Whole batches, the first with the offset that was asked for or after it.
+    /// Complete batches, starting with the one that contains or follows the requested offset.
     pub batches: Vec<StoredBatch>,
-    /// Up to where this replica knows the records to be committed.
+    /// The replica's high watermark.
     pub high_watermark: Offset,
 }
 
 impl Admin {
-    /// What a broker's own replicas have from these offsets on, whoever leads.
+    /// Reads batch checksums from the replicas on `broker`, leader or not, starting at `from`.
+    ///
+    /// `bytes_max` limits the bytes per partition, and the broker waits up to `wait` for data.
     pub async fn read_replicas(
         &self,
         broker: BrokerId,
@@ -86,7 +88,7 @@ impl Admin {
     }
 }
 
-/// The headers of whole batches; what is cut off at the end comes with the next answer.
+/// Parses the headers of complete batches. A truncated last batch comes with the next fetch.
 fn batches(mut bytes: &[u8]) -> Vec<StoredBatch> {
     let mut batches = Vec::new();
     while let Ok(header) = BatchHeader::parse_stored(bytes) {

@@ -1,4 +1,4 @@
-//! Delegation tokens: a user has one made for his programs.
+//! Admin calls for delegation tokens.
 
 use super::{Admin, check};
 use crate::error::ClientError;
@@ -11,24 +11,24 @@ use keld_wire::messages::{
 };
 use std::fmt;
 
-/// A delegation token. Times are milliseconds since 1970.
+/// A delegation token. Times are in milliseconds since the Unix epoch.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DelegationToken {
-    /// What programs log in as.
+    /// The token ID, used as the SASL user name.
     pub id: String,
-    /// What they prove to have: as a password it is written in base 64.
+    /// The token's HMAC. Its base64 encoding is the SASL password.
     pub secret: Vec<u8>,
-    /// Whom it stands for.
+    /// The principal that the token authenticates as.
     pub owner: Principal,
-    /// Who asked for it.
+    /// The principal that requested the token.
     pub requester: Principal,
-    /// Who may renew and end it beside its owner.
+    /// The principals other than the owner that may renew or expire the token.
     pub renewers: Vec<Principal>,
-    /// When it was made.
+    /// The time at which the token was issued.
     pub issued_ms: i64,
-    /// Until when it holds, unless it is renewed.
+    /// The time at which the token expires unless it is renewed.
     pub expires_ms: i64,
-    /// Until when it can be renewed.
+    /// The latest time to which the token can be renewed.
     pub ends_ms: i64,
 }
 
@@ -42,8 +42,8 @@ impl fmt::Debug for DelegationToken {
 }
 
 impl Admin {
-    /// Has a token made, for another owner too where that is allowed; with a lifetime below 1 the
-    /// brokers' own.
+    /// Creates a token for `owner`, or for the caller if `None`. A `lifetime_ms` below 1 selects
+    /// the broker's maximum lifetime.
     pub async fn create_delegation_token(
         &self,
         owner: Option<&Principal>,
@@ -65,7 +65,7 @@ impl Admin {
         let made = self.client.call_any(request).await?;
         check("CreateDelegationToken", made.error_code, None)?;
         let requester = match &*made.token_requester_principal_name {
-            // Before version 3 it is not said.
+            // Responses before version 3 do not name the requester.
             "" => Principal::new(&*made.principal_type, &*made.principal_name),
             name => Principal::new(&*made.token_requester_principal_type, name),
         };
@@ -81,7 +81,7 @@ impl Admin {
         })
     }
 
-    /// Has a token hold for so long from now on; until when it does.
+    /// Renews a token for `period_ms` from now. Returns its new expiry time in Unix milliseconds.
     pub async fn renew_delegation_token(
         &self,
         secret: &[u8],
@@ -97,7 +97,8 @@ impl Admin {
         Ok(renewed.expiry_timestamp_ms)
     }
 
-    /// Has a token end after so long, at once where that is below 0; when it does.
+    /// Expires a token after `period_ms`, or immediately if that is negative. Returns the expiry
+    /// time in Unix milliseconds.
     pub async fn expire_delegation_token(
         &self,
         secret: &[u8],
@@ -113,7 +114,7 @@ impl Admin {
         Ok(ended.expiry_timestamp_ms)
     }
 
-    /// The tokens of these owners, or of all, as far as one may know of them.
+    /// Returns the tokens of `owners` (all if `None`) that the caller may describe.
     pub async fn describe_delegation_tokens(
         &self,
         owners: Option<&[Principal]>,

@@ -1,4 +1,4 @@
-//! Groups and their committed offsets.
+//! Admin calls for consumer groups and their committed offsets.
 
 use super::{Admin, ApiResult, by_topic, check, text};
 use crate::error::{ApiError, ClientError};
@@ -25,14 +25,14 @@ use keld_wire::messages::{
 use keld_wire::{ApiKey, Message, Str};
 use std::collections::BTreeMap;
 
-/// A group in a list.
+/// A group, as returned by [`Admin::list_groups`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupListing {
-    /// Its name.
+    /// The group ID.
     pub group: GroupId,
-    /// `consumer`, `connect`, or empty for groups that only commit.
+    /// `consumer`, `connect`, or empty for groups that only commit offsets.
     pub protocol_type: String,
-    /// Its state as the coordinator names it; empty from old brokers.
+    /// The group state, such as `Stable`. Empty from older brokers.
     pub state: String,
     /// `classic`, `consumer`, `share` or `streams`; empty from old brokers.
     pub group_type: String,
@@ -41,52 +41,51 @@ pub struct GroupListing {
 /// A group with its members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupDescription {
-    /// Its name.
+    /// The group ID.
     pub group: GroupId,
-    /// Its state as the coordinator names it.
+    /// The group state, such as `Stable`.
     pub state: String,
-    /// `consumer` for consumers.
+    /// The protocol type: `consumer` for consumer groups.
     pub protocol_type: String,
     /// The assignor that was chosen.
     pub protocol: String,
-    /// The broker that coordinates it.
+    /// The group coordinator.
     pub coordinator: BrokerId,
-    /// How often it has changed, and up to which change its partitions are assigned: in the newer
-    /// protocol.
+    /// The group epoch and the assignment epoch. `None` for classic groups.
     pub epochs: Option<(i32, i32)>,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<GroupMember>,
 }
 
 /// A member of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupMember {
-    /// The id the coordinator gave it.
+    /// The member ID.
     pub member_id: String,
-    /// Its `group.instance.id`.
+    /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// Its `client.id`.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where it connects from.
+    /// The host that the member connects from.
     pub host: String,
-    /// Its partitions, if it is a consumer.
+    /// The assigned partitions, if the member is a consumer.
     pub assignment: Vec<TopicPartition>,
-    /// The epoch that it has come to, and the partitions that it is to have: in the newer protocol.
+    /// The member epoch and the target assignment. `None` for classic groups.
     pub target: Option<(i32, Vec<TopicPartition>)>,
-    /// The assignment's bytes, in the classic protocol.
+    /// The encoded assignment. Empty except in classic groups.
     pub assignment_bytes: Bytes,
-    /// Whether a rebalance waits for it, as far as the broker tells.
+    /// Whether a rebalance is waiting for this member, if the broker reports that.
     pub is_awaited: bool,
 }
 
 /// A committed offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupOffset {
-    /// The next record to read.
+    /// The offset of the next record to consume.
     pub offset: Offset,
-    /// The leader epoch of the record before, or −1.
+    /// The leader epoch of the last consumed record, or −1.
     pub leader_epoch: LeaderEpoch,
-    /// What the committer noted.
+    /// The application's metadata stored with the offset.
     pub metadata: String,
 }
 
@@ -94,7 +93,7 @@ pub struct GroupOffset {
 pub(crate) const OFFSETS_BY_NAME_VERSION: i16 = 9;
 
 impl Admin {
-    /// Lists the groups of all brokers; empty filters let everything through.
+    /// Lists the groups on all brokers, filtered by state and type. An empty filter matches all.
     pub async fn list_groups(
         &self,
         states: &[String],
@@ -134,7 +133,7 @@ impl Admin {
         Ok(groups.into_values().collect())
     }
 
-    /// Describes groups of consumers, of either protocol.
+    /// Describes consumer groups of the classic or the KIP-848 protocol.
     pub async fn describe_groups(
         &self,
         groups: &[GroupId],
@@ -150,7 +149,7 @@ impl Admin {
         Ok(described)
     }
 
-    /// A group of the newer protocol; `None` if it is none, or the broker does not know them.
+    /// Describes a KIP-848 group. Returns `None` for other groups or if the broker lacks the API.
     async fn describe_consumer_group(
         &self,
         group: &GroupId,
@@ -248,8 +247,8 @@ impl Admin {
         Ok(deleted)
     }
 
-    /// The committed offsets of a group: of these partitions, or of all it has. Partitions without
-    /// an offset are left out.
+    /// Returns a group's committed offsets for `partitions` (all if `None`). Partitions without an
+    /// offset are omitted.
     pub async fn list_group_offsets(
         &self,
         group: &GroupId,
@@ -283,7 +282,7 @@ impl Admin {
         Ok(committed)
     }
 
-    /// Deletes committed offsets of topics that no member of the group reads.
+    /// Deletes committed offsets of topics that the group is not subscribed to.
     pub async fn delete_group_offsets(
         &self,
         group: &GroupId,
@@ -323,7 +322,7 @@ impl Admin {
         Ok(deleted)
     }
 
-    /// Removes members from a group by id or, static ones, by instance id.
+    /// Removes members from a group. Each is given as a member ID and, if static, an instance ID.
     pub async fn remove_group_members(
         &self,
         group: &GroupId,
@@ -354,12 +353,13 @@ impl Admin {
             .collect())
     }
 
-    /// The coordinator of a group.
+    /// Returns the ID of the group's coordinator.
     pub async fn group_coordinator(&self, group: &GroupId) -> Result<BrokerId, ClientError> {
         self.client.retrying("FindCoordinator", || self.client.coordinator(group)).await
     }
 
-    /// Sends to a group's coordinator until it answers with something else than "not now, not me".
+    /// Sends a request to a group's coordinator, retrying while it has moved, is unavailable or is
+    /// loading.
     pub(super) async fn at_coordinator<R: keld_wire::Rpc + Clone>(
         &self,
         group: &GroupId,
@@ -405,7 +405,7 @@ fn consumer_group_member(
         assignment: partitions(&member.assignment),
         target: Some((member.member_epoch, partitions(&member.target_assignment))),
         assignment_bytes: Bytes::new(),
-        // It has yet to give up what others are to have.
+        // The member has not yet revoked the partitions that move to others.
         is_awaited: member.member_epoch < assignment_epoch,
     }
 }
@@ -423,7 +423,7 @@ fn classic_group_member(member: &DescribedGroupMember) -> GroupMember {
     }
 }
 
-/// Whether the same request may find the coordinator, or find it ready, a little later.
+/// Whether `code` means that the coordinator has moved, is unavailable or is still loading.
 pub(crate) fn is_coordinator_error(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -433,7 +433,7 @@ pub(crate) fn is_coordinator_error(code: ErrorCode) -> bool {
     )
 }
 
-/// The request that commits offsets from outside a group's generations.
+/// Builds an OffsetCommit request without a member ID or generation.
 pub(crate) fn commit_request(
     group: &GroupId,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,
@@ -523,7 +523,7 @@ pub(crate) async fn fetch_offsets(
                         leader_epoch: LeaderEpoch::new(epoch),
                         metadata: metadata.map(Str::to_string).unwrap_or_default(),
                     });
-                    // A partition without a committed offset comes with −1.
+                    // Offset −1 means that nothing is committed.
                     if offset >= 0 || result.is_err() {
                         offsets.insert(partition, result);
                     }

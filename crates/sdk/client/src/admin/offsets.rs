@@ -1,4 +1,4 @@
-//! Offsets of partitions, and deleting records.
+//! Admin calls for listing offsets and deleting records.
 
 use super::{Admin, ApiResult};
 use crate::error::{ApiError, ClientError};
@@ -14,27 +14,27 @@ use keld_wire::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 use keld_wire::{Message, Str};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which offset of a partition.
+/// Selects the offset to look up in a partition. Each variant lists its ListOffsets timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetSpec {
     /// −2: the log start offset.
     Earliest,
-    /// −1: the end as far as it may be read.
+    /// −1: the high watermark, or the last stable offset with `read_committed`.
     Latest,
-    /// −3: of the record with the largest timestamp.
+    /// −3: the offset of the record with the largest timestamp.
     MaxTimestamp,
     /// −4: the first offset that is on the leader's own disk (tiered storage).
     EarliestLocal,
-    /// −5: the end of what is in remote storage.
+    /// −5: the highest offset in remote storage.
     LatestTiered,
     /// −6: the first offset that is not yet in remote storage.
     EarliestPendingUpload,
-    /// Of the first record with this timestamp or a later one.
+    /// The first record whose timestamp (Unix milliseconds) is at or after this one.
     Timestamp(i64),
 }
 
 impl OffsetSpec {
-    /// The protocol's timestamp.
+    /// Returns the timestamp that encodes this spec in a ListOffsets request.
     pub const fn timestamp(self) -> i64 {
         match self {
             Self::Earliest => -2,
@@ -48,19 +48,19 @@ impl OffsetSpec {
     }
 }
 
-/// An offset that was looked up.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ListedOffset {
-    /// The offset; −1 when there is no such record.
+    /// The offset, or −1 if no record matches.
     pub offset: Offset,
-    /// The record's timestamp, or −1.
+    /// The record's timestamp in Unix milliseconds, or −1.
     pub timestamp: i64,
-    /// The epoch of the leader that wrote it, or −1.
+    /// The leader epoch of the offset, or −1.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl Admin {
-    /// Looks offsets up at the partitions' leaders.
+    /// Looks up offsets on the partition leaders.
     pub async fn list_offsets(
         &self,
         wanted: &BTreeMap<TopicPartition, OffsetSpec>,
@@ -119,7 +119,7 @@ impl Admin {
         Ok(listed)
     }
 
-    /// Deletes records before the offsets (−1: all); answers with the new log start offsets.
+    /// Deletes the records before each offset (−1 for all). Returns the new log start offsets.
     pub async fn delete_records(
         &self,
         before: &BTreeMap<TopicPartition, Offset>,
@@ -168,8 +168,8 @@ impl Admin {
         Ok(deleted)
     }
 
-    /// Asks each partition's leader; partitions whose leader moved, or is not known yet, are asked
-    /// for again after fresh metadata.
+    /// Sends `call` to each partition's leader. Partitions whose leader has moved or is unknown are
+    /// retried after a metadata refresh.
     pub(super) async fn at_leaders<W, T, F>(
         &self,
         wanted: &BTreeMap<TopicPartition, W>,
@@ -237,8 +237,7 @@ impl Admin {
     }
 }
 
-/// Whether another broker, or the same a little later, would answer differently. A topic that does
-/// not exist is not among them: it is an answer.
+/// Whether `code` is a transient leadership error. An unknown topic is final and is not retried.
 fn is_leader_error(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -1,4 +1,4 @@
-//! Where replicas are and who leads: reassignments and elections.
+//! Admin calls for partition reassignments and leader elections.
 
 use super::{Admin, ApiResult, by_topic, check};
 use crate::error::{ApiError, ClientError};
@@ -15,35 +15,35 @@ use keld_wire::messages::{
 use keld_wire::{Str, messages};
 use std::collections::BTreeMap;
 
-/// A reassignment that is under way.
+/// A partition reassignment in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reassignment {
-    /// All replicas, those that come and those that go included.
+    /// All replicas, including those being added or removed.
     pub replicas: Vec<BrokerId>,
-    /// Those that come.
+    /// The replicas being added.
     pub adding: Vec<BrokerId>,
-    /// Those that go.
+    /// The replicas being removed.
     pub removing: Vec<BrokerId>,
 }
 
 impl Reassignment {
-    /// The replicas there will be at its end.
+    /// Returns the replica set after the reassignment completes.
     pub fn target(&self) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
     }
 }
 
-/// Who may win an election.
+/// The type of a leader election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Election {
-    /// The first replica, if it is in sync.
+    /// Elects the preferred (first) replica, if it is in sync.
     Preferred,
-    /// Any living replica, though records may be lost, where there is no leader.
+    /// Elects any live replica of a leaderless partition. This can lose records.
     Unclean,
 }
 
 impl Admin {
-    /// Starts reassignments to the given replicas, or cancels those that are under way (`None`).
+    /// Starts reassigning each partition to the given replicas. `None` cancels its reassignment.
     pub async fn alter_reassignments(
         &self,
         targets: &BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
@@ -51,8 +51,8 @@ impl Admin {
         self.alter_assignments(targets, true).await
     }
 
-    /// The same, but refused for a partition that would get more or fewer replicas than it has. An
-    /// error with brokers before Kafka 4.1, which cannot promise that.
+    /// Like [`alter_reassignments`](Self::alter_reassignments), but rejects changes to the
+    /// replication factor. Fails on brokers older than Kafka 4.1.
     pub async fn alter_reassignments_keeping_factor(
         &self,
         targets: &BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
@@ -100,7 +100,7 @@ impl Admin {
         Ok(altered)
     }
 
-    /// The reassignments under way: of these partitions, or all.
+    /// Lists the reassignments in progress for `partitions` (all if `None`).
     pub async fn list_reassignments(
         &self,
         partitions: Option<&[TopicPartition]>,
@@ -135,8 +135,10 @@ impl Admin {
         Ok(listed)
     }
 
-    /// Elects leaders of these partitions, or of all. Where no election was needed the answer is
-    /// the refusal ELECTION_NOT_NEEDED; when all are asked for, such partitions are left out.
+    /// Elects leaders for `partitions` (all if `None`).
+    ///
+    /// A named partition that needs no election gets `ELECTION_NOT_NEEDED`. With `None`, such
+    /// partitions are omitted.
     pub async fn elect_leaders(
         &self,
         election: Election,

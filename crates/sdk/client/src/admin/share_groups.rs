@@ -1,4 +1,4 @@
-//! Share groups and their offsets, which the share coordinator keeps.
+//! Admin calls for share groups and their offsets.
 
 use super::{Admin, ApiResult, GroupDescription, GroupMember, by_topic, check, text};
 use crate::error::{ApiError, ClientError};
@@ -19,14 +19,14 @@ use keld_wire::messages::{
 use keld_wire::{Message, Str};
 use std::collections::BTreeMap;
 
-/// How far a share group has come in a partition.
+/// A share group's progress in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShareGroupOffset {
-    /// All records before it are done with.
+    /// The share-partition start offset: all earlier records are finished.
     pub start_offset: Offset,
-    /// The epoch of the leader that delivered last.
+    /// The partition's leader epoch in the stored share state.
     pub leader_epoch: i32,
-    /// Records that are not done with, if the broker knows.
+    /// The number of unfinished records, if the broker reports it.
     pub lag: Option<i64>,
 }
 
@@ -66,8 +66,8 @@ impl Admin {
         Ok(described)
     }
 
-    /// How far a share group has come: in these partitions, or in all that it has read. `None` where
-    /// it has not begun.
+    /// Returns a share group's progress in `partitions`, or in all that it has consumed if `None`.
+    /// A partition's value is `None` if the group has not started it.
     pub async fn list_share_group_offsets(
         &self,
         group: &GroupId,
@@ -117,7 +117,7 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// Has a share group without members go on from other offsets.
+    /// Resets the start offsets of a share group that has no members.
     pub async fn alter_share_group_offsets(
         &self,
         group: &GroupId,
@@ -160,7 +160,7 @@ impl Admin {
         Ok(altered)
     }
 
-    /// Has a share group without members forget topics.
+    /// Deletes the offsets for `topics` of a share group that has no members.
     pub async fn delete_share_group_offsets(
         &self,
         group: &GroupId,

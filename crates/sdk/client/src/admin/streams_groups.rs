@@ -1,4 +1,4 @@
-//! Streams groups: what their applications read, and who works on it.
+//! Admin calls for describing streams groups: their topologies, members and tasks.
 
 use super::{Admin, ApiResult, GroupDescription, GroupMember, text};
 use crate::error::{ApiError, ClientError};
@@ -12,78 +12,78 @@ use std::collections::BTreeMap;
 /// A streams group with its application's topology and members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsGroupDescription {
-    /// Its name.
+    /// The group ID (`application.id`).
     pub group: GroupId,
-    /// Its state as the coordinator names it.
+    /// The group state, such as `Stable`.
     pub state: String,
-    /// The broker that coordinates it.
+    /// The group coordinator.
     pub coordinator: BrokerId,
-    /// The assignor, if the broker tells it.
+    /// The assignor's name, if the broker reports it.
     pub assignor: Option<String>,
-    /// How often it has changed, and up to which change its tasks are assigned.
+    /// The group epoch and the assignment epoch.
     pub epochs: (i32, i32),
-    /// The epoch of its topology.
+    /// The topology epoch, or −1 if the group has no topology.
     pub topology_epoch: i32,
-    /// The parts of the application that read topics of their own.
+    /// The application's subtopologies.
     pub subtopologies: Vec<Subtopology>,
-    /// Threads of the application.
+    /// The members, one per stream thread.
     pub members: Vec<StreamsGroupMember>,
 }
 
-/// A part of an application. A task is the work on one partition of what it reads.
+/// A subtopology of a streams application. It has one task per input partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subtopology {
-    /// Its id.
+    /// The subtopology ID.
     pub id: String,
-    /// Topics of others that it reads.
+    /// The external source topics.
     pub source_topics: Vec<TopicName>,
-    /// Topics that it reads and another part writes.
+    /// The repartition topics that it reads and another subtopology writes.
     pub repartition_topics: Vec<TopicName>,
-    /// Topics that keep its state.
+    /// The changelog topics of its state stores.
     pub changelog_topics: Vec<TopicName>,
 }
 
 impl Subtopology {
-    /// All that it reads.
+    /// Returns all input topics: source topics, then repartition topics.
     pub fn inputs(&self) -> impl Iterator<Item = &TopicName> {
         self.source_topics.iter().chain(&self.repartition_topics)
     }
 }
 
-/// Partitions by subtopology, as the broker lists them.
+/// A set of tasks, as pairs of subtopology ID and partition indexes.
 pub type TaskIds = Vec<(String, Vec<i32>)>;
 
-/// The tasks of a member.
+/// The tasks assigned to a streams group member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StreamsTasks {
-    /// What it works on.
+    /// Active tasks, which process records.
     pub active: TaskIds,
-    /// Copies of the state of tasks that run elsewhere.
+    /// Standby tasks, which replicate the state of tasks that are active elsewhere.
     pub standby: TaskIds,
-    /// Copies that are made before a task moves.
+    /// Warm-up tasks, which restore state before an active task moves to this member.
     pub warmup: TaskIds,
 }
 
 /// A member of a streams group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsGroupMember {
-    /// The id that it chose.
+    /// The member ID.
     pub member_id: String,
-    /// Its `group.instance.id`.
+    /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// Its `client.id`.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where it connects from.
+    /// The host that the member connects from.
     pub host: String,
-    /// The process that it is a thread of.
+    /// The ID of the process that runs the member.
     pub process_id: String,
-    /// The change of the group that it has come to.
+    /// The member epoch.
     pub epoch: i32,
-    /// It speaks the classic protocol.
+    /// Whether the member uses the classic group protocol.
     pub is_classic: bool,
-    /// What it has.
+    /// The current assignment.
     pub assignment: StreamsTasks,
-    /// What it is to have.
+    /// The target assignment.
     pub target: StreamsTasks,
 }
 
@@ -166,7 +166,7 @@ fn member(found: &response::Member) -> StreamsGroupMember {
 }
 
 impl StreamsGroupDescription {
-    /// What these tasks read.
+    /// Returns the input partitions of `tasks`.
     pub fn partitions(&self, tasks: &TaskIds) -> Vec<TopicPartition> {
         let mut partitions = Vec::new();
         for (id, indexes) in tasks {
@@ -182,7 +182,8 @@ impl StreamsGroupDescription {
         partitions
     }
 
-    /// The same as a group of consumers, which have the partitions that their tasks read.
+    /// Converts to a consumer group description, in which members own the inputs of their active
+    /// tasks.
     pub fn as_consumers(&self) -> GroupDescription {
         let members = self.members.iter().map(|member| GroupMember {
             member_id: member.member_id.clone(),
@@ -192,7 +193,7 @@ impl StreamsGroupDescription {
             assignment: self.partitions(&member.assignment.active),
             target: Some((member.epoch, self.partitions(&member.target.active))),
             assignment_bytes: Bytes::new(),
-            // It has yet to give up what others are to have.
+            // The member has not yet revoked the tasks that move to others.
             is_awaited: member.epoch < self.epochs.1,
         });
         GroupDescription {

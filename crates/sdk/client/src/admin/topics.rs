@@ -1,4 +1,4 @@
-//! Topics and partitions.
+//! Admin calls for topics and partitions.
 
 use super::{Admin, ApiResult, text};
 use crate::error::{ApiError, ClientError};
@@ -19,23 +19,24 @@ use keld_wire::messages::{
 };
 use std::collections::BTreeMap;
 
-/// A topic to be made.
+/// The specification of a topic to create.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// How many partitions; `None` for the broker's `num.partitions`.
+    /// The partition count. `None` uses the broker's `num.partitions`.
     pub partitions: Option<i32>,
-    /// How many replicas; `None` for the broker's `default.replication.factor`.
+    /// The replication factor. `None` uses the broker's `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// Replicas of each partition; instead of the two numbers.
+    /// Explicit replicas per partition. If not empty, overrides `partitions` and
+    /// `replication_factor`.
     pub assignments: BTreeMap<PartitionIndex, Vec<BrokerId>>,
-    /// Settings that differ from the broker's defaults.
+    /// Topic configs that override the broker's defaults.
     pub configs: BTreeMap<String, String>,
 }
 
 impl NewTopic {
-    /// A topic with the broker's defaults.
+    /// Specifies a topic with the broker's defaults.
     pub fn new(name: TopicName) -> Self {
         Self {
             name,
@@ -46,14 +47,14 @@ impl NewTopic {
         }
     }
 
-    /// The same with a number of partitions.
+    /// Sets the partition count.
     #[must_use]
     pub fn with_partitions(mut self, partitions: i32) -> Self {
         self.partitions = Some(partitions);
         self
     }
 
-    /// The same with a setting.
+    /// Sets a topic config.
     #[must_use]
     pub fn with_config(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.configs.insert(name.into(), value.into());
@@ -61,49 +62,49 @@ impl NewTopic {
     }
 }
 
-/// A topic that was made.
+/// The ID and size of a newly created topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreatedTopic {
-    /// Its id; zero from old brokers.
+    /// The topic ID. Zero from older brokers.
     pub id: TopicId,
-    /// Its partitions; −1 from old brokers.
+    /// The partition count. −1 from older brokers.
     pub partitions: i32,
-    /// Its replicas; −1 from old brokers.
+    /// The replication factor. −1 from older brokers.
     pub replication_factor: i16,
 }
 
-/// A topic in a list.
+/// A topic, as returned by [`Admin::list_topics`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicListing {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its id.
+    /// The topic ID.
     pub id: TopicId,
-    /// Whether it is one of the brokers' own.
+    /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: usize,
 }
 
 /// A topic with its partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicDescription {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its id.
+    /// The topic ID.
     pub id: TopicId,
-    /// Whether it is one of the brokers' own.
+    /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// Its partitions by number.
+    /// The partitions, in index order.
     pub partitions: Vec<PartitionDescription>,
 }
 
 /// A partition and its replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionDescription {
-    /// Its number.
+    /// The partition index.
     pub index: PartitionIndex,
-    /// Its leader; `None` while there is none.
+    /// The leader, or `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
@@ -111,19 +112,20 @@ pub struct PartitionDescription {
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Replicas that may lead although not in sync; `None` from brokers without them (KIP-966).
+    /// Out-of-sync replicas that are safe to elect (KIP-966). `None` if the broker lacks the
+    /// feature.
     pub eligible_leader_replicas: Option<Vec<BrokerId>>,
-    /// The last that were eligible; `None` from brokers without them (KIP-966).
+    /// The last known eligible leader replicas (KIP-966). `None` if the broker lacks the feature.
     pub last_known_eligible: Option<Vec<BrokerId>>,
-    /// Replicas that are not there.
+    /// The offline replicas.
     pub offline: Vec<BrokerId>,
 }
 
-/// Partitions asked for in one DescribeTopicPartitions request.
+/// The page size of DescribeTopicPartitions, in partitions.
 const DESCRIBE_PARTITIONS_MAX: i32 = 2_000;
 
 impl Admin {
-    /// Makes topics, or with `validate_only` says whether it would.
+    /// Creates topics. With `validate_only`, only checks the request.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -180,8 +182,8 @@ impl Admin {
             .collect())
     }
 
-    /// Raises a topic's number of partitions to `total`; `assignments` may say where the new ones
-    /// go.
+    /// Increases a topic's partition count to `total`. `assignments` optionally lists the replicas
+    /// of each new partition.
     pub async fn create_partitions(
         &self,
         topic: &TopicName,
@@ -216,7 +218,7 @@ impl Admin {
         Ok(ApiError::check(result.error_code, text(result.error_message.as_ref()).as_deref()))
     }
 
-    /// Lists topics by name.
+    /// Lists topics, sorted by name. `internal` includes internal topics.
     pub async fn list_topics(&self, internal: bool) -> Result<Vec<TopicListing>, ClientError> {
         let metadata = self.client.refresh_all().await?;
         Ok(metadata
@@ -232,7 +234,7 @@ impl Admin {
             .collect())
     }
 
-    /// Describes topics; brokers without DescribeTopicPartitions are asked for metadata.
+    /// Describes topics. Falls back to Metadata on brokers without DescribeTopicPartitions.
     pub async fn describe_topics(
         &self,
         names: &[TopicName],
@@ -309,7 +311,7 @@ impl Admin {
                         ..Cursor::default()
                     });
                 }
-                // A cursor that goes back would never end.
+                // A cursor that moves backwards would loop forever.
                 Some(_) | None => return Ok(described),
             }
         }

@@ -1,4 +1,4 @@
-//! Transactions from outside: what is open, whose it is, and ending what nobody ends.
+//! Admin calls for listing, describing and aborting transactions and fencing producers.
 
 use super::{Admin, ApiResult, by_topic, check};
 use crate::client::Coordinated;
@@ -18,81 +18,81 @@ use keld_wire::messages::{
 use keld_wire::{Message, Str};
 use std::collections::BTreeMap;
 
-/// Partitions that one DescribeProducers request asks about.
+/// The maximum number of partitions per DescribeProducers request.
 const PARTITIONS_ASKED_MAX: usize = 500;
 
-/// Which transactional ids are listed; the default is all.
+/// A filter for [`Admin::list_transactions`]. The default matches all transactional IDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TransactionFilter {
-    /// In one of these states, as the coordinator names them: `Ongoing`, `PrepareCommit`.
+    /// Matches any of these states, such as `Ongoing` or `PrepareCommit`. Empty matches all.
     pub states: Vec<String>,
-    /// Of one of these producers.
+    /// Matches any of these producer IDs. Empty matches all.
     pub producers: Vec<ProducerId>,
-    /// With a transaction open for longer than so many milliseconds (Kafka 3.8).
+    /// Matches transactions open for longer than this many milliseconds. Requires Kafka 3.8.
     pub open_longer_than_ms: Option<i64>,
-    /// Whose name matches this regular expression (Kafka 4.1).
+    /// Matches transactional IDs against this regular expression. Requires Kafka 4.1.
     pub pattern: Option<String>,
 }
 
-/// A transactional id in a list.
+/// A transactional ID, as returned by [`Admin::list_transactions`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionListing {
-    /// The name.
+    /// The transactional ID.
     pub id: TransactionalId,
-    /// The broker that coordinates it.
+    /// The transaction coordinator.
     pub coordinator: BrokerId,
     /// The producer's id.
     pub producer_id: ProducerId,
-    /// Its state as the coordinator names it.
+    /// The transaction state, such as `Ongoing`.
     pub state: String,
 }
 
-/// A transactional id with its transaction.
+/// The state of a transactional ID and its current transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionDescription {
-    /// The broker that coordinates it.
+    /// The transaction coordinator.
     pub coordinator: BrokerId,
     /// The producer's id.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: i16,
-    /// Its state as the coordinator names it.
+    /// The transaction state, such as `Ongoing`.
     pub state: String,
     /// `transaction.timeout.ms` of the producer.
     pub timeout_ms: i32,
-    /// When the open transaction began, in milliseconds since 1970.
+    /// The start time of the open transaction, in Unix milliseconds.
     pub started_ms: Option<i64>,
-    /// The partitions that take part and have no marker yet.
+    /// The partitions in the transaction that have no commit or abort marker yet.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// A producer as a partition's replica knows it.
+/// A producer's state in one partition replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ActiveProducer {
-    /// Its id.
+    /// The producer ID.
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i32,
-    /// The sequence of its last record, or −1.
+    /// The sequence number of the producer's last record, or −1.
     pub last_sequence: i32,
-    /// The timestamp of its last batch, or −1.
+    /// The timestamp of the producer's last batch in Unix milliseconds, or −1.
     pub last_timestamp: i64,
-    /// The epoch of the coordinator that wrote its last marker, or −1.
+    /// The coordinator epoch of the producer's last transaction marker, or −1.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// The first offset of the producer's open transaction, if it has one.
     pub transaction_start: Option<Offset>,
 }
 
-/// A transaction in one partition that shall end without its coordinator.
+/// Identifies a hanging transaction in one partition, for [`Admin::abort_transaction`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AbortedTransaction {
-    /// The partition.
+    /// The partition with the hanging transaction.
     pub partition: TopicPartition,
-    /// Whose it is.
+    /// The ID of the producer that owns the transaction.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: i16,
-    /// No older than the epoch of the coordinator that wrote the producer's last marker.
+    /// The coordinator epoch. Must be at least that of the producer's last marker.
     pub coordinator_epoch: i32,
 }
 
@@ -199,8 +199,7 @@ impl Admin {
         self.client.retrying("DescribeTransactions", call).await
     }
 
-    /// The active producers of partitions, as one broker knows them or, without one, the partitions'
-    /// leaders.
+    /// Returns the active producers of `partitions`, from `broker` or, if `None`, from the leaders.
     pub async fn active_producers(
         &self,
         partitions: &[TopicPartition],
@@ -260,9 +259,10 @@ impl Admin {
         Ok(found)
     }
 
-    /// Ends a transaction in one partition by a marker, for one that its coordinator does not know
-    /// of. What is open elsewhere, or at a living coordinator, is better ended by
-    /// [`fence_producer`](Self::fence_producer).
+    /// Aborts a hanging transaction by writing an abort marker directly to one partition.
+    ///
+    /// If the coordinator still knows the transaction, use
+    /// [`fence_producer`](Self::fence_producer), which aborts it in all partitions.
     pub async fn abort_transaction(
         &self,
         transaction: &AbortedTransaction,
@@ -307,8 +307,7 @@ impl Admin {
         Ok(written.collect())
     }
 
-    /// Takes a transactional id over for a moment: what its producer has open is aborted, and the
-    /// producer is fenced.
+    /// Fences the current producer of a transactional ID and aborts its open transaction.
     pub async fn fence_producer(&self, id: &TransactionalId) -> Result<ApiResult<()>, ClientError> {
         let timeout = self.client.config().request_timeout;
         let request = InitProducerIdRequest {

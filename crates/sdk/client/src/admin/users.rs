@@ -1,4 +1,4 @@
-//! Passwords of users, and quotas of clients.
+//! Admin calls for SCRAM credentials and client quotas.
 
 use super::{Admin, ApiResult, check};
 use crate::error::{ApiError, ClientError};
@@ -17,38 +17,39 @@ use keld_wire::messages::{
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-/// Whom a quota is for: names by kind (`user`, `client-id`, `ip`); `None` is everybody without an own.
+/// A quota entity: a name for each entity type (`user`, `client-id`, `ip`). `None` is the default
+/// entity.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
-/// Which entities are wanted, by one of their kinds.
+/// A filter on one entity type, for [`Admin::describe_client_quotas`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum QuotaMatch {
-    /// The one of this name.
+    /// Matches the entity with this name.
     Name(String),
-    /// The one for everybody without an own.
+    /// Matches the default entity.
     Default,
-    /// All that have the kind.
+    /// Matches every entity of the type.
     Any,
 }
 
-/// A change of a user's password.
+/// A change to a user's SCRAM credentials.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScramChange {
-    /// Another password, or the first.
+    /// Creates or replaces a credential.
     Set {
-        /// How it is hashed.
+        /// The SCRAM mechanism's hash function.
         hash: ScramHash,
-        /// How often.
+        /// The PBKDF2 iteration count.
         iterations: NonZeroU32,
-        /// The password; it stays here.
+        /// The password. The client salts and hashes it and never sends it in clear.
         password: String,
     },
-    /// None any more.
+    /// Deletes the credential for this mechanism.
     Delete(ScramHash),
 }
 
 impl Admin {
-    /// The quotas of entities that have just these kinds.
+    /// Returns the quotas of the entities that match `wanted` and have no other entity types.
     pub async fn describe_client_quotas(
         &self,
         wanted: &[(&str, QuotaMatch)],
@@ -83,7 +84,7 @@ impl Admin {
         Ok(entries.collect())
     }
 
-    /// Sets quotas of an entity, or removes them.
+    /// Sets the quotas of an entity. A value of `None` removes that quota.
     pub async fn alter_client_quotas(
         &self,
         entity: &QuotaEntity,
@@ -111,7 +112,7 @@ impl Admin {
         Ok(results.try_for_each(|it| ApiError::check(it.error_code, it.error_message.as_deref())))
     }
 
-    /// Users with their kinds of passwords and how often those were hashed; all, where none is named.
+    /// Returns the `(mechanism code, iterations)` pairs of `users`, or of all users if empty.
     pub async fn describe_scram_credentials(
         &self,
         users: &[String],
@@ -135,7 +136,7 @@ impl Admin {
         Ok(known)
     }
 
-    /// Changes the passwords of a user.
+    /// Creates, replaces or deletes a user's SCRAM credentials.
     pub async fn alter_scram_credentials(
         &self,
         user: &str,

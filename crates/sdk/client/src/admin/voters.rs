@@ -1,4 +1,4 @@
-//! The quorum's voters: adding and removing them (KIP-853).
+//! Admin calls for adding and removing KRaft voters (KIP-853).
 
 use super::{Admin, check};
 use crate::error::ClientError;
@@ -7,19 +7,19 @@ use keld_wire::Str;
 use keld_wire::messages::add_raft_voter_request::Listener;
 use keld_wire::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 
-/// Where a voter is reached.
+/// A listener endpoint of a KRaft voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoterEndpoint {
     /// The listener's name.
     pub name: String,
-    /// Its host.
+    /// The listener's host.
     pub host: String,
-    /// Its port.
+    /// The listener's port.
     pub port: u16,
 }
 
 impl Admin {
-    /// Makes a controller that follows the metadata log a voter.
+    /// Promotes an observer controller to a voter of the metadata quorum.
     pub async fn add_voter(
         &self,
         voter: BrokerId,
@@ -47,7 +47,7 @@ impl Admin {
         check(&what, response.error_code, response.error_message.as_ref())
     }
 
-    /// Takes a voter out of the quorum.
+    /// Removes a voter from the metadata quorum.
     pub async fn remove_voter(
         &self,
         voter: BrokerId,

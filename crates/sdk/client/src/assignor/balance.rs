@@ -1,4 +1,4 @@
-//! The three ways to share partitions out.
+//! The assignment algorithms: range, round-robin, sticky and colocated.
 
 use super::Subscription;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 type Members = BTreeMap<String, Subscription>;
 type Assignment = BTreeMap<String, Vec<TopicPartition>>;
 
-/// Of each topic, the first members get one partition more when they do not divide evenly.
+/// Assigns consecutive ranges per topic. The first members each get one partition of the remainder.
 pub(super) fn range(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let order = in_order(members);
     let mut assignment = empty(members);
@@ -27,13 +27,13 @@ pub(super) fn range(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Ass
     assignment
 }
 
-/// Every partition in order goes to the next member that reads its topic.
+/// Assigns each partition, in order, to the next member that subscribes to its topic.
 pub(super) fn round_robin(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let order = in_order(members);
     let mut assignment = empty(members);
     let mut turn = 0;
     for partition in all(members, counts) {
-        // `all` gives only topics that somebody reads, so this ends.
+        // The loop terminates because `all` returns only topics with a subscriber.
         while !members[order[turn % order.len()]].topics.contains(&partition.topic) {
             turn += 1;
         }
@@ -43,8 +43,8 @@ pub(super) fn round_robin(members: &Members, counts: &BTreeMap<TopicName, i32>) 
     assignment
 }
 
-/// Members keep what they own; the rest goes to whoever has least; then partitions move from the
-/// most to the least loaded until no move would help.
+/// Keeps owned partitions in place and gives the rest to the least loaded members. Then moves
+/// partitions from the most to the least loaded member until no move improves the balance.
 pub(super) fn sticky(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let order = in_order(members);
     let owners = valid_owners(members);
@@ -60,7 +60,8 @@ pub(super) fn sticky(members: &Members, counts: &BTreeMap<TopicName, i32>) -> As
     let reads = |member: &str, partition: &TopicPartition| {
         members[member].topics.contains(&partition.topic)
     };
-    // Partitions with the fewest possible readers first, so that the others can even it out.
+    // Assign the partitions with the fewest subscribers first, so that the rest can even out the
+    // load.
     open.sort_by_key(|p| members.values().filter(|m| m.topics.contains(&p.topic)).count());
     for partition in open {
         let least = order
@@ -81,8 +82,8 @@ pub(super) fn sticky(members: &Members, counts: &BTreeMap<TopicName, i32>) -> As
     assignment
 }
 
-/// Partitions of one number are one piece for all topics that the same members read. Members keep their
-/// pieces up to an even share; the rest goes to whoever has least.
+/// Assigns partitions with the same index as one unit, across topics with the same subscribers.
+/// Members keep their units up to an even share, and the rest go to the least loaded members.
 pub(super) fn colocated(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let owners = valid_owners(members);
     let mut shared: BTreeMap<Vec<&str>, Vec<&TopicName>> = BTreeMap::new();
@@ -95,7 +96,7 @@ pub(super) fn colocated(members: &Members, counts: &BTreeMap<TopicName, i32>) ->
         let count = |topic: &&TopicName| counts.get(*topic).copied().unwrap_or(0).max(0);
         let pieces = topics.iter().map(count).max().unwrap_or(0);
         let all = usize::try_from(pieces).unwrap_or(0);
-        // So many each, and so many have one more.
+        // Every member gets `each` units, and `more` members get one extra.
         let (each, mut more) = (all / readers.len().max(1), all % readers.len().max(1));
         let mut loads: BTreeMap<&str, usize> = readers.iter().map(|reader| (*reader, 0)).collect();
         let of_piece = |piece: i32| {
@@ -125,8 +126,8 @@ pub(super) fn colocated(members: &Members, counts: &BTreeMap<TopicName, i32>) ->
     assignment
 }
 
-/// A move from a member to another that has at least two fewer. Each such move lowers the sum of
-/// the squares of the loads, so there are finitely many.
+/// Finds a partition to move to a member that has at least two fewer. Each such move lowers the sum
+/// of squared loads, so balancing terminates.
 fn helpful_move(
     order: &[&str],
     assignment: &Assignment,
@@ -147,8 +148,8 @@ fn helpful_move(
     None
 }
 
-/// Who owns what, by the claims of the latest generation; a partition that two members of one
-/// generation claim belongs to nobody.
+/// Maps each partition to its owner. The claim with the latest generation wins, and a tie leaves
+/// the partition unowned.
 pub(super) fn valid_owners(members: &Members) -> BTreeMap<TopicPartition, &str> {
     let mut claims: BTreeMap<TopicPartition, (i32, Option<&str>)> = BTreeMap::new();
     for (member, subscription) in members {
@@ -167,7 +168,7 @@ pub(super) fn valid_owners(members: &Members) -> BTreeMap<TopicPartition, &str> 
     claims.into_iter().filter_map(|(partition, (_, owner))| Some((partition, owner?))).collect()
 }
 
-/// Static members first, by instance id; then the others by member id.
+/// Sorts static members first, by instance ID, and then the others by member ID.
 fn in_order(members: &Members) -> Vec<&str> {
     let mut order: Vec<&str> = members.keys().map(String::as_str).collect();
     order.sort_by_key(|member| {
@@ -185,7 +186,7 @@ fn topics(members: &Members) -> BTreeSet<&TopicName> {
     members.values().flat_map(|member| &member.topics).collect()
 }
 
-/// Every partition of every topic that somebody reads, in order.
+/// All partitions of all subscribed topics, sorted.
 fn all(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for topic in topics(members) {

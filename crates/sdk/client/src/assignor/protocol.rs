@@ -1,4 +1,4 @@
-//! The blobs of the consumer protocol: version, then the message.
+//! Encoding of consumer protocol subscriptions and assignments: a version prefix, then the message.
 
 use super::Subscription;
 use crate::error::ApiError;
@@ -10,8 +10,8 @@ use keld_wire::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolS
 use keld_wire::{Message, Str, decode_message, encode_message};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Writes a subscription. Cooperative members repeat their generation in the user data, for
-/// leaders that do not know the field yet.
+/// Encodes a subscription. Cooperative members repeat their generation in the user data for older
+/// leaders that lack the generation field.
 pub(crate) fn write_subscription(subscription: &Subscription, cooperative: bool) -> Bytes {
     let mut owned: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
     for partition in &subscription.owned {
@@ -36,7 +36,7 @@ pub(crate) fn write_subscription(subscription: &Subscription, cooperative: bool)
     versioned(&message)
 }
 
-/// Reads a subscription; later versions are read as the last known one, as they only add.
+/// Decodes a subscription. Newer versions only add fields, so they decode as the latest known one.
 pub(crate) fn read_subscription(
     blob: &Bytes,
     instance_id: Option<String>,
@@ -58,7 +58,6 @@ pub(crate) fn read_subscription(
     })
 }
 
-/// Writes an assignment.
 pub(crate) fn write_assignment(partitions: &[TopicPartition]) -> Bytes {
     let mut topics: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
@@ -77,7 +76,7 @@ pub(crate) fn write_assignment(partitions: &[TopicPartition]) -> Bytes {
     })
 }
 
-/// Reads an assignment; an empty blob is an empty one.
+/// Decodes an assignment. Empty bytes are an empty assignment.
 pub(crate) fn read_assignment(blob: &Bytes) -> Result<Vec<TopicPartition>, ApiError> {
     if blob.is_empty() {
         return Ok(Vec::new());
@@ -98,8 +97,8 @@ fn versioned<M: Message>(message: &M) -> Bytes {
     let mut blob = BytesMut::new();
     blob.put_i16(version);
     let body = encode_message(message, version);
-    // Names come from brokers or were checked by them, so every length fits; an empty message is
-    // still a valid blob for the coordinator, which does not look inside.
+    // Encoding cannot fail because brokers have validated the topic names. An empty body would
+    // still be accepted by the coordinator, which treats it as opaque.
     debug_assert!(body.is_ok(), "{body:?}");
     blob.extend_from_slice(&body.unwrap_or_default());
     blob.freeze()

@@ -1,4 +1,4 @@
-//! Blobs, and who gets what.
+//! Tests of the consumer protocol encoding and the assignors.
 
 use super::*;
 use bytes::Bytes;
@@ -60,7 +60,7 @@ fn blobs_have_the_java_clients_bytes() {
     let blob = write_assignment(&[tp("a", 0), tp("a", 2)]);
     assert_eq!(read_assignment(&blob), Ok(vec![tp("a", 0), tp("a", 2)]));
     assert_eq!(read_assignment(&Bytes::new()), Ok(Vec::new()));
-    // Version 0 of another client, and a version of the future.
+    // Version 0 from another client, and an unknown future version.
     let old = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b'a', 255, 255, 255, 255]);
     assert_eq!(read_subscription(&old, None), Ok(subscription(&["a"])));
     let mut future = blob.to_vec();

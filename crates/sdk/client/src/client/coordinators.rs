@@ -1,5 +1,4 @@
-//! Who coordinates a group, or the transactions of a producer: asked for once, and forgotten when it
-//! turns out to be somebody else.
+//! Discovery of group and transaction coordinators. A result is cached until the coordinator moves.
 
 use super::Client;
 use crate::error::ClientError;
@@ -12,7 +11,7 @@ use std::time::Duration;
 /// The last version of FindCoordinator that asks for one key.
 const ONE_KEY_VERSION: i16 = 3;
 
-/// What has a coordinator.
+/// A coordinator lookup key: a group ID or a transactional ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Coordinated {
     Group(GroupId),
@@ -27,7 +26,7 @@ impl Coordinated {
         }
     }
 
-    /// FindCoordinator's number of the kind.
+    /// The `key_type` of a FindCoordinator request.
     const fn key_type(&self) -> i8 {
         match self {
             Self::Group(_) => 0,
@@ -99,7 +98,7 @@ impl Client {
         Ok(broker)
     }
 
-    /// The versions of an API that the coordinator has.
+    /// The versions of `api` that both the client and the coordinator support.
     pub(crate) async fn coordinator_versions(
         &self,
         of: impl Into<Coordinated>,
@@ -109,7 +108,7 @@ impl Client {
         Ok(self.broker(broker).await?.1.versions(api))
     }
 
-    /// Sends to the coordinator, once; forgets who it is if there was no answer.
+    /// Sends a request to the coordinator without retries. A failure evicts the cached coordinator.
     pub(crate) async fn call_coordinator<R: Rpc>(
         &self,
         of: impl Into<Coordinated>,
@@ -126,7 +125,7 @@ impl Client {
         answer
     }
 
-    /// Forgets who coordinates, if the code says that it was somebody else.
+    /// Evicts the cached coordinator if `code` says that it has moved or is unavailable.
     pub(crate) fn check_coordinator(&self, of: impl Into<Coordinated>, code: ErrorCode) {
         if matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE) {
             self.state().coordinators.remove(&of.into());

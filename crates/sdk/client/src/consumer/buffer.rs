@@ -1,8 +1,7 @@
-//! Fetched bytes of one partition, turned into records one by one.
+//! Decodes one partition's fetched bytes into records.
 //!
-//! Control batches are left out, and with `read_committed` so are batches of aborted transactions:
-//! from the offset where an aborted transaction begins until its marker, its producer's
-//! transactional batches do not count.
+//! Control batches are skipped. With `read_committed`, so are a producer's transactional batches
+//! from the first offset of an aborted transaction up to its abort marker.
 
 use super::ConsumerRecord;
 use crate::error::ClientError;
@@ -13,16 +12,15 @@ use keld_record::{
 use keld_types::{IsolationLevel, Offset, ProducerId, TopicPartition};
 use std::collections::{BTreeSet, VecDeque};
 
-/// A transaction that was aborted, as a Fetch answer names it.
+/// An aborted transaction listed in a Fetch response.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Aborted {
-    /// Where it begins. First, so that sorting is by it.
+    /// The first field, so that the derived `Ord` sorts by it.
     pub(crate) first_offset: Offset,
-    /// Whose it is.
     pub(crate) producer_id: ProducerId,
 }
 
-/// See the module's documentation.
+/// One partition's fetched batches, decoded lazily into records.
 #[derive(Debug)]
 pub(crate) struct Buffer {
     partition: TopicPartition,
@@ -31,16 +29,16 @@ pub(crate) struct Buffer {
     current: Option<(RecordBatch, RecordIterator)>,
     aborted: VecDeque<Aborted>,
     aborting: BTreeSet<ProducerId>,
-    /// The next offset to hand out: batches begin before the offset that was asked for.
+    /// The next offset to return. The first batch can start before the fetch offset.
     position: Offset,
-    /// Where the whole batches end: what comes next is fetched from there.
+    /// The offset after the last complete batch, where the next fetch starts.
     end: Offset,
-    /// Once something cannot be read, nothing after it is handed out.
+    /// The first decoding error. No records after it are returned.
     failed: Option<ClientError>,
 }
 
 impl Buffer {
-    /// The bytes that a fetch from `position` brought.
+    /// Wraps the bytes returned by a fetch from `position`.
     pub(crate) fn new(
         partition: TopicPartition,
         position: Offset,
@@ -64,17 +62,18 @@ impl Buffer {
         }
     }
 
-    /// The offset after what was handed out, also after what is never handed out.
+    /// The offset after the last returned or skipped record.
     pub(crate) fn position(&self) -> Offset {
         self.position
     }
 
-    /// The position there will be when all is handed out.
+    /// The position after all buffered records are consumed.
     pub(crate) fn end(&self) -> Offset {
         self.end
     }
 
-    /// The next record; `None` when the bytes are used up. An error stays.
+    /// Returns the next record, or `None` at the end. After an error, every call returns that
+    /// error.
     pub(crate) fn next(&mut self) -> Result<Option<ConsumerRecord>, ClientError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
@@ -112,7 +111,7 @@ impl Buffer {
                 }
                 Some(Err(error)) => return Err(self.unreadable(error.to_string())),
                 None => {
-                    // Also over offsets that compaction removed from the batch.
+                    // Also skip offsets that compaction removed from the batch.
                     self.position = self.position.max(header.next_offset());
                     self.current = None;
                 }
@@ -120,7 +119,7 @@ impl Buffer {
         }
     }
 
-    /// Moves to the next batch that has records to hand out; false at the end.
+    /// Advances to the next visible batch. Returns `false` at the end.
     fn next_batch(&mut self) -> Result<bool, ClientError> {
         let Some(batch) = self.next_visible()? else { return Ok(false) };
         let records = batch.records().map_err(|error| self.unreadable(error.to_string()))?;
@@ -128,7 +127,7 @@ impl Buffer {
         Ok(true)
     }
 
-    /// The next batch that counts, as it is stored; instead of its records.
+    /// Returns the next visible batch without decoding its records.
     pub(super) fn next_stored(&mut self) -> Result<Option<RecordBatch>, ClientError> {
         let batch = self.next_visible()?;
         if let Some(batch) = &batch {

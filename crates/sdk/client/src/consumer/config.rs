@@ -1,4 +1,4 @@
-//! Settings and records of a consumer.
+//! Consumer configuration and record types.
 
 use crate::assignor::Assignor;
 use bytes::Bytes;
@@ -6,54 +6,59 @@ use keld_record::{Header, TimestampType};
 use keld_types::{GroupId, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 use std::time::Duration;
 
-/// Where to start without a committed offset.
+/// `auto.offset.reset`: where to start if there is no committed offset or it is out of range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OffsetReset {
-    /// At the log start offset.
+    /// Start at the log start offset.
     Earliest,
-    /// At the end.
+    /// Start at the end of the log. The default.
     #[default]
     Latest,
-    /// Nowhere: an error.
+    /// Fail with [`ClientError::NoOffset`](crate::ClientError::NoOffset).
     None,
 }
 
 /// Settings of a consumer, with Kafka's defaults.
 #[derive(Clone, Debug)]
 pub struct ConsumerConfig {
-    /// `group.id`; without one only [`Consumer::assign`] works and nothing is committed.
+    /// `group.id`. Without it the consumer can only use [`assign`](crate::Consumer::assign) and
+    /// cannot commit. Default: none.
     pub group: Option<GroupId>,
-    /// `group.instance.id`: makes the member static.
+    /// `group.instance.id`: enables static membership. Default: none.
     pub instance_id: Option<String>,
-    /// `partition.assignment.strategy`, best first.
+    /// `partition.assignment.strategy`, in order of preference. Default: range, cooperative-sticky.
     pub assignors: Vec<Assignor>,
-    /// What members of the group must have in common beside the strategy: others are refused.
+    /// A compatibility tag appended to the assignor names. The group rejects members with a
+    /// different tag. Default: none.
     pub kin: Option<String>,
-    /// `enable.auto.commit`.
+    /// `enable.auto.commit`: commit positions periodically during `poll`. Default: `true`.
     pub auto_commit: bool,
-    /// `auto.commit.interval.ms`.
+    /// `auto.commit.interval.ms`: the time between automatic commits. Default: 5 s.
     pub auto_commit_interval: Duration,
-    /// `auto.offset.reset`.
+    /// `auto.offset.reset`: where to start without a valid committed offset. Default: latest.
     pub offset_reset: OffsetReset,
-    /// `isolation.level`.
+    /// `isolation.level`: whether uncommitted and aborted records are returned. Default:
+    /// `read_uncommitted`.
     pub isolation: IsolationLevel,
-    /// `session.timeout.ms`.
+    /// `session.timeout.ms`: the coordinator removes a member after this long without a heartbeat.
+    /// Default: 45 s.
     pub session_timeout: Duration,
-    /// `heartbeat.interval.ms`.
+    /// `heartbeat.interval.ms`. Must be less than `session_timeout`. Default: 3 s.
     pub heartbeat_interval: Duration,
-    /// `max.poll.interval.ms`.
+    /// `max.poll.interval.ms`: the consumer leaves the group after this long without a poll.
+    /// Default: 5 minutes.
     pub poll_interval_max: Duration,
-    /// `max.poll.records`.
+    /// `max.poll.records`: the maximum number of records per poll. Default: 500.
     pub poll_records_max: usize,
-    /// `fetch.min.bytes`.
+    /// `fetch.min.bytes`: the broker waits for this many bytes before it responds. Default: 1.
     pub fetch_bytes_min: i32,
-    /// `fetch.max.bytes`.
+    /// `fetch.max.bytes`: the size limit of a fetch response, in bytes. Default: 50 MiB.
     pub fetch_bytes_max: i32,
-    /// `max.partition.fetch.bytes`.
+    /// `max.partition.fetch.bytes`: the fetch size limit per partition, in bytes. Default: 1 MiB.
     pub partition_fetch_bytes_max: i32,
-    /// `fetch.max.wait.ms`.
+    /// `fetch.max.wait.ms`: how long the broker waits for `fetch_bytes_min`. Default: 500 ms.
     pub fetch_wait_max: Duration,
-    /// `allow.auto.create.topics`.
+    /// `allow.auto.create.topics`: subscribing may create missing topics. Default: `true`.
     pub create_topics: bool,
 }
 
@@ -81,64 +86,65 @@ impl Default for ConsumerConfig {
     }
 }
 
-/// A record that was read.
+/// A consumed record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerRecord {
-    /// Its partition.
+    /// The topic and partition of the record.
     pub partition: TopicPartition,
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// The epoch of the leader that wrote it.
+    /// The leader epoch in which the record was written.
     pub leader_epoch: LeaderEpoch,
-    /// Milliseconds since 1970, or −1.
+    /// Milliseconds since the Unix epoch, or −1.
     pub timestamp: i64,
-    /// Who set the timestamp.
+    /// Whether the producer (`CreateTime`) or the broker (`LogAppendTime`) set the timestamp.
     pub timestamp_type: TimestampType,
-    /// The key.
+    /// The record key.
     pub key: Option<Bytes>,
     /// The value; `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// The headers.
+    /// The record headers.
     pub headers: Vec<Header>,
 }
 
-/// A position to commit, with a note.
+/// An offset to commit, with application metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OffsetAndMetadata {
-    /// The next record to read.
+    /// The offset of the next record to consume.
     pub offset: Offset,
-    /// A note for whoever looks.
+    /// An arbitrary string stored with the offset.
     pub metadata: String,
 }
 
-/// A consumer's place in its group, by which a coordinator knows whose offsets a transaction commits.
+/// A consumer's group identity, which the coordinator checks when a transaction commits offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct GroupMetadata {
     /// `group.id`.
     pub group: GroupId,
-    /// The generation the consumer was assigned its partitions in; −1 outside of any.
+    /// The group generation or member epoch. −1 if the consumer is not a group member.
     pub generation: i32,
-    /// The id the coordinator gave it; empty for nobody.
+    /// The member ID. Empty if the consumer is not a group member.
     pub member_id: String,
-    /// `group.instance.id`.
+    /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
 }
 
 impl GroupMetadata {
-    /// Of somebody who chose partitions by hand. No coordinator looks whether others do the same.
+    /// Creates the metadata of a consumer with manually assigned partitions. The coordinator does
+    /// not fence such consumers.
     pub fn of_nobody(group: GroupId) -> Self {
         Self { group, generation: -1, member_id: String::new(), instance_id: None }
     }
 }
 
-/// What happened to the assignment, in order.
+/// A change to the consumer's assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RebalanceEvent {
-    /// These are ours from now on.
+    /// These partitions were added to the assignment.
     Assigned(Vec<TopicPartition>),
-    /// These were given up; their positions were committed if auto-commit is on.
+    /// These partitions were revoked. With auto-commit, their positions were committed first.
     Revoked(Vec<TopicPartition>),
-    /// These were lost without being asked: somebody else may read them already.
+    /// These partitions were lost without a revocation. Another member may already own them.
     Lost(Vec<TopicPartition>),
 }

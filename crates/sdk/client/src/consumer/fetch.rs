@@ -1,10 +1,10 @@
-//! Fetches under way: usually one to each broker, for all partitions it leads.
+//! Fetch scheduling: normally one fetch in flight per broker, covering all partitions that it
+//! leads.
 //!
-//! A partition is asked for from behind what is buffered of it. Were it left out while its records
-//! are worked on, the broker would hold a fetch for the quiet partitions beside it until
-//! `fetch.max.wait.ms` has passed, and the busy one would wait for that. What a fetch under way
-//! still leaves out (a partition that was sought, resumed or assigned meanwhile) is asked for on a
-//! second connection when it has nothing left, for the same reason.
+//! A partition with buffered records is fetched from the end of its buffer. If it were omitted, the
+//! broker would hold the fetch for the idle partitions until `fetch.max.wait.ms`, and the busy one
+//! would stall. For the same reason, a partition that the in-flight fetch does not cover (after a
+//! seek, resume or assignment) is fetched on a second connection once its buffer is empty.
 
 use super::buffer::{Aborted, Buffer};
 use super::{Consumer, ConsumerRecord};
@@ -28,41 +28,41 @@ use std::sync::{Mutex, PoisonError};
 /// The last version of Fetch that names topics; later ones use ids.
 const FETCH_BY_NAME_VERSION: i16 = 12;
 
-/// A place for one fetch.
+/// A broker connection, which carries at most one fetch at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Place {
     broker: BrokerId,
     lane: Lane,
 }
 
-/// Which connection to a broker: it answers the requests of one in their order.
+/// Selects one of the two fetch connections to a broker. Each connection responds in order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Lane {
     Usual,
-    /// For what cannot wait for the answer on the usual one.
+    /// For fetches that cannot wait for the response on the primary connection.
     Second,
 }
 
-/// What a fetch asks for.
+/// The fetch offset of each partition in a request.
 type Asked = BTreeMap<TopicPartition, Offset>;
 
-/// One fetch that came back.
+/// The outcome of one fetch.
 #[derive(Debug)]
 pub(super) struct Fetched {
     place: Place,
     answer: Result<FetchResponse, ClientError>,
 }
 
-/// See the module's documentation.
+/// The consumer's in-flight fetches.
 #[derive(Debug)]
 pub(super) struct Fetches {
     usual: Client,
     second: Client,
-    /// Never locked, only owned: the lock lets the consumer be shared, which bare futures forbid.
+    /// The mutex is never locked. It only makes the consumer `Sync`, which boxed futures are not.
     under_way: Mutex<FuturesUnordered<BoxFuture<Fetched>>>,
-    /// What each fetch under way asks for.
+    /// The offsets requested by each in-flight fetch.
     asked: BTreeMap<Place, Asked>,
-    /// Came back while another was being started.
+    /// Fetches that completed while another was being started.
     returned: VecDeque<Fetched>,
 }
 
@@ -77,7 +77,7 @@ impl Fetches {
         }
     }
 
-    /// The next fetch that comes back; `None` when none is under way.
+    /// Waits for the next fetch to complete. Returns `None` if none is in flight.
     pub(super) async fn next(&mut self) -> Option<Fetched> {
         match self.returned.pop_front() {
             Some(fetched) => Some(fetched),
@@ -85,7 +85,7 @@ impl Fetches {
         }
     }
 
-    /// Whether a fetch under way asks this leader for a partition from this offset.
+    /// Whether an in-flight fetch to `broker` covers `partition` at `offset`.
     fn has_asked(&self, broker: BrokerId, partition: &TopicPartition, offset: Offset) -> bool {
         [Lane::Usual, Lane::Second].into_iter().any(|lane| {
             let asked = self.asked.get(&Place { broker, lane });
@@ -93,7 +93,7 @@ impl Fetches {
         })
     }
 
-    /// Where the next fetch to a broker goes, if there is room for one.
+    /// Returns a free connection to `broker`. Only urgent fetches may use the secondary one.
     fn place(&self, broker: BrokerId, is_urgent: bool) -> Option<Place> {
         let is_free = |place: &Place| !self.asked.contains_key(place);
         let usual = Some(Place { broker, lane: Lane::Usual }).filter(is_free);
@@ -114,7 +114,8 @@ impl Fetches {
             let answer = client.call_broker(place.broker, request, version_max, timeout).await;
             Fetched { place, answer }
         }));
-        // Polled once, the request is on its way while the records before it are worked on.
+        // Poll once now, so that the request is sent while the application processes earlier
+        // records.
         while let Some(Some(fetched)) = under_way.next().now_or_never() {
             self.returned.push_back(fetched);
         }
@@ -128,7 +129,7 @@ fn under_way(
 }
 
 impl Consumer {
-    /// Asks leaders for what no fetch under way asks for.
+    /// Starts fetches for the partitions that no in-flight fetch covers.
     pub(super) fn start_fetches(&mut self) {
         let metadata = self.client.metadata();
         let mut by_leader: BTreeMap<BrokerId, Vec<(u64, TopicPartition, Offset)>> = BTreeMap::new();
@@ -157,7 +158,8 @@ impl Consumer {
             let Some(place) = self.fetches.place(leader, urgent.contains(&leader)) else {
                 continue;
             };
-            // Those that were served longest ago come first: a full answer ends with the last.
+            // Least recently served partitions go first, because a full response omits the last
+            // ones.
             partitions.sort();
             let request = self.fetch_request(&partitions);
             let asked =
@@ -201,7 +203,7 @@ impl Consumer {
         }
     }
 
-    /// Buffers what a fetch brought, for partitions that are still read from where it asked.
+    /// Buffers a fetch response for the partitions whose position still matches the fetch offset.
     pub(super) fn take_in(&mut self, fetched: Fetched) -> Result<(), ClientError> {
         let broker = fetched.place.broker;
         let all_asked = self.fetches.asked.remove(&fetched.place).unwrap_or_default();
@@ -275,13 +277,13 @@ impl Consumer {
         Ok(())
     }
 
-    /// Makes the metadata be asked for again, after a pause.
+    /// Schedules a metadata refresh after a backoff.
     fn forget_metadata(&mut self) {
         self.client.make_stale();
         self.wait_a_moment();
     }
 
-    /// Hands out buffered records, up to `poll_records_max`, partition by partition.
+    /// Returns up to `poll_records_max` buffered records, one partition after another.
     pub(super) fn hand_out(&mut self) -> Result<Vec<ConsumerRecord>, ClientError> {
         let mut records = Vec::new();
         let mut order: Vec<(u64, TopicPartition)> = self
@@ -297,7 +299,7 @@ impl Consumer {
             while records.len() < self.config.poll_records_max {
                 let next = match buffer.next() {
                     Ok(next) => next,
-                    // What was read before the damage is handed out; the damage comes next time.
+                    // Return the records before the corruption. The next poll reports the error.
                     Err(_) if !records.is_empty() => return Ok(records),
                     Err(error) => {
                         reading.buffer = None;

@@ -1,13 +1,13 @@
-//! Membership in a group of the classic protocol.
+//! Consumer group membership with the classic protocol.
 //!
 //! ```text
-//! out of the group --start_join--> joining --ok--> stable --asked to rejoin--> (next poll) joining
-//!        ^                                           |
-//!        +--- thrown out, or not polled for too long +
+//! not a member --start_join--> joining --ok--> stable --rejoin requested--> (next poll) joining
+//!      ^                                         |
+//!      +---- evicted, or poll interval exceeded -+
 //! ```
 //!
-//! Joining runs in a task of its own, so that a poll may give up waiting without giving up the
-//! join; so do heartbeats. Both end when the [`Group`] is dropped.
+//! Joins and heartbeats run in their own tasks, so a poll can time out without cancelling a join.
+//! Both tasks end when the [`Group`] is dropped.
 
 use super::{ConsumerConfig, GroupMetadata};
 use crate::admin::{GroupOffset, commit_request, is_coordinator_error};
@@ -35,12 +35,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 const PROTOCOL_TYPE: &str = "consumer";
-/// Stands between the strategy's name and what members have in common.
+/// Separates the assignor name from the compatibility tag (`ConsumerConfig::kin`).
 const KIN: char = ':';
-/// How much longer than the rebalance a JoinGroup request may take.
+/// Added to the rebalance timeout to get the JoinGroup request timeout.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
-/// What a successful join brings.
+/// The result of a successful join.
 #[derive(Debug)]
 pub(super) struct Joined {
     pub(super) assignment: Vec<TopicPartition>,
@@ -48,7 +48,7 @@ pub(super) struct Joined {
     pub(super) snapshot: Option<BTreeMap<TopicName, usize>>,
 }
 
-/// A consumer's side of its group.
+/// A consumer's membership in its group.
 #[derive(Debug)]
 pub(super) struct Group {
     shared: Arc<Shared>,
@@ -66,10 +66,10 @@ struct Shared {
     poll_interval_max: Duration,
     /// For commits and heartbeats.
     client: Client,
-    /// For joins, which keep a connection busy as long as a rebalance takes.
+    /// A separate connection for joins, which block it for the length of a rebalance.
     join_client: Client,
     membership: Mutex<Membership>,
-    /// Something changed that the next poll must act on.
+    /// Notified when the next poll must act on a membership change.
     changed: Notify,
 }
 
@@ -88,24 +88,24 @@ struct Membership {
     is_closed: bool,
 }
 
-/// For whom offsets are committed.
+/// The identity under which offsets are committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Committer {
-    /// A member of the group, for the partitions it was given.
+    /// A group member, committing its assigned partitions.
     Member,
-    /// Somebody who chose partitions by hand. The coordinator allows it while there are no members.
+    /// A consumer with manually assigned partitions. Allowed only while the group has no members.
     Nobody,
 }
 
 impl Membership {
-    /// Whether what is read was given by the group and not taken away since.
+    /// Whether the consumer is a member of a generation and has not lost its assignment.
     fn is_member(&self) -> bool {
         !self.is_lost && self.generation >= 0 && !self.member_id.is_empty()
     }
 }
 
-/// A coordinator would take the offsets of a former member for those of nobody once the group is
-/// empty, and so set back what others have committed since.
+/// The error for a commit by an evicted member. Once the group is empty, the coordinator would
+/// accept it as a standalone commit and overwrite newer offsets.
 fn not_a_member(id: &GroupId) -> ClientError {
     let message = "this consumer is no member any more; others may have read on";
     ClientError::Api {
@@ -128,7 +128,7 @@ impl Shared {
         timer::sleep(&*self.client.env().clock, pause).await;
     }
 
-    /// The member is out: what it read may be read by somebody else.
+    /// Marks the member as evicted. Other members may now own its partitions.
     fn throw_out(&self, forget_member: bool) {
         let mut membership = self.membership();
         if forget_member {
@@ -148,7 +148,7 @@ impl Shared {
     }
 }
 
-/// Waits for the end of a join (`Some`) or a reason to look at the membership (`None`).
+/// Waits until a join completes (`Some`) or the membership changes (`None`).
 pub(super) async fn event(group: &mut Option<Group>) -> Option<Result<Joined, ClientError>> {
     let Some(group) = group else { return std::future::pending().await };
     let changed = group.shared.changed.notified();
@@ -209,7 +209,7 @@ impl Group {
         Some(self.shared.membership().member_id.clone()).filter(|id| !id.is_empty())
     }
 
-    /// The member's place, while it is one.
+    /// Returns the group metadata, or an error if the consumer is not a member.
     pub(super) fn metadata(&self) -> Result<GroupMetadata, ClientError> {
         let membership = self.shared.membership();
         if !membership.is_member() {
@@ -223,12 +223,12 @@ impl Group {
         })
     }
 
-    /// The consumer is alive and reading.
+    /// Records a poll, for the `max.poll.interval.ms` check.
     pub(super) fn polled(&self, now: Monotonic) {
         self.shared.membership().last_poll = now;
     }
 
-    /// Asks for a new round of joining.
+    /// Requests a rejoin at the next poll.
     pub(super) fn rejoin(&self) {
         self.shared.ask_rejoin();
     }
@@ -242,7 +242,7 @@ impl Group {
         self.shared.membership().join_not_before
     }
 
-    /// Whether the member was thrown out since the last call.
+    /// Whether the member was evicted since the last call.
     pub(super) fn take_lost(&self) -> bool {
         std::mem::take(&mut self.shared.membership().is_lost)
     }
@@ -254,7 +254,7 @@ impl Group {
         }
     }
 
-    /// Joins in a task; [`event`] tells when it is done.
+    /// Starts a join in a background task. [`event`] returns its result.
     pub(super) fn start_join(
         &mut self,
         topics: BTreeSet<TopicName>,
@@ -283,13 +283,13 @@ impl Group {
                 let task = heartbeats(Arc::clone(&shared));
                 shared.client.env().spawn.spawn("group heartbeats", Box::pin(task));
             }
-            // A consumer that is gone does not want to know.
+            // The consumer may have been dropped.
             done.send(joined).ok();
         };
         self.shared.client.env().spawn.spawn("group join", Box::pin(task));
     }
 
-    /// Commits offsets: for a member only while it is one.
+    /// Commits offsets. A [`Committer::Member`] commit fails if the membership is lost.
     pub(super) async fn commit(
         &self,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
@@ -349,7 +349,7 @@ impl Group {
             .await
     }
 
-    /// Leaves the group; a static member stays until its session ends, as it may come back.
+    /// Leaves the group. A static member stays until its session times out, since it may return.
     pub(super) async fn leave(&self, reason: &str) -> Result<(), ClientError> {
         self.shared.membership().is_closed = true;
         leave(&self.shared, reason).await
@@ -383,7 +383,7 @@ async fn leave(shared: &Shared, reason: &str) -> Result<(), ClientError> {
     ClientError::check(|| format!("leaving group {}", shared.id), response.error_code, None)
 }
 
-/// Joins and syncs until it works, the coordinator refuses for good, or the consumer is gone.
+/// Runs JoinGroup and SyncGroup until they succeed, fail permanently or the consumer closes.
 async fn join(
     shared: &Shared,
     topics: BTreeSet<TopicName>,
@@ -403,7 +403,7 @@ async fn join(
             shared.join_client.check_coordinator(&shared.id, code);
         }
         match code {
-            // Not a failure: the coordinator has named us, and wants to hear the name.
+            // Not a failure: rejoin with the member ID that the coordinator has just assigned.
             Some(ErrorCode::MEMBER_ID_REQUIRED) => continue,
             Some(ErrorCode::REBALANCE_IN_PROGRESS) => {}
             Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION) => {
@@ -412,7 +412,7 @@ async fn join(
                     membership.member_id.clear();
                 }
                 membership.generation = -1;
-                // What was kept through the rebalance is lost with the membership.
+                // Partitions kept through a cooperative rebalance are lost with the membership.
                 membership.is_lost |= !owned.is_empty();
                 owned.clear();
             }
@@ -503,7 +503,7 @@ async fn join_once(
     Ok(Joined { assignment, snapshot })
 }
 
-/// Shares the partitions out among the members, as their leader.
+/// Computes the group's assignment, as the group leader.
 async fn lead(
     client: &Client,
     response: &JoinGroupResponse,
@@ -547,7 +547,7 @@ async fn lead(
     Ok((assignments, snapshot))
 }
 
-/// Tells the coordinator that the member lives, until the consumer is gone.
+/// Sends heartbeats until the consumer closes.
 async fn heartbeats(shared: Arc<Shared>) {
     let clock = Arc::clone(&shared.client.env().clock);
     let mut last_answer = clock.monotonic();
@@ -587,7 +587,7 @@ async fn heartbeats(shared: Arc<Shared>) {
         let answer =
             shared.client.call_coordinator(&shared.id, request, version_max, timeout).await;
         {
-            // An answer about an older generation says nothing about this one.
+            // Ignore responses for an older generation.
             let membership = shared.membership();
             if membership.generation != generation || !membership.is_stable {
                 continue;

@@ -1,4 +1,4 @@
-//! Topics and membership: what a consumer reads, and when it joins.
+//! The consumer's subscription handling: metadata refresh, rejoining and assignment changes.
 
 use super::group::{Group, Joined};
 use super::{Consumer, Reading, RebalanceEvent, Subscription};
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Consumer {
-    /// Refreshes metadata when it is old, or a subscription needs topics that are not known.
+    /// Refreshes the metadata if it is stale or lacks a subscribed topic.
     pub(super) async fn keep_metadata(&mut self) -> Result<(), ClientError> {
         let is_stale = self.client.is_stale();
         match &self.subscription {
@@ -74,7 +74,7 @@ impl Consumer {
     }
 
     pub(super) fn check_refused(&self, metadata: &ClusterMetadata) -> Result<(), ClientError> {
-        // A topic that does not exist may come; one that may not be read will not.
+        // A missing topic may be created later. An unauthorized or invalid one is a final error.
         let is_final = |code| {
             matches!(
                 code,
@@ -95,7 +95,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Lets the next wait end after a short pause.
+    /// Makes the poll loop wake up after `retry_backoff`.
     pub(super) fn wait_a_moment(&mut self) {
         let at = self.client.env().clock.monotonic() + self.client.config().retry_backoff;
         self.retry_at = Some(self.retry_at.map_or(at, |known| known.min(at)));
@@ -107,7 +107,7 @@ impl Consumer {
         }
     }
 
-    /// Begins to join when the group asks for it.
+    /// Starts a join if one is needed, after revoking partitions as the protocol requires.
     pub(super) async fn keep_membership(&mut self) -> Result<(), ClientError> {
         if !self.is_subscribed() {
             return Ok(());
@@ -141,7 +141,7 @@ impl Consumer {
             self.reading.clear();
             self.note(RebalanceEvent::Revoked, revoked);
         } else {
-            // Of topics that are no longer subscribed to nothing is kept.
+            // Revoke only the partitions of topics that are no longer subscribed.
             let revoked: Vec<TopicPartition> =
                 self.reading.keys().filter(|p| !topics.contains(&p.topic)).cloned().collect();
             self.reading.retain(|partition, _| topics.contains(&partition.topic));
@@ -154,7 +154,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Forgets what was read if the member was thrown out since it was looked at last.
+    /// Drops all partitions if the member was evicted since the last check.
     fn give_up_lost(&mut self) {
         if self.group.as_ref().is_some_and(Group::take_lost) {
             let lost = self.assignment();
@@ -173,7 +173,7 @@ impl Consumer {
         }
     }
 
-    /// Takes over a new assignment.
+    /// Applies the assignment from a completed join.
     pub(super) async fn take_join(
         &mut self,
         joined: Result<Joined, ClientError>,
@@ -187,7 +187,7 @@ impl Consumer {
             }
             Err(error) => return Err(error),
         };
-        // Lost while it joined: the new assignment is all there is.
+        // If the member was evicted during the join, only the new assignment counts.
         self.give_up_lost();
         self.snapshot = joined.snapshot;
         let assigned: BTreeSet<TopicPartition> = joined.assignment.into_iter().collect();
@@ -203,7 +203,7 @@ impl Consumer {
             }
             self.reading.retain(|partition, _| assigned.contains(partition));
             self.note(RebalanceEvent::Revoked, revoked);
-            // Whoever waits for them gets them in the next round (KIP-429).
+            // A second rebalance gives the revoked partitions to their new owners (KIP-429).
             self.rejoin();
         }
         let added: Vec<TopicPartition> = assigned

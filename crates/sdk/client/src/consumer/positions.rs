@@ -1,4 +1,4 @@
-//! Positions: found, reset, and committed.
+//! Consumer positions: initial lookup, offset reset and auto-commit.
 
 use super::{Consumer, OffsetReset};
 use crate::admin::{OffsetSpec, fetch_offsets};
@@ -16,7 +16,8 @@ impl Consumer {
         }
     }
 
-    /// Commits positions where a failure is survived by reading some records again.
+    /// Commits positions and only logs a failure, which at worst causes records to be consumed
+    /// again.
     pub(super) async fn commit_quietly(&self, of: impl Fn(&TopicPartition) -> bool) {
         let positions = self.positions(of);
         let Some(group) = self.group.as_ref().filter(|_| !positions.is_empty()) else { return };
@@ -25,7 +26,8 @@ impl Consumer {
         }
     }
 
-    /// Finds a position for each partition that has none: committed, sought, or reset.
+    /// Resolves each missing position from a pending seek, the committed offset or the reset
+    /// policy.
     pub(super) async fn find_positions(&mut self) -> Result<(), ClientError> {
         let fresh: Vec<TopicPartition> = self
             .reading
@@ -73,7 +75,7 @@ impl Consumer {
                     reading.leader_epoch = Some(listed.leader_epoch);
                     reading.reset = None;
                 }
-                // No record is that young: continue at the end.
+                // No record is at or after the timestamp, so continue at the end.
                 Some(Ok(_)) if spec != OffsetSpec::Latest => {
                     self.read_mut(&partition)?.reset = Some(OffsetSpec::Latest);
                     self.wait_a_moment();

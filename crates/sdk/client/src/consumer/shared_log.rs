@@ -1,9 +1,8 @@
-//! A partition as a log that several writers share: each reads what is there, decides by it, and
-//! writes only if nobody else has written since.
+//! A partition used as a multi-writer log with conditional appends (optimistic concurrency).
 //!
-//! Whoever loses is told so ([`Append::Moved`]) and nothing of theirs is in the log. An answer that
-//! never came leaves open what became of the records; reading on tells, and the same records at the
-//! same offset cannot be written twice.
+//! A writer reads to the end and appends only if the end offset is unchanged. On a conflict it gets
+//! [`Append::Moved`] and nothing is written. If a response is lost, reading on reveals the outcome,
+//! and a retry at the same offset cannot duplicate the records.
 
 use super::ConsumerRecord;
 use super::buffer::{Aborted, Buffer};
@@ -20,49 +19,52 @@ use keld_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 use keld_wire::{Records, Sifted, Sought, Str};
 use std::time::Duration;
 
-/// The last versions that name topics; later ones use ids.
+/// The last API versions that use topic names instead of IDs.
 const FETCH_BY_NAME_VERSION: i16 = 12;
 const PRODUCE_BY_NAME_VERSION: i16 = 12;
 
-/// The most that one read brings, but for a single larger batch.
+/// The size limit of one read, in bytes. A single larger batch is still returned.
 const READ_BYTES_MAX: i32 = 8 << 20;
 
-/// Places that ListOffsets knows: after the last committed record, and at the first.
+/// The ListOffsets timestamps for the high watermark and the log start offset.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// See the module's documentation.
+/// Reads one partition directly and appends to it conditionally, at an expected offset.
+///
+/// Conditional appends let several writers share the partition without a lock. They are a Keld
+/// extension of the Produce API.
 #[derive(Clone, Debug)]
 pub struct SharedLog {
-    /// Its reads wait long, so its connections are its own.
+    /// A separate connection, because reads long-poll.
     reader: Client,
     writer: Client,
     partition: TopicPartition,
-    /// Most bytes of one read.
+    /// The size limit of one read, in bytes.
     read_bytes_max: i32,
 }
 
-/// What one read brought.
+/// The result of [`SharedLog::read`].
 #[derive(Clone, Debug)]
 pub struct LogRead {
-    /// Records from the offset that was asked for; none if nothing came in time.
+    /// The records from the requested offset. Empty if none arrived in time.
     pub records: Vec<ConsumerRecord>,
-    /// Where to read on: also after what compaction has removed.
+    /// The offset for the next read, past any offsets removed by compaction.
     pub next: Offset,
-    /// Up to where the log was committed.
+    /// The partition's high watermark.
     pub high_watermark: Offset,
 }
 
-/// What one read of whole batches brought.
+/// The result of reading whole record batches.
 #[derive(Clone, Debug)]
 pub struct StoredBatches {
-    /// Batches as they are stored, the first perhaps from before the offset that was asked for.
+    /// The batches as stored. The first may start before the requested offset.
     pub batches: Vec<RecordBatch>,
-    /// Where to read on: also after what does not count.
+    /// The offset for the next read, past any skipped batches.
     pub next: Offset,
 }
 
-/// A fetch of the partition.
+/// The partition's data from one Fetch response.
 struct Fetched {
     bytes: Bytes,
     high_watermark: Offset,
@@ -71,28 +73,29 @@ struct Fetched {
     sifted: Option<Sifted>,
 }
 
-/// What became of an append.
+/// The result of [`SharedLog::append`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Append {
-    /// The records are committed, the first at the expected offset.
+    /// The records are committed, starting at the expected offset.
     Written,
-    /// The log goes on beyond the expected offset: read on and decide again.
+    /// The log does not end at the expected offset. Nothing was written: read on and try again.
     Moved,
 }
 
 impl SharedLog {
-    /// The partition over connections of its own.
+    /// Opens the partition with dedicated connections and a read limit of 8 MiB.
     pub fn new(client: &Client, partition: TopicPartition) -> Self {
         let (reader, writer) = (client.separate(), client.separate());
         Self { reader, writer, partition, read_bytes_max: READ_BYTES_MAX }
     }
 
-    /// The partition over the client's own connections, for reads of so many bytes that do not wait.
+    /// Opens the partition on the connections of `client`, with a read limit in bytes. Use this
+    /// only for reads that do not wait, which would block the shared connections.
     pub fn sharing(client: &Client, partition: TopicPartition, read_bytes_max: i32) -> Self {
         Self { reader: client.clone(), writer: client.clone(), partition, read_bytes_max }
     }
 
-    /// Committed records from an offset on, waiting up to `wait` for the first.
+    /// Reads records from `from` up to the high watermark, waiting up to `wait` for the first one.
     pub async fn read(&self, from: Offset, wait: Duration) -> Result<LogRead, ClientError> {
         let isolation = IsolationLevel::ReadUncommitted;
         let Fetched { mut bytes, high_watermark, .. } =
@@ -101,8 +104,8 @@ impl SharedLog {
             if high_watermark <= from {
                 return Ok(LogRead { records: Vec::new(), next: from, high_watermark });
             }
-            // Either records came while the answer was made, or compaction has removed them: a
-            // second look sees all that was below the first one's high watermark.
+            // Either the records arrived while the response was built, or compaction removed them.
+            // A second fetch sees everything below the first one's high watermark.
             bytes = self.fetch(from, Duration::ZERO, isolation, None).await?.bytes;
         }
         if bytes.is_empty() {
@@ -116,14 +119,15 @@ impl SharedLog {
         Ok(LogRead { records, next: buffer.position(), high_watermark })
     }
 
-    /// Whole batches from an offset on, compressed as they are stored, without waiting for any.
-    /// Control batches and those of aborted transactions are left out; where a transaction is open,
-    /// nothing more comes. Tries on where somebody else has to lead first.
+    /// Reads whole batches from `from`, compressed as stored, without waiting for new data.
+    ///
+    /// Uses `read_committed`: skips control batches and aborted transactions, and stops at the last
+    /// stable offset. Retries across leader changes.
     pub async fn stored_batches(&self, from: Offset) -> Result<StoredBatches, ClientError> {
         self.stored_batches_for(from, IsolationLevel::ReadCommitted).await
     }
 
-    /// The same for readers of this kind: those of uncommitted records get them all.
+    /// Like [`stored_batches`](Self::stored_batches), with the given isolation level.
     pub async fn stored_batches_for(
         &self,
         from: Offset,
@@ -132,8 +136,11 @@ impl SharedLog {
         Ok(self.sifted_batches(from, isolation, None).await?.0)
     }
 
-    /// The same for a reader who seeks something below an offset. A broker of Keld may look through more
-    /// than it sends, and says then what it has left out; what it sends need not have what is sought.
+    /// Like [`stored_batches_for`](Self::stored_batches_for), with an optional broker-side filter
+    /// and the offset at which filtering stops.
+    ///
+    /// A Keld broker may skip batches that cannot match and report what it skipped. The returned
+    /// batches may still contain no match.
     pub async fn sifted_batches(
         &self,
         from: Offset,
@@ -156,7 +163,7 @@ impl SharedLog {
             IsolationLevel::ReadUncommitted => fetched.high_watermark,
         };
         if fetched.bytes.is_empty() && fetched.sifted.is_none() && end > from {
-            // As in `read`: a second look sees all that was there at the first.
+            // As in `read`: a second fetch sees everything that existed at the first.
             fetched = self.fetch(from, Duration::ZERO, isolation, None).await?;
             if fetched.bytes.is_empty() {
                 return Ok((StoredBatches { batches: Vec::new(), next: end }, None));
@@ -224,12 +231,12 @@ impl SharedLog {
         })
     }
 
-    /// The offset after the last committed record, as its leader knows it now.
+    /// Fetches the partition's high watermark from its leader.
     pub async fn end(&self) -> Result<Offset, ClientError> {
         self.offset(LATEST).await
     }
 
-    /// The offset of the first record that is left.
+    /// Fetches the partition's log start offset.
     pub async fn start(&self) -> Result<Offset, ClientError> {
         self.offset(EARLIEST).await
     }
@@ -259,7 +266,7 @@ impl SharedLog {
         Ok(Offset::new(data.offset))
     }
 
-    /// Appends records of key and value in one batch, if the log ends at `expected`.
+    /// Appends `(key, value)` records as one batch, if the log end offset equals `expected`.
     pub async fn append(
         &self,
         expected: Offset,
@@ -326,7 +333,7 @@ impl SharedLog {
         })
     }
 
-    /// After a failure somebody else may lead.
+    /// Marks the metadata stale after a failure, since the leader may have changed.
     fn noted<T>(&self, client: &Client, answer: Result<T, ClientError>) -> Result<T, ClientError> {
         answer.inspect_err(|_| client.make_stale())
     }

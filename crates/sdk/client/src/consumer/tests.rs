@@ -1,4 +1,4 @@
-//! Fetched bytes: what is handed out, what is left out, and where the position goes.
+//! Tests of the fetch buffer: returned and skipped records, and the resulting position.
 
 use super::buffer::{Aborted, Buffer};
 use bytes::{Bytes, BytesMut};
@@ -70,7 +70,7 @@ fn aborted_transactions_are_left_out_only_when_asked() {
     assert_eq!(committed, (vec![1, 4], 7));
     let all = read(&parts, 0, IsolationLevel::ReadUncommitted, &[]);
     assert_eq!(all, (vec![0, 1, 2, 4], 7));
-    // Two aborted transactions of one producer behind each other.
+    // Two consecutive aborted transactions of one producer.
     let parts =
         [transactional(0, 1), marker(1, 1, false), transactional(2, 1), marker(3, 1, false)];
     let committed = read(&parts, 0, IsolationLevel::ReadCommitted, &[(1, 2), (1, 0)]);

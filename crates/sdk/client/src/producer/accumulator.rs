@@ -1,13 +1,14 @@
-//! Batches that wait, are under way, or come back: what to send next, and in which order.
+//! The record accumulator: per-partition batch queues that decide what to send next.
 //!
-//! Pure: the sending task asks, sends, and reports. Invariants, for each partition:
-//! - Batches are sent in the order of their ids, with consecutive sequences when idempotent.
-//! - While a failed batch waits to be sent again, no later batch goes out: first everything under
-//!   way has to come back (`is_holding`).
-//! - A batch keeps its sequence as long as it may have been written. Only when a batch before it
-//!   was refused for good do the sequences behind it move down, once nothing is under way.
-//! - A batch that may have been written is never sent under another identity, where the broker
-//!   could not tell it from new records: it fails, and says that nobody knows.
+//! It does no I/O. The sender task takes batches and reports their outcomes. Invariants per
+//! partition:
+//! - Batches are sent in ID order, with consecutive sequence numbers when idempotent.
+//! - While a failed batch awaits its retry, no later batch is sent, and the retry waits for all
+//!   in-flight batches to return (`is_holding`).
+//! - A batch keeps its sequence number as long as it may have been written. Sequence numbers shift
+//!   down only after an earlier batch failed permanently and nothing is in flight.
+//! - A batch that may have been written is never resent under a new producer ID, because the broker
+//!   could not deduplicate it. It fails with an unknown outcome.
 
 mod transaction;
 
@@ -35,17 +36,17 @@ use transaction::Transaction;
 struct Queue {
     closed: VecDeque<Batch>,
     open: Option<OpenBatch>,
-    /// The orders of the batches under way.
+    /// The `Batch::order` keys of the in-flight batches.
     under_way: BTreeSet<(u64, usize)>,
     is_holding: bool,
     retry_at: Option<Monotonic>,
-    /// Whom the sequences belong to; set when the first batch is sent.
+    /// The producer ID and epoch that the sequence numbers belong to. Set at the first send.
     identity: Option<Identity>,
-    /// The identity is worth nothing here any more: drain, get another, number anew. Other
-    /// partitions keep theirs, since a broker counts each partition by itself.
+    /// The producer ID is no longer usable here: drain, get a new one and restart at sequence 0.
+    /// Other partitions keep theirs, because brokers track sequences per partition.
     is_identity_lost: bool,
     next_sequence: i32,
-    /// Sequence and count of batches that were refused for good and leave a gap.
+    /// The base sequence and record count of permanently failed batches, which leave sequence gaps.
     gaps: Vec<(i32, i32)>,
 }
 
@@ -55,7 +56,7 @@ struct Sticky {
     bytes: usize,
 }
 
-/// See the module's documentation.
+/// Buffers records in per-partition batches and tracks their sequence numbers and retries.
 #[derive(Debug)]
 pub(super) struct Accumulator {
     compression: CompressionWithLevel,
@@ -69,32 +70,32 @@ pub(super) struct Accumulator {
     incomplete: Incomplete,
     next_id: u64,
     flush_until: u64,
-    /// The newest; partitions that were sent to before may have an older one.
+    /// The newest producer ID and epoch. Partitions already in use may have an older one.
     identity: Option<Identity>,
-    /// Of a transactional producer, from its first transaction on.
+    /// Set for a transactional producer from its first transaction on.
     transaction: Option<Transaction>,
     last_served: Option<TopicPartition>,
     is_closed: bool,
 }
 
-/// What the sending task learns about a batch.
+/// The outcome of sending a batch.
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
-    /// Written; the offset of its first record and the broker's timestamp, if it set one.
+    /// Acknowledged, with the first record's offset and the broker's timestamp if it set one.
     Written { base_offset: Offset, log_append_time: Option<i64> },
-    /// Refused by the broker.
+    /// The broker returned an error.
     Refused { error: ApiError, record_errors: BTreeMap<usize, String> },
-    /// Nobody knows.
+    /// No response was received.
     Lost(ClientError),
 }
 
 impl Outcome {
-    /// Whether the batch may be in the log although nobody said so.
+    /// Whether the batch may be in the log despite not being acknowledged.
     fn may_be_written(&self) -> bool {
         match self {
             Self::Written { .. } => false,
-            // What a leader says when it cannot wait for its followers any more looks like what it
-            // says before it writes; only a lack of replicas has a code for each.
+            // A leader returns the same retriable codes before and after the append. Only
+            // `NOT_ENOUGH_REPLICAS` has a distinct code for each case.
             Self::Refused { error, .. } => {
                 error.code == ErrorCode::UNKNOWN_SERVER_ERROR
                     || error.code.is_retriable()
@@ -111,7 +112,7 @@ impl Outcome {
     }
 }
 
-/// Whether the broker does not know the producer as the batch has it.
+/// Whether `code` rejects the batch's producer ID, epoch or sequence number.
 fn is_sequence_error(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -122,7 +123,7 @@ fn is_sequence_error(code: ErrorCode) -> bool {
     )
 }
 
-/// What has to be done about the cluster's metadata after an outcome.
+/// Whether an outcome requires a metadata refresh.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Advice {
     Nothing,
@@ -150,7 +151,8 @@ impl Accumulator {
         }
     }
 
-    /// The record's own partition, its key's, or one that is kept for about a batch (KIP-794).
+    /// Selects the explicit partition, the key's partition, or a sticky partition that changes
+    /// after about one batch (KIP-794).
     pub(super) fn choose_partition(
         &mut self,
         topic: &TopicMetadata,
@@ -201,8 +203,7 @@ impl Accumulator {
         Some(partition)
     }
 
-    /// Adds a record to its partition's open batch; true when there may be something to send that
-    /// was not there before.
+    /// Appends a record to its partition's open batch. The flag says whether to wake the sender.
     pub(super) fn append(
         &mut self,
         partition: TopicPartition,
@@ -245,7 +246,7 @@ impl Accumulator {
         };
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         if let Err(error) = open.builder.append(timestamp, key, value, &record.headers) {
-            // Only a record beyond 2 GiB gets here; what was in the batch stays.
+            // Only a record over 2 GiB gets here. The batch keeps its earlier records.
             if open.builder.is_empty() {
                 self.incomplete.remove(open.core.id);
                 queue.open = None;
@@ -263,7 +264,7 @@ impl Accumulator {
         Ok((delivery, is_ready || is_full))
     }
 
-    /// Adds a batch that exists already, behind everything that its partition has so far.
+    /// Queues an already encoded batch behind the partition's other batches.
     pub(super) fn append_batch(
         &mut self,
         partition: TopicPartition,
@@ -279,7 +280,7 @@ impl Accumulator {
         let id = self.next_id;
         self.next_id += 1;
         self.incomplete.insert(id);
-        // A single answer is waited for: that of its first record.
+        // The batch has a single `Delivery`, that of its first record.
         let mut promise = Promise::default();
         let delivery = promise.add(header.max_timestamp);
         queue.closed.push_back(Batch {
@@ -293,30 +294,31 @@ impl Accumulator {
         Ok(delivery)
     }
 
-    /// Makes everything so far ready; gives what [`is_done_until`](Self::is_done_until) takes.
+    /// Makes all current batches ready. Returns the marker for
+    /// [`is_done_until`](Self::is_done_until).
     pub(super) fn flush(&mut self) -> u64 {
         self.flush_until = self.next_id;
         self.next_id
     }
 
-    /// Whether every batch made before is written or failed.
+    /// Whether every batch with an ID below `until` is acknowledged or has failed.
     pub(super) fn is_done_until(&self, until: u64) -> bool {
         self.incomplete.first().is_none_or(|first| first >= until)
     }
 
-    /// Takes no more records; what is there is sent at once.
+    /// Rejects further records and flushes the buffered ones.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
         self.flush();
     }
 
-    /// Whether it was closed and nothing is left to do.
+    /// Whether the accumulator is closed and all batches are complete.
     pub(super) fn is_finished(&self) -> bool {
         self.is_closed && self.incomplete.is_empty()
     }
 
-    /// Whether the task must get an identity before anything can be sent. That of a transaction is
-    /// its coordinator's matter.
+    /// Whether the sender must request a producer ID. A transactional producer gets its ID from the
+    /// transaction coordinator instead.
     pub(super) fn needs_identity(&self) -> bool {
         if self.transaction.is_some() {
             return false;
@@ -325,12 +327,12 @@ impl Accumulator {
         self.idempotence && is_needed && !self.incomplete.is_empty()
     }
 
-    /// Whom the partition's sequences belong to.
+    /// The producer ID and epoch that the partition's sequence numbers belong to.
     pub(super) fn identity(&self, partition: &TopicPartition) -> Option<Identity> {
         self.queues.get(partition).and_then(|queue| queue.identity)
     }
 
-    /// Takes a new identity: where the old one was lost, every sequence starts anew.
+    /// Installs a new producer ID. Partitions that lost the old one restart at sequence 0.
     pub(super) fn set_identity(&mut self, identity: Identity) {
         self.identity = Some(identity);
         for (partition, queue) in &mut self.queues {
@@ -355,7 +357,7 @@ impl Accumulator {
         }
     }
 
-    /// Fails everything that waits.
+    /// Fails all batches that are not in flight.
     pub(super) fn fail_all(&mut self, error: &ClientError) {
         for (partition, queue) in &mut self.queues {
             queue.close_open();
@@ -375,9 +377,9 @@ impl Accumulator {
             if queue.open.as_ref().is_some_and(|open| is_old(&open.core)) {
                 queue.close_open();
             }
-            // They stand in the order in which they were made.
+            // Batches are queued in creation order.
             while let Some(batch) = queue.closed.pop_front_if(|batch| is_old(&batch.core)) {
-                // It may or may not have been written: its sequence cannot be given to another.
+                // The batch may have been written, so its sequence number cannot be reused.
                 queue.is_identity_lost |= batch.sequence.is_some();
                 self.incomplete.remove(batch.core.id);
                 let last_error = batch.last_error.clone();
@@ -433,7 +435,7 @@ impl Accumulator {
         ready
     }
 
-    /// When something may become ready, or expires, without anything happening.
+    /// The earliest linger, retry or delivery deadline.
     pub(super) fn next_deadline(&self) -> Option<Monotonic> {
         self.queues
             .values()
@@ -462,7 +464,7 @@ impl Accumulator {
         })
     }
 
-    /// Takes the partition's next batch; it counts as under way until it is given to
+    /// Takes the partition's next batch, which is in flight until passed to
     /// [`finish`](Self::finish).
     pub(super) fn take(&mut self, partition: &TopicPartition) -> Option<Batch> {
         let queue = self.queues.get_mut(partition)?;
@@ -479,7 +481,7 @@ impl Accumulator {
         Some(batch)
     }
 
-    /// Takes back a batch with what became of it.
+    /// Completes, splits or requeues an in-flight batch according to its outcome.
     pub(super) fn finish(
         &mut self,
         partition: &TopicPartition,
@@ -511,7 +513,7 @@ impl Accumulator {
         };
         let code = error.code();
         let is_too_large = code == Some(ErrorCode::MESSAGE_TOO_LARGE);
-        // One that came whole stays whole: a single answer is waited for.
+        // A batch from `append_batch` has a single `Delivery` and is never split.
         if is_too_large && batch.core.promise.count() > 1 {
             match batch.split(self.compression) {
                 Ok(second) => {
@@ -531,7 +533,8 @@ impl Accumulator {
             return Advice::Nothing;
         }
         if code.is_some_and(is_sequence_error) && self.idempotence {
-            // Before one that is under way, waits to be sent again, or was refused, it is no news.
+            // The error is expected if an earlier batch is in flight, awaits a retry or was
+            // rejected.
             let is_explained = !queue.gaps.is_empty()
                 || queue.under_way.first().is_some_and(|first| *first < batch.order())
                 || queue
@@ -551,7 +554,8 @@ impl Accumulator {
         }
         if let Some(sequence) = batch.sequence {
             if batch.may_be_written {
-                // Another batch under its sequence would be taken for it, and lost.
+                // Reusing this sequence number would make the broker drop the next batch as a
+                // duplicate.
                 queue.is_identity_lost = true;
             } else {
                 queue.gaps.push((sequence, batch.count()));
@@ -568,7 +572,7 @@ impl Accumulator {
 }
 
 impl Queue {
-    /// Whether it waits for another identity and nothing else.
+    /// Whether the queue has lost its producer ID and has drained.
     fn needs_identity(&self) -> bool {
         self.is_identity_lost && self.under_way.is_empty()
     }
@@ -586,7 +590,7 @@ impl Queue {
         }
     }
 
-    /// Sends again what failed, and everything behind it afterwards.
+    /// Requeues a failed batch ahead of all later batches.
     fn retry(&mut self, mut batch: Batch, error: &ClientError, retry_at: Monotonic) {
         batch.last_error = Some(error.to_string());
         self.put_back(batch);
@@ -594,17 +598,17 @@ impl Queue {
         self.is_holding = !self.under_way.is_empty();
     }
 
-    /// Puts a batch where its id belongs.
+    /// Inserts a batch at its position in send order.
     fn put_back(&mut self, batch: Batch) {
         let place = self.closed.partition_point(|other| other.order() < batch.order());
         self.closed.insert(place, batch);
     }
 
-    /// Nothing is under way: gaps can be closed, and sending may go on.
+    /// Closes sequence gaps and resumes sending. Call only when nothing is in flight.
     fn resume(&mut self) {
         self.is_holding = false;
         let mut gaps = std::mem::take(&mut self.gaps);
-        // From the back, so that moving one does not change what the others compare with.
+        // Close the last gap first, so that a shift does not affect the remaining comparisons.
         gaps.sort_by_key(|(sequence, _)| {
             std::cmp::Reverse(decrement_sequence(*sequence, self.next_sequence))
         });
@@ -619,7 +623,7 @@ impl Queue {
     }
 }
 
-/// Whether a sequence comes after another on the circle of 2³¹.
+/// Whether `sequence` follows `other`, with wraparound at 2³¹.
 fn is_after(sequence: i32, other: i32) -> bool {
     let distance = decrement_sequence(sequence, other);
     distance > 0 && distance < 1 << 30

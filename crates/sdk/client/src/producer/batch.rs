@@ -1,4 +1,4 @@
-//! Batches on their way: open, closed, compressed, split.
+//! Producer batches: building, encoding, splitting and completion.
 
 use super::delivery::{Fate, Promise};
 use crate::error::ClientError;
@@ -20,7 +20,7 @@ pub(super) struct OpenBatch {
     pub(super) core: BatchCore,
 }
 
-/// The ids of batches that are neither written nor failed; halves of a batch share its id.
+/// The IDs of incomplete batches, with a count because the halves of a split batch share an ID.
 #[derive(Debug, Default)]
 pub(super) struct Incomplete(BTreeMap<u64, usize>);
 
@@ -47,11 +47,11 @@ impl Incomplete {
     }
 }
 
-/// A batch without its bytes.
+/// The bookkeeping shared by open and closed batches.
 #[derive(Debug)]
 pub(super) struct BatchCore {
     pub(super) id: u64,
-    /// Who is told what becomes of its records.
+    /// Resolves the `Delivery` futures of the batch's records.
     pub(super) promise: Promise,
     pub(super) memory: OwnedSemaphorePermit,
     pub(super) created: Monotonic,
@@ -65,8 +65,8 @@ pub(super) struct Batch {
     pub(super) attempts: u32,
     /// Set when it is first sent, if the producer is idempotent.
     pub(super) sequence: Option<i32>,
-    /// An attempt ended without a clear answer: only under the same identity and sequence can the
-    /// broker tell another one from new records.
+    /// An attempt had an unknown outcome. The broker can deduplicate a retry only under the same
+    /// producer ID and sequence number.
     pub(super) may_be_written: bool,
     pub(super) last_error: Option<String>,
 }
@@ -76,19 +76,19 @@ pub(super) enum BatchBytes {
     /// Not compressed yet.
     Records(Box<BatchBuilder>),
     Encoded(RecordBatch),
-    /// The records of a batch that a log has stored, and the header they are sent under, without its
-    /// checksum: they are not copied on the way.
+    /// The header (checksum not yet computed) and payload of a batch read from a log. The payload
+    /// is sent without copying.
     Stored(BatchHeader, Bytes),
 }
 
-/// The producer's identity at the brokers.
+/// A producer ID and epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Identity {
     pub(crate) id: ProducerId,
     pub(crate) epoch: ProducerEpoch,
 }
 
-/// The header with the producer's identity and the batch's place in its row.
+/// Returns `header` with the producer ID, epoch and base sequence set.
 fn under(header: &BatchHeader, identity: Identity, sequence: i32) -> BatchHeader {
     BatchHeader {
         producer_id: identity.id,
@@ -99,7 +99,7 @@ fn under(header: &BatchHeader, identity: Identity, sequence: i32) -> BatchHeader
 }
 
 impl Batch {
-    /// Records in it.
+    /// The number of records.
     pub(super) fn count(&self) -> i32 {
         match &self.bytes {
             BatchBytes::Records(builder) => builder.record_count(),
@@ -108,17 +108,16 @@ impl Batch {
         }
     }
 
-    /// What batches of a partition are ordered by.
+    /// The key that orders a partition's batches, including the halves of a split batch.
     pub(super) fn order(&self) -> (u64, usize) {
         (self.core.id, self.core.promise.first())
     }
 
-    /// How often it was sent.
     pub(super) fn attempts(&self) -> u32 {
         self.attempts
     }
 
-    /// The bytes to send, compressed the first time.
+    /// Returns the bytes to send. The records are compressed on the first call.
     pub(super) fn encode(&mut self, identity: Option<Identity>) -> Result<Records, ClientError> {
         if let BatchBytes::Stored(header, payload) = &self.bytes {
             let identity = identity.zip(self.sequence);
@@ -135,7 +134,7 @@ impl Batch {
                 &mut **builder,
                 BatchBuilder::new(keld_record::Compression::None),
             );
-            // Written at once under the identity it is sent with, it need not be copied for that.
+            // Setting the producer fields now avoids copying the batch to patch its header.
             let builder = match identity.zip(self.sequence) {
                 Some((Identity { id, epoch }, base_sequence)) => {
                     builder.producer(BatchProducer { id, epoch, base_sequence })
@@ -183,7 +182,8 @@ impl Batch {
         self.core.promise.keep(Fate::Written { partition, base_offset, log_append_time });
     }
 
-    /// What its records fail with: nobody may take one for missing that may be there.
+    /// The error for the batch's records. It reports an unknown outcome if the batch may be
+    /// written.
     fn verdict(&self, partition: &TopicPartition, error: &ClientError) -> ClientError {
         if self.may_be_written {
             ClientError::may_be_written(partition, error.to_string())
@@ -197,13 +197,13 @@ impl Batch {
         self.fail_with(&error);
     }
 
-    /// Fails its records with just this error.
+    /// Fails the records with `error` unchanged.
     pub(super) fn fail_with(self, error: &ClientError) {
         let (error, record_errors) = (error.clone(), BTreeMap::new());
         self.core.promise.keep(Fate::Failed { error, record_errors });
     }
 
-    /// Fails the records a broker named with its words, the others with the batch.
+    /// Fails the records, using the broker's per-record messages where it sent any.
     pub(super) fn fail_records(
         self,
         partition: &TopicPartition,
@@ -214,8 +214,8 @@ impl Batch {
         self.core.promise.keep(Fate::Failed { error, record_errors });
     }
 
-    /// Keeps the first half of the records and gives the second, for a broker that takes smaller
-    /// batches only. Their sequences follow each other as the records' did.
+    /// Splits a batch that the broker found too large: keeps the first half and returns the second.
+    /// Sequence numbers stay consecutive.
     pub(super) fn split(&mut self, compression: CompressionWithLevel) -> Result<Self, ClientError> {
         let (left, right) = self.halves(compression)?;
         let count = left.record_count();

@@ -1,6 +1,6 @@
-//! What becomes of records that were sent, for whoever waits.
+//! Delivery futures for produced records.
 //!
-//! The records of a batch share one answer: a record that nobody waits for costs no more than a count.
+//! The records of a batch share one result, so a record that is not awaited costs only a count.
 
 use super::RecordMetadata;
 use crate::error::ClientError;
@@ -12,14 +12,16 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// A record on its way. Dropping it does not stop the record.
+/// A future that resolves when a produced record is acknowledged or fails.
+///
+/// Dropping it does not cancel the send.
 #[derive(Debug)]
 pub struct Delivery {
     answers: Arc<Answers>,
-    /// The record's place in its batch.
+    /// The record's index in its batch.
     place: usize,
     timestamp: i64,
-    /// Where its waker stands, and in which round.
+    /// The wake-up round and the index of this future's waker in it.
     waits: Option<(usize, usize)>,
 }
 
@@ -45,12 +47,12 @@ impl Future for Delivery {
     }
 }
 
-/// What became of several records.
+/// The result for a range of records.
 #[derive(Debug)]
 pub(super) enum Fate {
-    /// They are written from this offset on; with the broker's timestamp if it set one.
+    /// Written from `base_offset`, with the broker's timestamp if it set one.
     Written { partition: TopicPartition, base_offset: Offset, log_append_time: Option<i64> },
-    /// They are not; with the broker's words about some of them, by place.
+    /// Failed, with any per-record messages from the broker, by record index.
     Failed { error: ClientError, record_errors: BTreeMap<usize, String> },
 }
 
@@ -81,14 +83,14 @@ impl Fate {
     }
 }
 
-/// The answers for the records of a batch, which may come in parts.
+/// The results for a batch's records. A split batch completes in several ranges.
 #[derive(Debug, Default)]
 struct Answers(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     settled: Vec<(Range<usize>, Fate)>,
-    /// Those who wait for what is next.
+    /// Wakers of the pending `Delivery` futures.
     waiting: Vec<Waker>,
 }
 
@@ -98,7 +100,7 @@ impl Answers {
     }
 }
 
-/// The duty to say what became of records. Dropped without that, it says that the producer is closed.
+/// Completes the `Delivery` futures of a range of records. If dropped, fails them with `Closed`.
 #[derive(Debug, Default)]
 pub(super) struct Promise {
     answers: Arc<Answers>,
@@ -106,24 +108,24 @@ pub(super) struct Promise {
 }
 
 impl Promise {
-    /// Takes one more record in.
+    /// Adds a record and returns its future.
     pub(super) fn add(&mut self, timestamp: i64) -> Delivery {
         let place = self.records.end;
         self.records.end += 1;
         Delivery { answers: Arc::clone(&self.answers), place, timestamp, waits: None }
     }
 
-    /// How many records it is for.
+    /// The number of records covered.
     pub(super) fn count(&self) -> usize {
         self.records.len()
     }
 
-    /// The place of its first record in the batch as it was made.
+    /// The index of the first covered record in the original, unsplit batch.
     pub(super) fn first(&self) -> usize {
         self.records.start
     }
 
-    /// Keeps the first `count` records, and gives the rest.
+    /// Keeps the first `count` records and returns the promise for the rest.
     pub(super) fn split_off(&mut self, count: usize) -> Self {
         let middle = self.records.end.min(self.records.start + count);
         let rest = middle..self.records.end;
@@ -131,7 +133,7 @@ impl Promise {
         Self { answers: Arc::clone(&self.answers), records: rest }
     }
 
-    /// Says what became of the records.
+    /// Resolves the records' futures.
     pub(super) fn keep(mut self, fate: Fate) {
         self.settle(fate);
     }

@@ -1,19 +1,20 @@
-//! Which partition a record goes to.
+//! The default key partitioner.
 
 use keld_types::PartitionIndex;
 
-/// The partition of a key: Kafka's murmur2, so that every client agrees.
+/// Returns the partition for `key`, using the murmur2 hash of Kafka's default partitioner. Returns
+/// `None` if `partitions` is 0.
 pub fn partition_for_key(key: &[u8], partitions: i32) -> Option<PartitionIndex> {
     let positive = murmur2(key) & 0x7fff_ffff;
     let index = i32::try_from(positive).ok()?.checked_rem(partitions)?;
     Some(PartitionIndex::new(index))
 }
 
-/// Murmur2 as Kafka has it: 32 bits, seed 0x9747b28c, little-endian words.
+/// Kafka's murmur2: 32 bits, seed 0x9747b28c, little-endian words.
 fn murmur2(data: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
-    // Java's int length.
+    // Java truncates the length to 32 bits too.
     let mut hash = SEED ^ (data.len() as u32);
     let mut words = data.chunks_exact(4);
     for word in &mut words {

@@ -1,4 +1,4 @@
-//! The task that sends batches to the leaders and reports what became of them.
+//! The sender task: sends batches to partition leaders and reports outcomes to the accumulator.
 
 use super::Shared;
 use super::accumulator::{Advice, Enlistment, Outcome};
@@ -29,7 +29,7 @@ const PRODUCE_TO_ANNOUNCED_VERSION: i16 = 11;
 
 type Batches = Vec<(TopicPartition, Batch)>;
 
-/// One request that came back.
+/// A completed Produce request and its batches.
 struct Returned {
     broker: BrokerId,
     batches: Batches,
@@ -52,9 +52,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
 struct Sender {
     shared: Arc<Shared>,
     under_way: FuturesUnordered<BoxFuture<Returned>>,
-    /// Requests under way to each broker.
+    /// The number of in-flight requests per broker.
     requests: BTreeMap<BrokerId, usize>,
-    /// When metadata may be asked for again.
+    /// The time of the next metadata refresh, if one is pending.
     refresh_at: Option<Monotonic>,
 }
 
@@ -69,7 +69,7 @@ impl Sender {
         self.shared.accumulator().fail_unsent();
         self.shared.progress.notify_waiters();
         self.get_identity().await;
-        // Until here batches may have failed, and nothing be left that would end the wait below.
+        // The steps above may have failed the last batches, leaving nothing to end the wait below.
         self.shared.progress.notify_waiters();
         if self.is_finished() {
             return;
@@ -80,7 +80,7 @@ impl Sender {
         let deadline = self.next_deadline(is_held_up);
         let shared = Arc::clone(&self.shared);
         let clock = &*shared.client.env().clock;
-        // In a fixed order: the simulator must see the same run for the same seed.
+        // `biased` keeps simulation runs deterministic.
         tokio::select! {
             biased;
             Some(returned) = self.under_way.next() => self.take_back(returned),
@@ -104,16 +104,18 @@ impl Sender {
         self.shared.client.env().clock.monotonic()
     }
 
-    /// `is_held_up`: batches wait for a leader or an identity, of which no answer under way will tell.
+    /// The next wake-up time. `is_held_up` means that batches wait for a leader or a producer ID,
+    /// which no in-flight response will provide.
     fn next_deadline(&self, is_held_up: bool) -> Option<Monotonic> {
         let next = self.shared.accumulator().next_deadline();
-        // A deadline in the past means that something waits for an answer or for metadata.
+        // A past deadline means that a batch is waiting for a response or for metadata.
         let soon = self.now() + self.shared.client.config().retry_backoff;
         let next = next.map(|at| if at <= self.now() { soon } else { at });
         next.into_iter().chain(is_held_up.then_some(soon)).min()
     }
 
-    /// Asks for a producer id when one is needed; once, so that expiry goes on.
+    /// Requests a producer ID if one is needed. Failures return to the loop, so batches still
+    /// expire.
     async fn get_identity(&mut self) {
         if !self.shared.accumulator().needs_identity() {
             return;
@@ -149,7 +151,8 @@ impl Sender {
         }
     }
 
-    /// Sends what is ready and has a leader with room; gives the topics without a leader.
+    /// Sends ready batches to leaders below the in-flight limit. Returns the topics without a
+    /// leader.
     fn send_ready(&mut self) -> BTreeSet<TopicName> {
         let mut leaderless = BTreeSet::new();
         loop {
@@ -280,7 +283,7 @@ impl Sender {
         }
     }
 
-    /// Asks for metadata after a failure, for topics without a leader, and when it is old.
+    /// Refreshes metadata after a failure, for leaderless topics, or when it is stale.
     async fn refresh(&mut self, leaderless: BTreeSet<TopicName>) {
         let client = self.shared.client.clone();
         let now = self.now();
@@ -293,7 +296,7 @@ impl Sender {
         }
         let mut topics = leaderless;
         topics.extend(client.metadata().topics.keys().cloned());
-        // No more often than this, however many batches fail.
+        // One refresh covers any number of failed batches.
         self.refresh_at = None;
         let pause = client.config().retry_backoff;
         let create = self.shared.config.create_topics;

@@ -1,4 +1,4 @@
-//! The accumulator alone: when batches close, which partition keyless records take.
+//! Unit tests of the accumulator: batching, retries and the sticky partitioner.
 
 use super::accumulator::{Accumulator, Outcome};
 use super::batch::Identity;
@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::LazyLock;
 use std::task::Context;
 
-/// One for all records, as in a producer: their permits are merged.
+/// Shared by all records, as in a producer, because their permits are merged.
 static MEMORY: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(100_000)));
 
 fn topic(leaders: &[Option<i32>]) -> TopicMetadata {
@@ -105,7 +105,7 @@ fn nothing_passes_a_batch_that_waits_to_be_sent_again() {
     assert_eq!(accumulator.take(&tp(0)).map(|batch| batch.attempts()), Some(2));
 }
 
-/// Requests over two connections may arrive the other way round.
+/// Requests on two connections can arrive out of order.
 #[test]
 fn a_batch_that_overtook_another_keeps_its_sequence() {
     let config = ProducerConfig { idempotence: true, ..config() };
@@ -146,7 +146,7 @@ fn a_closed_producer_takes_nothing() {
     assert_eq!(refused.map(|_| ()), Err(ClientError::Closed));
 }
 
-/// What each record's delivery says: its offset, or why it failed.
+/// Each delivery's offset or error message.
 fn told(deliveries: Vec<Delivery>) -> Vec<Result<i64, String>> {
     let told = deliveries.into_iter().map(|delivery| {
         let told = futures_util::FutureExt::now_or_never(delivery).expect("it is known");
@@ -180,7 +180,7 @@ fn each_record_is_told_what_became_of_it() {
         batch.encode(None).expect("encodes");
         batch
     };
-    // The broker takes no batch as large as this: it goes out in halves, the second one first.
+    // The batch is too large and is split. The second half completes first.
     let mut sent = send(&mut accumulator);
     let whole = next(&mut accumulator);
     accumulator.finish(&tp(0), whole, refuse(ErrorCode::MESSAGE_TOO_LARGE, &[]), later);

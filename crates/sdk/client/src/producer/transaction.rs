@@ -1,5 +1,4 @@
-//! The side of a producer that a transaction steers: whose batches they are, and when they are not
-//! worth sending any more.
+//! The `Producer` methods that a transactional producer uses to begin and abandon transactions.
 
 use super::accumulator::Enlistment;
 use super::batch::Identity;
@@ -9,8 +8,8 @@ use crate::error::ClientError;
 use keld_types::{TopicPartition, TransactionalId};
 
 impl Producer {
-    /// A producer whose records all belong to transactions of this name. It sends nothing before
-    /// the first [`begin`](Self::begin).
+    /// Creates a producer for transactional ID `id`. It sends nothing before the first
+    /// [`begin`](Self::begin).
     pub(crate) fn of_transactions(
         client: &Client,
         config: ProducerConfig,
@@ -29,18 +28,18 @@ impl Producer {
         self.handle.shared.accumulator().begin(identity, enlistment);
     }
 
-    /// Why the transaction cannot be committed any more, as far as its records say so.
+    /// The delivery failure that prevents the transaction from committing, if any.
     pub(crate) fn failure(&self) -> Option<ClientError> {
         self.handle.shared.accumulator().failure()
     }
 
-    /// Gives up records that were not sent, and completes when nothing is under way any more.
+    /// Fails the unsent records and waits until nothing is in flight.
     pub(crate) async fn give_up(&self) {
         self.handle.shared.accumulator().give_up();
         self.flush().await;
     }
 
-    /// Where a record goes; it has to be sent to that partition then.
+    /// Chooses the record's partition. The caller must then send the record to that partition.
     pub(crate) async fn partition_of(
         &self,
         record: &ProducerRecord,

@@ -1,5 +1,5 @@
-//! Batches that exist already, such as those of another topic: sent as they are, compressed as they
-//! are, under this producer's identity.
+//! Produces already encoded batches, such as those read from another topic, without recompressing
+//! them.
 
 use super::{Delivery, Producer, ProducerConfig};
 use crate::client::Client;
@@ -12,20 +12,21 @@ use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition}
 use std::sync::Arc;
 
 impl Producer {
-    /// A producer of whole batches, idempotent whatever `acks` says.
+    /// Creates a producer for [`send_batch`](Self::send_batch). It is idempotent regardless of
+    /// `acks`.
     ///
-    /// With less than `acks=all` a leader that is lost may take the last batches with it: whoever
-    /// sends compares the offsets of the answers, which then fall behind.
+    /// With less than `acks=all`, a leader failure can lose the last batches. The caller can detect
+    /// this from acknowledged offsets that are lower than expected.
     pub fn of_batches(client: &Client, config: ProducerConfig) -> Result<Self, ClientError> {
         let checked = ProducerConfig { idempotence: false, ..config.clone() };
         checked.check()?;
         Ok(Self::start(client, ProducerConfig { idempotence: true, ..config }, None))
     }
 
-    /// Takes a batch with at least one record; completes when there is room for it, and the
-    /// [`Delivery`] when it is written, with the offset of its first record.
+    /// Queues a non-empty batch, waiting for buffer memory. The [`Delivery`] resolves to the offset
+    /// of its first record.
     ///
-    /// Keys, values, headers and timestamps stay as they are; gaps between offsets do not.
+    /// Keys, values, headers and timestamps are preserved. Offset gaps are not.
     pub async fn send_batch(
         &self,
         partition: &TopicPartition,
@@ -60,8 +61,8 @@ impl Producer {
     }
 }
 
-/// The batch as brokers take it from a producer: from offset 0 on, without gaps, with the records'
-/// own timestamps, of no transaction. The header has no checksum yet.
+/// Converts a stored batch to the form that brokers accept from a producer: base offset 0, no
+/// offset gaps, `CreateTime` timestamps, not transactional. The checksum is not yet computed.
 fn as_sent(batch: &RecordBatch) -> Result<(BatchHeader, Bytes), String> {
     let header = batch.header();
     let is_dense = header.record_count == header.last_offset_delta.saturating_add(1);

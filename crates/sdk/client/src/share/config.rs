@@ -1,19 +1,19 @@
-//! Settings and records of a share consumer.
+//! Share consumer configuration and record types.
 
 use crate::consumer::ConsumerRecord;
 use keld_types::{BrokerId, GroupId, TopicIdPartition};
 use std::time::Duration;
 
-/// What became of a record (KIP-932, KIP-1222).
+/// How a share consumer acknowledges a record (KIP-932, KIP-1222).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcknowledgeType {
-    /// It was handled.
+    /// The record was processed successfully.
     Accept,
-    /// Somebody is to have it again.
+    /// The record is released for redelivery.
     Release,
-    /// Nobody is to have it again.
+    /// The record cannot be processed and is not redelivered.
     Reject,
-    /// It is being handled: it stays with this consumer for another `share.record.lock.duration.ms`.
+    /// Processing continues: extend the record's lock by `share.record.lock.duration.ms`.
     Renew,
 }
 
@@ -33,26 +33,27 @@ impl AcknowledgeType {
 pub struct ShareConsumerConfig {
     /// `group.id`.
     pub group: GroupId,
-    /// `client.rack`.
+    /// `client.rack`. Default: none.
     pub rack: Option<String>,
-    /// `share.acknowledgement.mode`: what nothing was said of is accepted by the next poll or commit.
-    /// Else it stays with this consumer until its lock ends.
+    /// `share.acknowledgement.mode=implicit`: the next poll or commit accepts all unacknowledged
+    /// records. If `false`, they stay locked until the lock expires. Default: `true`.
     pub accepts_by_itself: bool,
-    /// `share.acquire.mode=record_limit`: not one record more than `poll_records_max`. Else batches of
-    /// the log are given whole, which is cheaper.
+    /// `share.acquire.mode=record_limit`: never acquire more than `poll_records_max` records. If
+    /// `false`, whole batches are acquired, which is cheaper. Default: `false`.
     pub is_strict: bool,
-    /// `max.poll.records`, about.
+    /// `max.poll.records`: the records to acquire per fetch, a soft limit unless `is_strict`.
+    /// Default: 500.
     pub poll_records_max: i32,
-    /// `fetch.min.bytes`.
+    /// `fetch.min.bytes`: the broker waits for this many bytes before it responds. Default: 1.
     pub fetch_bytes_min: i32,
-    /// `fetch.max.bytes`.
+    /// `fetch.max.bytes`: the size limit of a fetch response, in bytes. Default: 50 MiB.
     pub fetch_bytes_max: i32,
-    /// `fetch.max.wait.ms`.
+    /// `fetch.max.wait.ms`: how long the broker waits for `fetch_bytes_min`. Default: 500 ms.
     pub fetch_wait_max: Duration,
 }
 
 impl ShareConsumerConfig {
-    /// The defaults for a group.
+    /// Creates the default configuration for `group`.
     pub fn new(group: GroupId) -> Self {
         Self {
             group,
@@ -67,15 +68,15 @@ impl ShareConsumerConfig {
     }
 }
 
-/// A record that is this consumer's for a while.
+/// A record acquired by a share consumer, locked to it until acknowledged or timed out.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct ShareRecord {
-    /// The record.
+    /// The consumed record.
     pub record: ConsumerRecord,
-    /// How often it was delivered, with this time.
+    /// The delivery count, including this delivery.
     pub deliveries: i16,
-    /// Who gave it.
+    /// The broker whose share session holds the record's lock.
     pub(super) broker: BrokerId,
     pub(super) place: TopicIdPartition,
 }

@@ -1,5 +1,5 @@
-//! Membership in a share group: heartbeats in a task of their own, whose answers say which partitions
-//! to read.
+//! Share group membership: a background task sends heartbeats, whose responses carry the
+//! assignment.
 
 use super::ShareConsumerConfig;
 use crate::client::Client;
@@ -13,12 +13,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The epoch by which a member joins.
+/// The member epoch that joins the group.
 const JOIN: i32 = 0;
-/// That by which it leaves.
+/// The member epoch that leaves the group.
 const LEAVE: i32 = -1;
 
-/// A consumer's side of its group. It ends when this is dropped.
+/// A share consumer's group membership. Dropping it stops the heartbeats.
 #[derive(Debug)]
 pub(super) struct Member(Arc<Shared>);
 
@@ -29,9 +29,9 @@ struct Shared {
     id: Str,
     rack: Option<Str>,
     state: Mutex<State>,
-    /// The coordinator has to be told something.
+    /// Notified to send a heartbeat immediately.
     news: Notify,
-    /// The consumer has to look.
+    /// Notifies the consumer of a new assignment or a failure.
     changed: Notify,
 }
 
@@ -39,7 +39,7 @@ struct Shared {
 struct State {
     epoch: i32,
     topics: BTreeSet<TopicName>,
-    /// The topics that the coordinator knows of.
+    /// The subscription that the coordinator has acknowledged.
     told: Option<BTreeSet<TopicName>>,
     assignment: BTreeSet<TopicIdPartition>,
     failure: Option<ClientError>,
@@ -72,7 +72,7 @@ impl Member {
         &self.0.id
     }
 
-    /// Reads these topics from now on.
+    /// Replaces the subscription, and starts the heartbeat task on first use.
     pub(super) fn subscribe(&self, topics: BTreeSet<TopicName>) {
         let mut state = self.0.state();
         state.topics = topics;
@@ -86,18 +86,18 @@ impl Member {
         }
     }
 
-    /// The partitions to read; an error when the group does not take this member.
+    /// Returns the assigned partitions, or the error that ended the membership.
     pub(super) fn assignment(&self) -> Result<BTreeSet<TopicIdPartition>, ClientError> {
         let state = self.0.state();
         state.failure.clone().map_or_else(|| Ok(state.assignment.clone()), Err)
     }
 
-    /// Waits until [`assignment`](Self::assignment) may give something else.
+    /// Waits until [`assignment`](Self::assignment) may have changed.
     pub(super) async fn changed(&self) {
         self.0.changed.notified().await;
     }
 
-    /// Tells the group that this member goes.
+    /// Leaves the group.
     pub(super) async fn leave(&self) -> Result<(), ClientError> {
         let is_member = {
             let mut state = self.0.state();
@@ -150,7 +150,7 @@ impl Shared {
         self.client.call_coordinator(&self.group, request, version_max, timeout).await
     }
 
-    /// Sends heartbeats until the consumer is gone or the group refuses it for good.
+    /// Sends heartbeats until the consumer closes or a non-retriable error occurs.
     async fn run(self: Arc<Self>) {
         let mut pace = Pace::default();
         loop {
@@ -173,7 +173,7 @@ impl Shared {
         }
     }
 
-    /// Takes an answer; when the next heartbeat is due.
+    /// Applies a heartbeat response and returns the delay until the next heartbeat.
     fn take(
         &self,
         answer: ShareGroupHeartbeatResponse,

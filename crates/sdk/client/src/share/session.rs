@@ -1,4 +1,4 @@
-//! What one broker knows of this consumer: the partitions it reads there, and what it said of records.
+//! The client side of a share session with one broker: its partitions and pending acknowledgements.
 
 use super::{AcknowledgeType, ShareConsumerConfig};
 use crate::config::in_ms;
@@ -10,42 +10,42 @@ use keld_wire::messages::share_fetch_request as fetching;
 use keld_wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of a request that begins a session.
+/// The session epoch that opens a session.
 const FIRST: i32 = 0;
-/// That of one that ends it.
+/// The session epoch that closes a session.
 const LAST: i32 = -1;
-/// "There is no record at this place."
+/// The acknowledge type for an offset that has no record.
 const GAP: i8 = 0;
 
-/// What became of records, by Kafka's numbers.
+/// Acknowledge type codes by partition and offset.
 type Said = BTreeMap<TopicIdPartition, BTreeMap<Offset, i8>>;
 
-/// Records of one type that stand beside each other: the first, the last, the type.
+/// Consecutive offsets with the same acknowledge type: first offset, last offset, type.
 type Run = (i64, i64, i8);
 
-/// See the module. One request is under way at a time.
+/// A share session with one broker. At most one request is in flight.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     epoch: i32,
     pub(super) is_busy: bool,
-    /// Not asked before.
+    /// The earliest time for the next request, after a failure.
     pub(super) retry_at: Option<Monotonic>,
-    /// What is to be read.
+    /// The partitions that the session should contain.
     pub(super) wanted: BTreeSet<TopicIdPartition>,
-    /// What the broker was told of that.
+    /// The partitions that the broker has in the session.
     told: BTreeSet<TopicIdPartition>,
     said: Said,
-    /// Of which partitions the request under way says something.
+    /// The partitions with acknowledgements in the in-flight request.
     sent: Vec<TopicIdPartition>,
 }
 
 impl Session {
-    /// Notes what became of a record; what was said of it before counts no more.
+    /// Queues an acknowledgement, replacing any pending one for the same offset.
     pub(super) fn say(&mut self, place: TopicIdPartition, offset: Offset, kind: AcknowledgeType) {
         self.said.entry(place).or_default().insert(offset, kind.id());
     }
 
-    /// Notes that there is no record at an offset.
+    /// Queues a gap acknowledgement for an offset that has no record.
     pub(super) fn say_gap(&mut self, place: TopicIdPartition, offset: Offset) {
         self.said.entry(place).or_default().insert(offset, GAP);
     }
@@ -54,12 +54,12 @@ impl Session {
         !self.said.is_empty()
     }
 
-    /// Whether the request under way says something of records.
+    /// Whether the in-flight request carries acknowledgements.
     pub(super) fn is_telling(&self) -> bool {
         !self.sent.is_empty()
     }
 
-    /// Whether a record is to be kept for longer, which goes in a request of its own.
+    /// Whether a lock renewal is pending. Renewals need a separate ShareAcknowledge request.
     pub(super) fn renews(&self) -> bool {
         self.said
             .values()
@@ -67,13 +67,13 @@ impl Session {
             .any(|kind| *kind == AcknowledgeType::Renew.id())
     }
 
-    /// Whether the broker has a session.
+    /// Whether the session is open on the broker.
     pub(super) fn has_begun(&self) -> bool {
         self.epoch != FIRST
     }
 
-    /// The session is gone, and whoever gave the records has taken them back. Of which partitions
-    /// something was said in vain.
+    /// Resets a lost session, whose records the broker has released. Returns the partitions whose
+    /// acknowledgements were lost.
     pub(super) fn reset(&mut self) -> Vec<TopicIdPartition> {
         self.epoch = FIRST;
         self.told.clear();
@@ -82,7 +82,7 @@ impl Session {
         lost
     }
 
-    /// Of which partitions the request that came back said something.
+    /// Returns the partitions that had acknowledgements in the completed request.
     pub(super) fn take_sent(&mut self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.sent)
     }
@@ -100,7 +100,7 @@ impl Session {
         epoch
     }
 
-    /// Asks for records, and says what became of those before.
+    /// Builds the next ShareFetch request, which also carries the pending acknowledgements.
     pub(super) fn fetch(
         &mut self,
         member: &Str,
@@ -158,7 +158,7 @@ impl Session {
         }
     }
 
-    /// Says what became of records; ends the session if it is the last that is said.
+    /// Builds a ShareAcknowledge request. `is_last` closes the session.
     pub(super) fn acknowledge(
         &mut self,
         member: &Str,

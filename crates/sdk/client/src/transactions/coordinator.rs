@@ -1,6 +1,6 @@
-//! What a transactional producer asks of coordinators: of its own, and of groups.
+//! A transactional producer's requests to the transaction and group coordinators.
 //!
-//! Each question is repeated until it is answered, or `default.api.timeout.ms` has passed.
+//! Each request is retried until it completes or `default.api.timeout.ms` elapses.
 
 use super::Ending;
 use super::error::TransactionError;
@@ -23,24 +23,24 @@ use keld_wire::{Message, Rpc, Str};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// From `transaction.version` 2 on whoever takes a write adds it to the transaction (KIP-890).
+/// The first `transaction.version` in which a write adds its partition implicitly (KIP-890).
 const WRITTEN_FROM: i16 = 2;
 
 /// The last version of AddPartitionsToTxn for producers; later ones are for brokers.
 const ADD_PARTITIONS_VERSION: i16 = 3;
 
-/// The last versions for partitions that were announced.
+/// The last API versions in which partitions are added explicitly.
 const END_ANNOUNCED_VERSION: i16 = 4;
 const OFFSETS_ANNOUNCED_VERSION: i16 = 4;
 
-/// The last version of TxnOffsetCommit that names topics; later ones give their ids.
+/// The last version of TxnOffsetCommit that uses topic names instead of IDs.
 const OFFSETS_BY_NAME_VERSION: i16 = 5;
 
-/// The first pause while the markers of the transaction before are written, which takes
-/// milliseconds; pauses double up to `retry.backoff.max.ms`.
+/// The initial backoff after `CONCURRENT_TRANSACTIONS`. Writing the previous transaction's markers
+/// takes only milliseconds. The backoff doubles up to `retry.backoff.max.ms`.
 const MARKERS_PAUSE: Duration = Duration::from_millis(20);
 
-/// See the module's documentation.
+/// Sends the coordinator requests of one transactional ID.
 #[derive(Debug)]
 pub(super) struct Coordinator {
     client: Client,
@@ -53,7 +53,7 @@ impl Coordinator {
         Self { client: client.separate(), id, transaction_timeout }
     }
 
-    /// How partitions come to take part in the next transaction.
+    /// How partitions are added to the next transaction.
     pub(super) fn enlistment(&self) -> Enlistment {
         if self.client.transaction_version() >= WRITTEN_FROM {
             Enlistment::Written
@@ -62,8 +62,8 @@ impl Coordinator {
         }
     }
 
-    /// Gets a producer id and epoch. Without a `known` identity every other producer of the name is
-    /// fenced; with one the producer keeps its place and gets the next epoch (KIP-360).
+    /// Sends InitProducerId. Without `known`, this fences other producers with the transactional
+    /// ID. With it, the current producer gets the next epoch (KIP-360).
     pub(super) async fn introduce(
         &self,
         known: Option<Identity>,
@@ -85,7 +85,7 @@ impl Coordinator {
         })
     }
 
-    /// Announces a partition.
+    /// Adds a partition to the transaction.
     pub(super) async fn add_partition(
         &self,
         identity: Identity,
@@ -154,7 +154,8 @@ impl Coordinator {
         answer.await.map(drop)
     }
 
-    /// Ends the transaction; gives the identity for the next one, if the coordinator made it.
+    /// Sends EndTxn. Returns the producer ID and epoch for the next transaction, if the response
+    /// has them.
     pub(super) async fn end(
         &self,
         (identity, enlistment): (Identity, Enlistment),
@@ -214,7 +215,7 @@ impl Coordinator {
     }
 }
 
-/// Of several codes the one that decides: a refusal for good, else one that may pass.
+/// Returns the most severe code: non-retriable, then retriable, then `NONE`.
 fn worst(codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
     let rank = |code: &ErrorCode| (!code.is_none(), !code.is_none() && !code.is_retriable());
     codes.max_by_key(rank).unwrap_or(ErrorCode::NONE)

@@ -1,4 +1,4 @@
-//! Why a call of a transactional producer failed, by what to do next.
+//! Errors of the transactional producer, classified by how to recover.
 
 use crate::error::ClientError;
 use keld_types::ErrorCode;
@@ -6,26 +6,26 @@ use keld_types::ErrorCode;
 /// A failed call of a [`TransactionalProducer`](super::TransactionalProducer).
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TransactionError {
-    /// A newer producer has this one's transactional id, or the transaction took too long and the
-    /// coordinator has aborted it. Drop the producer; nothing of what was open is committed.
+    /// A newer producer has taken the transactional ID, or the coordinator aborted the transaction
+    /// after its timeout. Drop the producer. The open transaction is not committed.
     #[error("this producer was fenced: {0}")]
     Fenced(ClientError),
-    /// The producer can do nothing more. Drop it, and start another where that makes sense.
+    /// The producer is unusable. Drop it and, if appropriate, create a new one.
     #[error("this producer cannot go on: {0}")]
     Fatal(ClientError),
-    /// The transaction cannot be committed. Abort it; the producer goes on with the next one.
+    /// The transaction cannot be committed. Abort it, then begin the next one.
     #[error("the transaction has to be aborted: {0}")]
     Abortable(ClientError),
-    /// Nobody has said yet what became of the call. Make the same one again.
+    /// The outcome of the call is unknown. Repeat the same call.
     #[error("nobody has answered; the same call may be made again: {0}")]
     Unanswered(ClientError),
-    /// The call does not fit what the producer does. Nothing has changed.
+    /// The call is not valid in the producer's current state, which is unchanged.
     #[error("{0}")]
     Misuse(String),
 }
 
 impl TransactionError {
-    /// What went wrong underneath.
+    /// Returns the underlying client error, if there is one.
     pub fn cause(&self) -> Option<&ClientError> {
         match self {
             Self::Fenced(error)
@@ -36,12 +36,12 @@ impl TransactionError {
         }
     }
 
-    /// Whether the producer is of no more use.
+    /// Whether the error makes the producer unusable.
     pub(super) const fn is_final(&self) -> bool {
         matches!(self, Self::Fenced(_) | Self::Fatal(_))
     }
 
-    /// What a producer could not even begin with.
+    /// Classifies an error from creating the producer.
     pub(super) fn of_start(error: ClientError) -> Self {
         match error {
             ClientError::Misuse(what) => Self::Misuse(what),
@@ -49,10 +49,10 @@ impl TransactionError {
         }
     }
 
-    /// What a coordinator's answer, or the lack of one, means for a transaction.
+    /// Classifies an error from a coordinator request.
     pub(super) fn of_coordinator(error: ClientError) -> Self {
         match error.code() {
-            // Coordinators before Kafka 2.8 say the latter.
+            // Coordinators before Kafka 2.8 return `INVALID_PRODUCER_EPOCH`.
             Some(ErrorCode::PRODUCER_FENCED | ErrorCode::INVALID_PRODUCER_EPOCH) => {
                 Self::Fenced(error)
             }
@@ -73,9 +73,8 @@ impl TransactionError {
         }
     }
 
-    /// What a record that was not written means for its transaction. A partition's leader that knows
-    /// a newer epoch does not decide who is fenced: the coordinator says so when it is asked to
-    /// abort.
+    /// Classifies a delivery failure. A leader's `INVALID_PRODUCER_EPOCH` is only abortable: the
+    /// coordinator decides whether the producer is fenced when it handles the abort.
     pub(super) fn of_record(error: ClientError) -> Self {
         match error.code() {
             Some(ErrorCode::PRODUCER_FENCED) => Self::Fenced(error),

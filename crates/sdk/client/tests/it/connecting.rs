@@ -1,4 +1,4 @@
-//! Connections: versions, hostile answers, silence.
+//! Connection tests: version negotiation, malformed responses and unresponsive brokers.
 
 use crate::fake::{FakeBroker, HOST, PORT};
 use keld_client::{Client, ClientConfig, ClientError, parse_addresses};
@@ -52,7 +52,7 @@ fn a_missing_broker_and_a_missing_topic_are_named() {
     assert_eq!(topic.to_string(), "topic missing is refused: UNKNOWN_TOPIC_OR_PARTITION");
 }
 
-/// A listener that answers every connection's first bytes with `answer`, or never.
+/// A listener that replies to each connection's first bytes with `answer`, or never if `None`.
 async fn answer_with(env: Env, answer: Option<Vec<u8>>) {
     let address = Address { host: HOST.to_owned(), port: PORT };
     let mut listener = env.network.listen(address, 4).await.expect("a free port");
@@ -101,7 +101,7 @@ fn hostile_and_silent_servers_are_errors_in_time() {
 }
 
 thread_local! {
-    /// What was logged by this test: each has a thread, on which its simulation runs.
+    /// This test's log output. Each test runs its simulation on its own thread.
     static LOGGED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 

@@ -1,4 +1,4 @@
-//! Consume: by hand and in a group.
+//! Consumer tests, with manual assignment and with groups.
 
 use crate::connecting::config;
 use crate::fake::FakeBroker;
@@ -49,7 +49,7 @@ fn group_config() -> ConsumerConfig {
 
 const POLL: Duration = Duration::from_millis(300);
 
-/// Polls until `count` records came; their offsets by partition.
+/// Polls until `count` records have arrived and returns their offsets by partition.
 async fn read(consumer: &mut Consumer, count: usize) -> Result<[Vec<i64>; 2], ClientError> {
     let mut offsets = [Vec::new(), Vec::new()];
     let mut polls = 0;
@@ -255,7 +255,7 @@ fn damage_is_an_error_after_what_came_before_it() {
         .expect("works");
 }
 
-/// How long it takes to read 300 records of partition 0 beside these others.
+/// The time needed to read 300 records of partition 0 while `partitions` are assigned.
 fn time_to_read(partitions: &'static [i32]) -> Duration {
     let (simulation, broker, _server, process) = world(8, 0);
     fill(&broker, 0, 300);
@@ -279,7 +279,7 @@ fn a_busy_partition_is_read_as_fast_beside_a_quiet_one() {
     assert!(beside < alone * 2, "{beside:?} instead of {alone:?}");
 }
 
-/// What is wanted anew does not wait until the broker has given up on a fetch that it holds.
+/// The time until a resumed or repositioned partition is read while the broker holds another fetch.
 fn time_behind_a_held_fetch(wanted_anew: fn(&mut Consumer) -> Result<(), ClientError>) -> Duration {
     let (simulation, broker, _server, process) = world(9, 30);
     let env = process.env().clone();
@@ -328,7 +328,7 @@ fn a_member_that_was_thrown_out_commits_nothing() {
             told.state().heartbeats = [ErrorCode::UNKNOWN_MEMBER_ID].into();
             let next_heartbeat = env.clock.monotonic() + Duration::from_secs(4);
             env.clock.sleep_until(next_heartbeat).await;
-            // Another member has read on, committed and left: the group is empty.
+            // Another member has consumed further, committed and left, so the group is empty.
             told.state().committed.values_mut().for_each(|offset| *offset = 45);
             let error = consumer.commit().await.expect_err("no member any more");
             assert_eq!(error.code(), Some(ErrorCode::UNKNOWN_MEMBER_ID), "{error}");

@@ -1,4 +1,4 @@
-//! A broker in memory that can be told to misbehave.
+//! An in-memory broker with fault injection.
 
 mod transactions;
 
@@ -42,16 +42,16 @@ use transactions::Transactions;
 pub(crate) const HOST: &str = "broker";
 pub(crate) const PORT: u16 = 9092;
 
-/// How one request is treated instead of well.
+/// A fault injected into one request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    /// Nothing is written, this is the answer for every partition.
+    /// Writes nothing and returns this error for every partition.
     Refuse(ErrorCode),
-    /// Everything is written, then the connection ends.
+    /// Writes everything, then closes the connection.
     WriteAndCut,
-    /// Nothing is written and the connection ends.
+    /// Writes nothing and closes the connection.
     Cut,
-    /// No answer for this long, then as if nothing had been.
+    /// Delays the request, then handles it normally.
     Delay(Duration),
 }
 
@@ -66,9 +66,9 @@ pub(crate) struct State {
     /// Batches larger than this are refused.
     pub(crate) batch_bytes_max: Option<usize>,
     pub(crate) committed: BTreeMap<(String, i32), i64>,
-    /// Answers of the next heartbeats.
+    /// Error codes for the next heartbeats.
     pub(crate) heartbeats: VecDeque<ErrorCode>,
-    /// Refusals of the next joins of known members.
+    /// Error codes for the next joins of known members.
     pub(crate) join_refusals: VecDeque<ErrorCode>,
     /// How long a fetch that finds nothing is held.
     pub(crate) fetch_hold: Duration,
@@ -201,7 +201,7 @@ impl FakeBroker {
         }
     }
 
-    /// The frame to send; `None` ends the connection.
+    /// Returns the response frame, or `None` to close the connection.
     async fn answer(&self, frame: Bytes, env: &Env) -> Option<Bytes> {
         // An ApiVersions request that is too new has a body this broker does not read.
         let key = i16::from_be_bytes([frame[0], frame[1]]);
@@ -422,7 +422,7 @@ impl FakeBroker {
         ProduceResponse { responses, ..ProduceResponse::default() }
     }
 
-    /// The answer, and whether there is nothing in it.
+    /// Returns the response and whether it is empty.
     fn fetch(&self, request: &FetchRequest) -> (FetchResponse, bool) {
         let mut state = self.state();
         let mut is_empty = true;
@@ -436,7 +436,7 @@ impl FakeBroker {
                 let mut bytes = BytesMut::new();
                 for batch in &log.batches {
                     let is_read = batch.header().next_offset().get() > asked.fetch_offset;
-                    // Two batches an answer, so that there are several.
+                    // Two batches per response, so that reading takes several fetches.
                     if is_read && bytes.len() < 200 && !is_out {
                         bytes.extend_from_slice(batch.bytes());
                     }
@@ -487,7 +487,7 @@ impl FakeBroker {
         ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
     }
 
-    /// A group of one: whoever joins leads.
+    /// The group has one member, which is always the leader.
     fn join(&self, request: &JoinGroupRequest) -> JoinGroupResponse {
         if request.member_id.is_empty() {
             return JoinGroupResponse {

@@ -1,4 +1,4 @@
-//! The client against a broker of a few hundred lines, on the simulated network: same seed, same run.
+//! Deterministic client tests against a fake broker on the simulated network.
 
 mod connecting;
 mod consuming;

@@ -1,4 +1,4 @@
-//! Produce: order, once, whatever the broker and the network do.
+//! Producer tests: ordering and idempotence under broker and network faults.
 
 use crate::connecting::config;
 use crate::fake::{FakeBroker, Fault, HOST};
@@ -18,7 +18,7 @@ fn small_batches() -> ProducerConfig {
     ProducerConfig { batch_bytes: 200, linger: Duration::ZERO, ..ProducerConfig::default() }
 }
 
-/// Sends `count` records and gives what became of each.
+/// Sends `count` records and returns the result of each.
 fn produce(
     simulation: &Simulation,
     process: &Process,
@@ -167,7 +167,7 @@ fn full_batches_that_nobody_flushes_go_once_there_is_a_producer_id_and_a_leader(
     for is_leaderless in [false, true] {
         let mut simulation = Simulation::new(8);
         let (broker, _process) = FakeBroker::start(&mut simulation, 1);
-        // Apache Kafka answers so until it has a block of ids.
+        // Apache Kafka returns this until it has a block of producer IDs.
         let loading = Fault::Refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         broker.state().transactions.faults =
             vec![loading; if is_leaderless { 0 } else { 3 }].into();
@@ -252,8 +252,8 @@ fn acks_zero_waits_for_nobody() {
     let results = produce(&simulation, &process, self::config(), config, 5);
     assert_eq!(results, vec![Ok(-1); 5]);
     simulation.run_for(Duration::from_secs(1)).expect("runs");
-    // The fake broker answers all the same, as no broker does: the connection is then useless, and
-    // the records are there.
+    // Unlike a real broker, the fake one responds to `acks=0`. That breaks the connection, but the
+    // records are written.
     assert_eq!(broker.state().logs[&("t".to_owned(), 0)].values(), numbers(0..5));
 }
 
@@ -305,8 +305,8 @@ fn a_network_that_goes_and_comes_back_loses_nothing() {
     assert_eq!(all, (0..400).collect::<Vec<_>>());
 }
 
-/// Whoever opens a connection must not hold up the others when nobody looks at it: requests under
-/// way and the producer's own metadata requests once waited for each other for ever.
+/// A caller that opens a connection and is then not polled must not block the others. Otherwise
+/// in-flight requests and the producer's metadata requests deadlock.
 #[test]
 fn a_broker_that_is_killed_and_comes_back_is_found_again() {
     for seed in 0..40 {
@@ -324,8 +324,8 @@ fn a_broker_that_is_killed_and_comes_back_is_found_again() {
             let mut first = Some(first);
             let mut deliveries = Vec::new();
             for i in 0..600 {
-                // Half the worlds lose the broker, half the network, long enough for attempts to
-                // connect to run out of time.
+                // Half of the seeds kill the broker and half partition the network, long enough for
+                // connection attempts to time out.
                 match (i, seed % 2) {
                     (200, 0) => drop(first.take().expect("killed once").kill()),
                     (300, 0) => again.start_on(&second),

@@ -1,4 +1,4 @@
-//! Transactions of both generations: what is committed is there once, what is not is nowhere.
+//! Tests of both transaction protocols: committed records appear once, and aborted ones never.
 
 use crate::connecting::config;
 use crate::fake::{FakeBroker, Fault};
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-/// Levels of `transaction.version`, one of each generation.
+/// One `transaction.version` level for each protocol.
 const LEVELS: [i16; 2] = [0, 2];
 
 fn record(partition: i32, value: String) -> ProducerRecord {
@@ -31,7 +31,7 @@ async fn start(client: &Client) -> Result<TransactionalProducer, TransactionErro
     TransactionalProducer::init(client, config, transactions).await
 }
 
-/// Runs a client against a broker of two partitions, which stays for a look at what it has.
+/// Runs `work` against a broker with two partitions, and returns the broker for inspection.
 fn run<T, F>(level: i16, seed: u64, faults: &[Vec<Fault>; 2], work: fn(Env) -> F) -> (T, FakeBroker)
 where
     T: Send + 'static,
@@ -48,7 +48,7 @@ where
     (done.unwrap_or_else(|stalled| panic!("level {level} seed {seed}: {stalled:?}")), broker)
 }
 
-/// Ten transactions, of which each third is aborted at will; gives the numbers of the committed.
+/// Runs ten transactions and aborts every third. Returns the numbers of the committed ones.
 async fn ten_transactions(env: Env) -> Vec<usize> {
     let client = Client::connect(env, config()).await.expect("the broker is there");
     let mut producer = start(&client).await.expect("the only one of its name");

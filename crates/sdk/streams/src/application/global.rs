@@ -1,4 +1,4 @@
-//! Keeps the global tables of a process as their topics are: all partitions, from the beginning.
+//! Keeps a process's global tables up to date by reading all partitions of their topics.
 
 use super::process::Process;
 use super::{ApplicationError, logs};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(500);
 
-/// Reads the tables' topics until the process stops. Tasks wait until it has come to their ends.
+/// Consumes the global topics until the process stops. Tasks wait for the initial catch-up.
 pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), ApplicationError> {
     let plans = process.layout.plan.globals.iter().enumerate();
     let tables: BTreeMap<TopicName, GlobalId> =
@@ -39,7 +39,8 @@ pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), 
         match consumer.poll(POLL).await {
             Ok(records) => {
                 for record in &records {
-                    // A registry of schemas may have to answer first; without it no record counts.
+                    // Retry while the schema registry is unreachable, because no record can be
+                    // decoded without it.
                     while let Err(error) = take(&process, &tables, record) {
                         if process.is_stopping() {
                             return Ok(());
@@ -59,7 +60,7 @@ pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), 
     Ok(())
 }
 
-/// Records that are not of the table's types, or have no key, are left out.
+/// Applies a record to its global table. Skips records that have no key or do not deserialize.
 fn take(
     process: &Process,
     tables: &BTreeMap<TopicName, GlobalId>,

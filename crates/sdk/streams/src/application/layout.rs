@@ -1,4 +1,4 @@
-//! Which topics a topology has in a cluster, and into how many tasks each part is divided.
+//! Maps a topology onto a cluster: topic names, internal topics and task counts.
 
 use super::{ApplicationError, Settings};
 use crate::plan::{Log, Part, Plan, Topic};
@@ -10,30 +10,30 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// How much longer than its windows a changelog keeps them, as Kafka Streams has it: topics age by the
-/// clock, windows by the records' time.
+/// Extra changelog retention beyond the window retention, as in Kafka Streams. Topics expire by
+/// wall-clock time and windows by stream time.
 const CHANGELOG_EXTRA_MS: i64 = 24 * 60 * 60 * 1000;
 
-/// The work on one partition of a part.
+/// Identifies a task: one partition of one subtopology.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct TaskId {
-    /// The part, by its place.
+    /// The subtopology's index.
     pub(super) place: usize,
     pub(super) partition: i32,
 }
 
-/// A part of the topology in the cluster.
+/// A subtopology with its topics resolved against the cluster.
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) part: Part,
-    /// Its tasks: one for each partition.
+    /// The number of tasks, one per partition.
     pub(super) partitions: i32,
-    /// Its topics, each with its partitions.
+    /// The input topics, with their cluster names and partition counts.
     pub(super) topics: Vec<(Topic, TopicName, i32)>,
 }
 
 impl Place {
-    /// What one task reads.
+    /// The input partitions of task `number`.
     pub(super) fn inputs(&self, number: i32) -> impl Iterator<Item = (Topic, TopicPartition)> {
         let topics = self.topics.iter().filter(move |(_, _, partitions)| number < *partitions);
         topics.map(move |(topic, name, _)| {
@@ -42,22 +42,22 @@ impl Place {
     }
 }
 
-/// See the module's documentation.
+/// The plan with its topic names and task counts in one cluster.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) plan: Arc<Plan>,
     pub(super) places: Vec<Place>,
-    /// Of each sink.
+    /// The topic of each sink.
     pub(super) sinks: Vec<TopicName>,
-    /// Where each store's changes are.
+    /// The changelog or source topic of each store.
     pub(super) logs: Vec<TopicName>,
     pub(super) dead_letters: TopicName,
-    /// The application's own topics, by the part that reads them or keeps its state there.
+    /// The repartition and changelog topics of each subtopology.
     own: Vec<(Vec<NewTopic>, Vec<NewTopic>)>,
 }
 
 impl Layout {
-    /// Looks at the topics, and makes those that are the application's own.
+    /// Validates the input topics and creates the missing internal and output topics.
     pub(super) async fn prepare(
         client: Client,
         plan: Arc<Plan>,
@@ -115,7 +115,7 @@ impl Layout {
         Ok(layout)
     }
 
-    /// The topics by which a part gets records from others, and those that keep its state.
+    /// A subtopology's repartition topics and changelog topics.
     fn own_topics(&self, place: &Place, settings: &Settings) -> (Vec<NewTopic>, Vec<NewTopic>) {
         let new = |name: &TopicName| {
             let mut topic = NewTopic::new(name.clone()).with_partitions(place.partitions);
@@ -124,7 +124,7 @@ impl Layout {
         };
         let own = place.topics.iter().filter(|(topic, ..)| matches!(topic, Topic::Repartition(_)));
         let repartitions = own.map(|(_, name, _)| {
-            // What was read is deleted; nothing else may be.
+            // Only consumed records may be deleted, by purging, so retention is unlimited.
             let topic = new(name).with_config("cleanup.policy", "delete");
             topic.with_config("retention.ms", "-1")
         });
@@ -143,7 +143,7 @@ impl Layout {
         (repartitions.collect(), changelogs.collect())
     }
 
-    /// Topics of others that the application reads or writes.
+    /// The user topics that the application reads or writes.
     pub(super) fn outside(&self) -> impl Iterator<Item = TopicName> {
         let read = self.plan.readers.iter().map(|reader| &reader.topic);
         let topics = read.chain(self.plan.sinks.iter().map(|(topic, _)| topic));
@@ -154,28 +154,28 @@ impl Layout {
         named.chain(self.plan.globals.iter().map(|global| TopicName::new(&*global.topic)))
     }
 
-    /// Whether a store's changes are the topic that it is a table of.
+    /// Whether the store is restored from its source topic instead of a changelog.
     pub(super) fn is_table(&self, store: StoreId) -> bool {
         self.plan.stores[store.0].log == Log::Source
     }
 
-    /// The place of the part that has a store.
+    /// The index of the subtopology that owns `store`.
     pub(super) fn place_of(&self, store: StoreId) -> Option<usize> {
         self.places.iter().position(|place| place.part.stores.contains(&store))
     }
 
-    /// How many tasks keep something.
+    /// The number of tasks that have a state store.
     pub(super) fn stateful_tasks(&self) -> usize {
         let stateful = self.places.iter().filter(|place| !place.part.stores.is_empty());
         stateful.map(|place| usize::try_from(place.partitions).unwrap_or(0)).sum()
     }
 
-    /// What another program has to have in common with this one to share its work.
+    /// A hash of the input and changelog topics. Instances must have the same one to share a group.
     pub(super) fn fingerprint(&self) -> String {
         let mut text = String::new();
         for place in &self.places {
             for (_, name, _) in &place.topics {
-                // Writing to a string does not fail.
+                // Writing to a `String` cannot fail.
                 let _ = write!(text, "{name} ");
             }
             for store in &place.part.stores {
@@ -186,7 +186,7 @@ impl Layout {
         format!("{:016x}", XxHash3_64::oneshot(text.as_bytes()))
     }
 
-    /// The topology as the broker needs to know it.
+    /// The topology in the form that the streams group protocol uses.
     pub(super) fn for_broker(&self) -> Vec<StreamsPart> {
         let places = self.places.iter().zip(&self.own).enumerate();
         let parts = places.map(|(number, (place, (repartitions, changelogs)))| {
@@ -195,7 +195,7 @@ impl Layout {
                 matches!(topic, Topic::Repartition(_)) && place.part.nodes.contains(node)
             });
             let mut changelogs = changelogs.clone();
-            // As many as the part has tasks.
+            // The broker derives the partition count from the number of tasks.
             changelogs.iter_mut().for_each(|topic| topic.partitions = None);
             StreamsPart {
                 id: number.to_string(),
@@ -208,7 +208,7 @@ impl Layout {
         parts.collect()
     }
 
-    /// Makes the application's own topics where they are missing.
+    /// Creates the missing output, dead-letter and internal topics.
     async fn make_topics(
         &self,
         client: Client,
@@ -217,7 +217,7 @@ impl Layout {
         let written = self.plan.sinks.iter().zip(&self.sinks);
         let written = written.filter(|((topic, _), _)| matches!(topic, Topic::Outside(_)));
         let written: BTreeSet<&TopicName> = written.map(|(_, name)| name).collect();
-        // With as many partitions as the cluster gives by default.
+        // Output topics get the cluster's default partition count.
         let mut wanted: Vec<NewTopic> =
             written.into_iter().map(|name| NewTopic::new(name.clone())).collect();
         wanted.push(NewTopic::new(self.dead_letters.clone()).with_partitions(1));
@@ -248,7 +248,7 @@ impl Layout {
         for (name, made) in Admin::new(client).create_topics(&wanted, false).await? {
             match made {
                 Ok(_) => {}
-                // Another process of the application was faster.
+                // Another instance created it first.
                 Err(error) if error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
                 Err(error) => {
                     let what = format!("topic {name} of the application cannot be made: {error}");
@@ -264,15 +264,15 @@ fn partitions(known: &ClusterMetadata, name: &TopicName) -> Option<i32> {
     i32::try_from(known.topics.get(name)?.partitions.len()).ok()
 }
 
-/// How many tasks each part has: as many as its topics have partitions, or if all of them are the
-/// application's own, as many as the parts that write them.
+/// Computes each subtopology's task count: the partition count of its user topics or, if it reads
+/// only repartition topics, the largest task count of their writers.
 fn divide(
     plan: &Plan,
     parts: &[Part],
     partitions: impl Fn(&Topic) -> Option<i32>,
 ) -> Result<Vec<i32>, String> {
     let mut counts: Vec<Option<i32>> = vec![None; parts.len()];
-    // Each round settles at least one part, as parts feed each other in one direction.
+    // Subtopologies form a DAG, so each round resolves at least one.
     for _ in parts {
         for (place, part) in parts.iter().enumerate() {
             let outside = part.topics.iter().filter(|topic| matches!(topic, Topic::Outside(_)));

@@ -1,10 +1,10 @@
-//! Topics that are read as a whole: from their beginning to where they ended.
+//! Helpers for reading changelog and global topics up to an end offset.
 
 use keld_client::{Admin, Client, ClientError, Consumer, ConsumerConfig, OffsetReset, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
-/// Reads what is committed, from the beginning, unless it is told otherwise.
+/// Creates a `read_committed` consumer that starts at the earliest offset.
 pub(super) fn reader(client: &Client) -> Result<Consumer, ClientError> {
     let config = ConsumerConfig {
         offset_reset: OffsetReset::Earliest,
@@ -16,7 +16,7 @@ pub(super) fn reader(client: &Client) -> Result<Consumer, ClientError> {
     Consumer::new(client, config)
 }
 
-/// Where partitions end. Those that are gone are left out.
+/// Looks up the end offsets of `partitions`.
 pub(super) async fn ends(
     client: &Client,
     partitions: impl Iterator<Item = TopicPartition>,
@@ -33,7 +33,7 @@ pub(super) async fn ends(
     listed.into_iter().map(end).collect()
 }
 
-/// Leaves the ends that a reader has not come to yet. What was deleted before them does not come any more.
+/// Removes from `ends` the partitions that are empty or that `reader` has read to the end.
 pub(super) fn keep_unread(ends: &mut BTreeMap<TopicPartition, Offset>, reader: &Consumer) {
     let positions = reader.next_offsets();
     ends.retain(|partition, end| {

@@ -1,4 +1,4 @@
-//! What the threads of a process share.
+//! State shared by the threads of one application instance.
 
 use super::layout::{Layout, TaskId};
 use super::{ApplicationError, Settings};
@@ -11,24 +11,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
-/// Processes on one machine that may share a directory.
+/// The maximum number of processes that can share a state directory.
 const PROCESSES_MAX: usize = 1_000;
 
-/// A question about the state of a task.
+/// An interactive query on one task's store.
 #[derive(Debug)]
 pub(super) struct Question {
     pub(super) task: TaskId,
     pub(super) store: StoreId,
     pub(super) wanted: Wanted,
-    /// None if the task is not there, or not ready.
+    /// Receives `None` if the task is not assigned here or is still restoring.
     pub(super) answer: oneshot::Sender<Option<Vec<Found>>>,
 }
 
-/// What is asked for.
+/// The keys that a query selects.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Wanted {
     Key(Vec<u8>),
-    /// Both ends included.
+    /// Both bounds are inclusive.
     Range {
         from: Vec<u8>,
         to: Vec<u8>,
@@ -37,7 +37,7 @@ pub(super) enum Wanted {
 }
 
 impl Wanted {
-    /// What a store had of it at the last commit.
+    /// Runs the query against the store's last committed state.
     pub(super) fn find_in(&self, store: &mut Store) -> Result<Vec<Found>, DiskError> {
         let found = match self {
             Self::Key(key) => {
@@ -50,24 +50,25 @@ impl Wanted {
     }
 }
 
-/// A key and what it has.
+/// A serialized key and value returned by a query.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Found {
     pub(super) key: Raw,
     pub(super) value: Raw,
 }
 
-/// Where a thread is told of what others want.
+/// A worker thread's queue of pending queries, with its wakeup.
 #[derive(Debug, Default)]
 struct Desk {
     bell: Notify,
     questions: Mutex<Vec<Question>>,
 }
 
-/// The right to restore a task's state. Were there two at it, the slower would write old values over new.
+/// An exclusive permit to restore a task. With two concurrent restores, the slower could overwrite
+/// new values with old ones.
 pub(super) type Claim = Arc<OwnedSemaphorePermit>;
 
-/// Changes on their way to the disk. They get there whether somebody waits or not.
+/// A background write of store changes. It completes even if this handle is dropped.
 #[derive(Debug)]
 pub(super) struct Saving {
     freed: oneshot::Receiver<()>,
@@ -75,49 +76,49 @@ pub(super) struct Saving {
 }
 
 impl Saving {
-    /// Waits until they take no memory any more. Only once.
+    /// Waits until the changes no longer occupy memory. Call at most once.
     pub(super) async fn freed(&mut self) {
-        // Where writing has ended without a word they are gone, too.
+        // A dropped sender also means that the memory is released.
         (&mut self.freed).await.ok();
     }
 
-    /// Waits until the disk has them.
+    /// Waits until the changes are on disk.
     pub(super) async fn done(self) -> Result<(), DiskError> {
         self.done.await.unwrap_or_else(|_| Err(DiskError::panicked()))
     }
 }
 
-/// See the module's documentation.
+/// The state shared by all threads of one application instance.
 #[derive(Debug)]
 pub(super) struct Process {
-    /// The same for all of its threads, and no other process.
+    /// The unique ID of this process.
     pub(super) id: String,
     pub(super) env: Env,
     pub(super) settings: Settings,
     pub(super) layout: Layout,
     pub(super) globals: Arc<Globals>,
-    /// Whether the global tables are complete.
+    /// Whether the global tables have caught up.
     pub(super) are_globals_there: watch::Sender<bool>,
-    /// Where state is on disk.
+    /// The on-disk state database, if a state directory is configured.
     pub(super) shelf: Option<Shelf>,
-    /// Where others find this process.
+    /// The address of the HTTP query server.
     pub(super) endpoint: OnceLock<String>,
-    /// What the topology does, for people.
+    /// The human-readable topology description.
     pub(super) description: String,
     is_stopping: AtomicBool,
     counts: Mutex<Counts>,
-    /// How many records each step has sent on, by its place.
+    /// Records forwarded per operator.
     steps: Mutex<Vec<u64>>,
     desks: Vec<Desk>,
-    /// The thread that has a task.
+    /// The thread that owns each task.
     homes: Mutex<BTreeMap<TaskId, usize>>,
     /// One [`Claim`] for each task.
     claims: Mutex<BTreeMap<TaskId, Arc<Semaphore>>>,
-    /// What each thread said last.
+    /// The latest metrics of each thread.
     reports: Mutex<BTreeMap<usize, Report>>,
 }
 
-/// How far a thread is, and how much it keeps.
+/// A thread's consumer lag and state size.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
     pub(super) lags: Vec<(TopicPartition, i64)>,
@@ -129,7 +130,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Process {
-    /// Opens the state on disk. Blocks.
+    /// Opens the state database. Blocks the thread.
     pub(super) fn new(
         env: Env,
         settings: Settings,
@@ -162,13 +163,13 @@ impl Process {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Has all threads commit and end.
+    /// Signals all threads to commit and exit.
     pub(super) fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
         self.desks.iter().for_each(|desk| desk.bell.notify_one());
     }
 
-    /// Adds what has happened since the last call.
+    /// Adds the difference between two of a task's counts to the process totals.
     pub(super) fn count(&self, before: Counts, now: Counts) {
         let mut all = lock(&self.counts);
         all.read += now.read - before.read;
@@ -176,7 +177,7 @@ impl Process {
         all.dead += now.dead - before.dead;
     }
 
-    /// Adds what steps have sent on, and has them begin anew.
+    /// Adds per-operator counts to the totals and resets them.
     pub(super) fn count_steps(&self, steps: &mut [u64]) {
         for (all, step) in lock(&self.steps).iter_mut().zip(steps) {
             *all += std::mem::take(step);
@@ -195,22 +196,22 @@ impl Process {
         lock(&self.reports).insert(thread, report);
     }
 
-    /// How many records each partition has that are not read yet.
+    /// The consumer lag of each assigned partition.
     pub(super) fn lags(&self) -> Vec<(TopicPartition, i64)> {
         lock(&self.reports).values().flat_map(|report| report.lags.clone()).collect()
     }
 
-    /// What the state takes in memory.
+    /// The memory use of all state stores, in bytes.
     pub(super) fn state_bytes(&self) -> usize {
         lock(&self.reports).values().map(|report| report.state_bytes).sum()
     }
 
-    /// What the place on disk of a task's store is called.
+    /// The name of the on-disk keyspace of a task's store.
     pub(super) fn drawer_name(&self, store: StoreId, task: TaskId) -> String {
         format!("{}-{}", self.layout.plan.stores[store.0].name, task.partition)
     }
 
-    /// Throws away what is on disk of some tasks, which nobody may have.
+    /// Deletes the on-disk state of `tasks`, which must not be running.
     pub(super) fn discard(&self, tasks: &[TaskId]) -> Result<(), ApplicationError> {
         let Some(shelf) = &self.shelf else { return Ok(()) };
         for task in tasks {
@@ -230,18 +231,19 @@ impl Process {
         }
     }
 
-    /// How much memory the state of one thread may take.
+    /// The state memory budget of one thread, in bytes.
     pub(super) fn bytes_a_thread(&self) -> usize {
-        // A quarter is for what the disk's side keeps in memory, and for what is on its way.
+        // A quarter is reserved for the storage engine's caches and for writes in flight.
         self.settings.memory_bytes / 4 * 3 / self.desks.len()
     }
 
-    /// How much memory a task may take while it is restored, if all of them should be here.
+    /// The memory budget of one restoring task, assuming that all stateful tasks run in this
+    /// process.
     pub(super) fn bytes_a_task(&self) -> usize {
         self.settings.memory_bytes / 4 * 3 / self.layout.stateful_tasks().max(1)
     }
 
-    /// Waits until a thread is wanted.
+    /// Waits until `thread` has a query to serve or must stop.
     pub(super) async fn call(&self, thread: usize) {
         self.desks[thread].bell.notified().await;
     }
@@ -250,7 +252,7 @@ impl Process {
         std::mem::take(&mut *lock(&self.desks[thread].questions))
     }
 
-    /// Hands a question to the thread that has the task; it is dropped where none has.
+    /// Queues a query for the thread that owns its task. Drops it if no thread does.
     pub(super) fn ask(&self, question: Question) {
         let home = lock(&self.homes).get(&question.task).copied();
         if let Some(desk) = home.and_then(|thread| self.desks.get(thread)) {
@@ -259,22 +261,22 @@ impl Process {
         }
     }
 
-    /// Notes which tasks a thread has.
+    /// Records which tasks `thread` owns.
     pub(super) fn set_home(&self, thread: usize, tasks: impl Iterator<Item = TaskId>) {
         let mut homes = lock(&self.homes);
         homes.retain(|_, home| *home != thread);
         homes.extend(tasks.map(|task| (task, thread)));
     }
 
-    /// Waits until nobody else in this process restores a task or writes what was restored of it.
+    /// Waits until no other restore of `task`, or disk write from one, is running in this process.
     pub(super) async fn claim(&self, task: TaskId) -> Claim {
         let one = || Arc::new(Semaphore::new(1));
         let claims = Arc::clone(lock(&self.claims).entry(task).or_insert_with(one));
         Arc::new(claims.acquire_owned().await.expect("nobody closes it"))
     }
 
-    /// Begins to write to the disk what it lacks of a store, whose changes are kept in a topic up to this
-    /// offset. A claim lasts until that is done.
+    /// Starts writing a store's unsaved changes to disk, as a snapshot at changelog offset
+    /// `offset`. `claim` is held until the write completes.
     pub(super) fn save(
         &self,
         store: &mut Store,
@@ -287,7 +289,7 @@ impl Process {
         let snapshot = Snapshot { topic, offset, wall_ms, counters };
         let ((free, freed), (end, done)) = (oneshot::channel(), oneshot::channel());
         let write = move || {
-            // Whoever began it may have gone.
+            // The receivers may have been dropped.
             let written = drawer.write(changes, &snapshot, || free.send(()).unwrap_or_default());
             drop((drawer, claim));
             end.send(written).ok();
@@ -297,7 +299,7 @@ impl Process {
     }
 }
 
-/// The first folder of the application that no other process has.
+/// Opens the first numbered state directory that no other process has locked.
 fn open(env: &Env, settings: &Settings) -> Result<Option<Shelf>, ApplicationError> {
     let Some(directory) = &settings.directory else { return Ok(None) };
     let directory = directory.join(&settings.application);

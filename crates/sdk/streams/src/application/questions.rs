@@ -1,8 +1,7 @@
-//! Questions about what an application keeps, answered by the process that has it.
+//! Interactive queries: reads of committed state, routed to the instance that owns it.
 //!
-//! Whoever has a task says so in the offsets that it commits: where it answers questions. So any process,
-//! and whoever may read the group's offsets, finds the one that knows. Answers are of what was committed
-//! last.
+//! Each task's owner stores its HTTP address in the metadata of its committed offsets. Any
+//! instance, or any client that can read the group's offsets, can therefore find the owner.
 
 use super::layout::TaskId;
 use super::process::{Found, Process, Question, Wanted};
@@ -21,37 +20,37 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long another process may take to answer, or a thread of this one.
+/// The timeout for a query to another instance or to a local worker thread.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The largest answer of another process that is read.
+/// The maximum size of a response from another instance, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// Why a question has no answer.
+/// An error from an interactive state query.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum QuestionError {
-    /// The topology has no such state.
+    /// The topology has no store with this name.
     #[error("no step keeps a state as `{0}`")]
     Unknown(String),
-    /// The key, or what was found, is not of the types that were asked with.
+    /// The key or the stored value does not match the requested types.
     #[error(transparent)]
     Data(#[from] BadData),
-    /// The state moves, or is restored, or the process that has it answers no questions.
+    /// The store is migrating or restoring, or its owner is unreachable. Retry later.
     #[error("{0}: ask again in a moment")]
     NotNow(String),
-    /// The cluster does not say who has it.
+    /// Looking up the store's owner in the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
 
-/// What keeps a state.
+/// The store or global table that a query reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kept {
     Store(StoreId),
     Global(GlobalId),
 }
 
-/// Asks in a process's name.
+/// Runs interactive queries for this process, locally or on other instances.
 #[derive(Clone, Debug)]
 pub(super) struct Asker {
     pub(super) process: Arc<Process>,
@@ -68,13 +67,14 @@ impl Asker {
         found.ok_or_else(|| QuestionError::Unknown(name.to_owned()))
     }
 
-    /// What a key has.
+    /// Returns the value of `key`.
     pub(super) async fn get(&self, kept: Kept, key: &[u8]) -> Result<Option<Raw>, QuestionError> {
         let found = self.ask(kept, Some(key), Wanted::Key(key.to_vec())).await?;
         Ok(found.into_iter().next().map(|found| found.value))
     }
 
-    /// What a key has in each of its windows, by their starts; none where the state has no windows.
+    /// Returns all windows of `key`, ordered by start, or `None` if the store is not a window
+    /// store.
     pub(super) async fn windows(
         &self,
         kept: Kept,
@@ -92,7 +92,7 @@ impl Asker {
         Ok(Some(found))
     }
 
-    /// Keys from one to another, both included, of all partitions, in the order of their bytes.
+    /// Returns the entries with keys in `from..=to` across all partitions, in byte order.
     pub(super) async fn range(
         &self,
         kept: Kept,
@@ -106,7 +106,7 @@ impl Asker {
         Ok(found)
     }
 
-    /// Asks the tasks that may know: that of a key, or all.
+    /// Queries the task that owns `key`, or all tasks if `key` is `None`.
     async fn ask(
         &self,
         kept: Kept,
@@ -155,7 +155,7 @@ impl Asker {
         Ok(found)
     }
 
-    /// Asks the thread of this process that has a task; none if no thread has it, or it is not ready.
+    /// Queries a local task. Returns `None` if no thread owns it or it is not ready.
     pub(super) async fn ask_here(
         &self,
         task: TaskId,
@@ -174,7 +174,7 @@ impl Asker {
         found.map_err(|error| QuestionError::NotNow(error.to_string()))
     }
 
-    /// Where those answer who have tasks.
+    /// Looks up the HTTP address of each task's owner in the committed offset metadata.
     async fn owners(&self, tasks: &[TaskId]) -> Result<BTreeMap<TaskId, String>, QuestionError> {
         let input = |task: &TaskId| {
             let place = &self.process.layout.places[task.place];
@@ -197,7 +197,7 @@ impl Asker {
     }
 }
 
-/// What a process of the application asks another: about one store and partition.
+/// The HTTP path of an instance-to-instance query on one store and partition.
 fn path_of(store: StoreId, partition: i32, wanted: &Wanted) -> String {
     match wanted {
         Wanted::Key(key) => format!("/tasks/{}/{partition}?key={}", store.0, digits(key)),
@@ -208,7 +208,7 @@ fn path_of(store: StoreId, partition: i32, wanted: &Wanted) -> String {
     }
 }
 
-/// Asks another process.
+/// Sends a query to another instance.
 async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<Found>> {
     let at = parse_addresses(owner).map_err(io::Error::other)?;
     let at = at.first().ok_or(io::ErrorKind::AddrNotAvailable)?;
@@ -239,7 +239,7 @@ async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<Found>> {
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// The questions of a program that has the application, with types.
+/// The typed queries behind the methods of `Application`.
 impl Asker {
     pub(super) async fn get_as<K: Data, V: Data>(
         self,

@@ -1,10 +1,9 @@
-//! Brings back what a task had when it was last committed, by whichever process.
+//! Restores a task's stores to their last committed state.
 //!
-//! It begins with the snapshot on this machine's disk, if there is one of the same topic, and reads what
-//! has changed since. A copy of a task that runs elsewhere does the same and reads on, until it is told to
-//! take the task over.
+//! A restore starts from the local snapshot, if there is one for the same topic, and replays the
+//! changelog from there. A standby task does the same and keeps following until it is promoted.
 //!
-//! What memory has no room for goes to the disk, and reading goes on while the disk is waited for.
+//! State that exceeds the memory budget is written to disk while reading continues.
 
 use super::layout::TaskId;
 use super::process::{Claim, Process, Saving};
@@ -20,31 +19,31 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long to wait for more of a changelog before looking again.
+/// The poll timeout of the restore consumer.
 const POLL: Duration = Duration::from_millis(100);
 
-/// How old a snapshot may be: topics forget after a day that a key was deleted.
+/// The maximum age of a usable snapshot. Compaction removes tombstones after one day.
 const SNAPSHOT_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 
-/// Where a store's changes are.
+/// The restore progress of one store's changelog partition.
 #[derive(Debug)]
 struct Followed {
     store: StoreId,
     topic: [u8; 16],
-    /// The first change that is not wanted, once that is known. The consumer reads beyond it.
+    /// The offset at which the restore ends, once known. The consumer may read past it.
     end: Option<Offset>,
     saving: Option<Saving>,
 }
 
 impl Followed {
-    /// Waits until the disk has what was left to it.
+    /// Waits for the pending disk write, if any.
     async fn saved(&mut self) -> Result<(), ApplicationError> {
         let Some(saving) = self.saving.take() else { return Ok(()) };
         saving.done().await.map_err(|error| ApplicationError::Directory(error.to_string()))
     }
 }
 
-/// A task whose state is brought back.
+/// Restores a task's stores, or follows their changelogs as a standby.
 #[derive(Debug)]
 pub(super) struct Copy {
     process: Arc<Process>,
@@ -56,16 +55,16 @@ pub(super) struct Copy {
     followed: BTreeMap<TopicPartition, Followed>,
 }
 
-/// A task as it was when it was last committed.
+/// A task restored to its last committed state.
 #[derive(Debug)]
 pub(super) struct Restored {
     pub(super) task: Task,
-    /// Where the changes of each store go on, and the id of their topic.
+    /// The changelog topic ID and next offset of each store.
     pub(super) logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
 }
 
 impl Copy {
-    /// Takes what the disk has.
+    /// Loads the local snapshots and starts following the changelogs.
     pub(super) async fn begin(
         process: Arc<Process>,
         client: Client,
@@ -90,8 +89,8 @@ impl Copy {
         TopicPartition::new(name, PartitionIndex::new(self.at.partition))
     }
 
-    /// Where the changes of stores end. To the very end: what a dead process has left open there has to be
-    /// aborted first.
+    /// Returns the changelogs' high watermarks. Reading up to them waits for a dead instance's open
+    /// transaction to be aborted.
     async fn ends(
         &self,
         stores: &[StoreId],
@@ -109,7 +108,8 @@ impl Copy {
         Ok(ends)
     }
 
-    /// Begins to read the changes of stores, which no snapshot may be ahead of.
+    /// Starts consuming the stores' changelogs. Snapshots ahead of the given end offsets are
+    /// discarded.
     async fn follow(&mut self, stores: Vec<(StoreId, Offset)>) -> Result<(), ApplicationError> {
         let names = stores.iter().map(|(store, _)| self.process.layout.logs[store.0].clone());
         let known = self.client.refresh_topics(names, false).await?;
@@ -132,7 +132,8 @@ impl Copy {
         Ok(())
     }
 
-    /// Gives a store its place on disk, with what is there if that is of use.
+    /// Attaches a store to its on-disk keyspace. Returns the snapshot if it is usable, and
+    /// otherwise clears the keyspace.
     async fn open(
         &mut self,
         id: StoreId,
@@ -172,7 +173,7 @@ impl Copy {
         Ok(snapshot)
     }
 
-    /// Reads some changes.
+    /// Polls once and applies the changelog records.
     async fn read(&mut self) -> Result<(), ApplicationError> {
         let records = self.consumer.poll(POLL).await?;
         let wall_ms = self.process.env.clock.wall_ms();
@@ -189,13 +190,14 @@ impl Copy {
         Ok(())
     }
 
-    /// Leaves what has come to the disk; waits until there is room in memory, not until the disk has it.
+    /// Spills restored entries to disk. Waits until their memory is released, not until they are
+    /// durable.
     async fn save(&mut self) -> Result<(), ApplicationError> {
         let positions = self.consumer.next_offsets();
         for (partition, followed) in &mut self.followed {
             let Some(position) = positions.get(partition) else { continue };
             let offset = followed.end.map_or(position.offset, |end| end.min(position.offset));
-            // Of two files the later counts.
+            // Writes must stay in order, because the later file takes precedence.
             followed.saved().await?;
             let store = self.task.state_mut().store_mut(followed.store);
             let (log, claim) = ((followed.topic, offset), Some(Arc::clone(&self.claim)));
@@ -207,7 +209,7 @@ impl Copy {
         Ok(())
     }
 
-    /// Waits for the disk, after which the stores can be asked.
+    /// Completes all disk writes, after which the stores can be read.
     async fn settle(&mut self) -> Result<(), ApplicationError> {
         for followed in self.followed.values_mut() {
             self.task.state_mut().store_mut(followed.store).end_restore();
@@ -222,10 +224,10 @@ impl Copy {
         record: &ConsumerRecord,
         wall_ms: i64,
     ) -> Result<(), ApplicationError> {
-        // Only tables' topics have records without a key, and leave them out as well.
+        // Only source topics have records without a key, and tables ignore those.
         let Some(key) = &record.key else { return Ok(()) };
         let layout = &self.process.layout;
-        // What became a dead letter is no row.
+        // A record that was dead-lettered never entered the table.
         if layout.is_table(store) && self.task.fault_of_time(record.timestamp, wall_ms).is_some() {
             return Ok(());
         }
@@ -243,7 +245,7 @@ impl Copy {
         Ok(())
     }
 
-    /// Reads on until somebody wants the task, or nobody wants the copy any more.
+    /// Follows the changelogs until the standby is promoted (`Some`) or cancelled (`None`).
     pub(super) async fn wait(
         mut self,
         mut wanted: oneshot::Receiver<()>,
@@ -262,8 +264,8 @@ impl Copy {
         }
     }
 
-    /// Reads all there is. `starts` says from where on the task reads its topics: tables are restored from
-    /// them up to there.
+    /// Reads the changelogs to their ends. Source tables are restored up to `starts`, the offsets
+    /// at which the task resumes processing.
     pub(super) async fn finish(
         mut self,
         starts: &BTreeMap<Topic, Offset>,

@@ -1,81 +1,84 @@
-//! Settings of an application.
+//! Application configuration.
 
 use keld_client::{ClientConfig, InvalidAddress, parse_addresses};
 use keld_env::Address;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// By which protocol the processes of an application share its work.
+/// The group protocol with which an application's instances share tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum GroupProtocol {
-    /// One of the members shares the partitions out. Every cluster has it.
+    /// The classic consumer protocol, in which a member computes the assignment. Works with every
+    /// cluster.
     #[default]
     Classic,
-    /// The broker hands out tasks, and copies of their state (KIP-1071). It moves less, and needs a cluster
-    /// whose `streams.version` is 1.
+    /// The streams protocol (KIP-1071): the broker assigns active and standby tasks and moves less
+    /// state. Requires `streams.version` 1.
     Streams,
 }
 
-/// When tables tell of their changes.
+/// When tables emit their changes downstream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Updates {
-    /// Of each, when it happens.
+    /// Emit every change immediately.
     #[default]
     Each,
-    /// Of the last for each key, at every commit: far fewer records where keys change often. It is what the
-    /// cache of Kafka Streams does.
+    /// Emit only the last change per key, at each commit, like the Kafka Streams record cache. This
+    /// greatly reduces the output for frequently updated keys.
     Last,
 }
 
-/// What an application is called, where its cluster is, and how it works. The defaults suit most.
+/// The configuration of an [`Application`](crate::Application).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// `application.id`: names the group that shares the work, and begins the names of the topics that the
-    /// application keeps for itself.
+    /// `application.id`: the group ID and the prefix of the internal topic names.
     pub application: String,
-    /// How to reach the cluster.
+    /// The connection settings. `client_id` defaults to the application ID.
     pub client: ClientConfig,
-    /// `group.protocol`. All processes of an application have the same.
+    /// `group.protocol`. Must be the same for all instances. Default: classic.
     pub protocol: GroupProtocol,
-    /// `group.instance.id`: a process that comes back under its name before `session_timeout` has passed
-    /// has the same tasks as before, and nothing moves.
+    /// `group.instance.id`: an instance that restarts within `session_timeout` keeps its tasks
+    /// without a rebalance. Default: none.
     pub instance: Option<String>,
-    /// How many threads work in this process. More than the topics have partitions are idle.
+    /// The number of processing threads. Threads beyond the number of tasks stay idle. Default: 1.
     pub threads: usize,
-    /// How much memory the state takes. What is beyond is on disk, where `directory` says so.
+    /// The memory budget for state, in bytes. The excess spills to `directory`. Default: 256 MiB.
     pub memory_bytes: usize,
-    /// `state.dir`: where state is on disk. Processes on one machine may share it. With `None` all state is
-    /// in memory, and restored from the cluster at each start.
+    /// `state.dir`: the directory for on-disk state, which processes on one machine may share. With
+    /// `None`, all state stays in memory and is restored from the cluster at every start.
+    ///
+    /// Default: `keld-streams` in the system's temporary directory.
     pub directory: Option<PathBuf>,
-    /// `application.server`: where this process answers questions about its state over HTTP, and where the
-    /// others find it. With port 0 the system chooses one.
+    /// `application.server`: the HTTP address for state queries and metrics, which other instances
+    /// also use. Port 0 picks a free port. Default: none.
     pub serve_at: Option<Address>,
-    /// When tables tell of their changes.
+    /// When tables emit their changes. Default: [`Updates::Each`].
     pub updates: Updates,
-    /// `commit.interval.ms`: how often results are committed, which is when others see them.
+    /// `commit.interval.ms`: how often results are committed and become visible. Default: 100 ms.
     pub commit_interval: Duration,
-    /// `session.timeout.ms`: after how long a silent process counts as dead, and others take its work over.
-    /// It is a third of Kafka's default, as no collector of garbage makes this library stand still. With
-    /// the streams protocol the group's `streams.session.timeout.ms` says it.
+    /// `session.timeout.ms`: the time after which an unresponsive instance's tasks are reassigned.
+    ///
+    /// Default: 15 s, a third of Kafka's, because there are no garbage collection pauses. The
+    /// streams protocol uses the group's `streams.session.timeout.ms` instead.
     pub session_timeout: Duration,
-    /// `transaction.timeout.ms`: after how long what a dead process has begun is aborted. Its work is taken
-    /// over when that has happened.
+    /// `transaction.timeout.ms`: the time after which a dead instance's transaction is aborted. Its
+    /// tasks cannot resume elsewhere before that. Default: 10 s.
     pub transaction_timeout: Duration,
-    /// `replication.factor` of the application's own topics; `None` for the cluster's default.
+    /// `replication.factor` of the topics that the application creates. Default: the cluster's.
     pub replication_factor: Option<i16>,
-    /// The topic for records that could not be worked on; `None` for the application's id and
-    /// `-dead-letters`.
+    /// The topic for records that fail processing. Default: `<application.id>-dead-letters`.
     pub dead_letters: Option<String>,
-    /// Whether records that came too late for a window go there, too.
+    /// Whether records that arrive after their window closed also go to the dead-letter topic.
+    /// Default: `false`.
     pub keep_late: bool,
-    /// How far a record's time may be ahead of the clock. One from next year would close all windows until
-    /// then, so it becomes a dead letter.
+    /// How far a record's timestamp may be ahead of the wall clock. Later records are
+    /// dead-lettered, because they would close all windows up to that time. Default: 24 hours.
     pub ahead_max: Duration,
 }
 
 impl Settings {
-    /// The defaults for an application id and `host:port` of some of the cluster's brokers.
+    /// Creates the default settings for an application ID and a comma-separated `host:port` list.
     pub fn new(application: &str, bootstrap: &str) -> Result<Self, InvalidAddress> {
         let mut client = ClientConfig::new(parse_addresses(bootstrap)?);
         application.clone_into(&mut client.client_id);

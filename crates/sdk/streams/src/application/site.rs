@@ -1,13 +1,13 @@
-//! What an application tells over HTTP: its state, how far it is, and what it does.
+//! The application's HTTP server: state queries, metrics and the topology description.
 //!
-//! | path | answer |
+//! | path | response |
 //! |---|---|
 //! | `/` | the topology, as text |
-//! | `/state` | the names of what is kept |
-//! | `/state/NAME/KEY` | what a key has, as JSON; in windows, a list of them |
-//! | `/state/NAME?from=&to=&count=` | keys and what they have, in the order of their bytes |
-//! | `/metrics` | counts for Prometheus |
-//! | `/tasks/...` | what processes of the application ask each other |
+//! | `/state` | the store names |
+//! | `/state/NAME/KEY` | the key's value as JSON, or a list for a window store |
+//! | `/state/NAME?from=&to=&count=` | a range of entries, in byte order of the keys |
+//! | `/metrics` | Prometheus metrics |
+//! | `/tasks/...` | queries between instances |
 
 use super::ApplicationError;
 use super::layout::{Place, TaskId};
@@ -29,12 +29,12 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Keys in one answer, unless somebody asks for fewer.
+/// The maximum number of entries in a range response.
 const COUNT_MAX: usize = 1_000;
 
 type Asked = Query<BTreeMap<String, String>>;
 
-/// Listens, and gives where.
+/// Starts the server and returns its address.
 pub(super) async fn open(asker: Asker, at: &Address) -> Result<String, ApplicationError> {
     let env = asker.process.env.clone();
     let routes = Router::new()
@@ -85,7 +85,7 @@ fn types(asker: &Asker, kept: Kept) -> Types {
     }
 }
 
-/// The bytes of a key as people write it: as text, or else as JSON.
+/// Serializes a key from a URL, parsing it as a string or else as JSON.
 fn key_of(types: Types, text: &str) -> Result<Vec<u8>, BadData> {
     let as_text = (types.of_key)(&Value::from(text));
     as_text.or_else(|reason| match serde_json::from_str(text) {
@@ -138,7 +138,7 @@ async fn range(
     Ok(Json(rows(types, found)?))
 }
 
-/// What another process asks about a task that this one should have.
+/// Serves another instance's query on a local task.
 async fn task(
     State(asker): State<Asker>,
     Path((store, partition)): Path<(usize, i32)>,
@@ -166,7 +166,7 @@ async fn task(
     Ok(Json(found.into_iter().map(row).collect()))
 }
 
-/// A name as the value of a label.
+/// Escapes a Prometheus label value.
 fn label(name: &str) -> String {
     name.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
@@ -180,7 +180,7 @@ async fn metrics(State(asker): State<Asker>) -> Response {
         ("late", "Records that came after their window had closed", counts.late),
         ("dead", "Records that became dead letters", counts.dead),
     ] {
-        // Writing to a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(
             text,
             "# HELP keld_streams_{name}_records {help}.\n# TYPE keld_streams_{name}_records counter\n\

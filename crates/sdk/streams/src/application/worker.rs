@@ -1,10 +1,10 @@
-//! One thread of an application: reads, has tasks work, writes, and commits all of it together.
+//! A processing thread: consumes records, runs tasks, produces output and commits it atomically.
 //!
 //! ```text
 //! assigned --> restoring --> running --> revoked: committed first, then dropped
 //!                  ^            |
-//!                  |            +-- a commit is refused: rolled back, read again from the last commit
-//!                  +-- the producer or the membership is lost: everything anew
+//!                  |            +-- commit fails: roll back and reprocess from the last commit
+//!                  +-- producer or membership lost: restart the worker
 //! ```
 
 mod commit;
@@ -33,43 +33,44 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long a thread waits for records before it looks at the clock.
+/// The poll timeout of an idle worker.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// The same while tasks are restored or wait for a slower topic.
+/// The poll timeout while tasks are restoring or waiting for a slower input.
 const IMPATIENCE: Duration = Duration::from_millis(10);
-/// How often what was read from topics between parts is deleted there, as Kafka Streams does it.
+/// How often consumed records are deleted from repartition topics, as in Kafka Streams.
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
-/// How often what has changed is written to the disk, so that a restart has little to read.
+/// How often state is snapshotted to disk, which shortens the restore after a restart.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// How often one thread looks whether the topics that the application works on are still there.
+/// How often the first thread checks that the application's topics still exist.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long leaving may take.
+/// The timeout of each shutdown step.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
-/// Records that are worked on before those who send, and tell that this member lives, have their turn.
+/// The records processed before yielding to the sender and heartbeat tasks.
 const TURN_RECORDS: usize = 256;
-/// The same where records take long; it is looked at after every few.
+/// The longest time between yields, checked every `FEW_RECORDS` records.
 const TURN_MAX: Duration = Duration::from_secs(1);
 const FEW_RECORDS: usize = 8;
-/// Transactions that fail one after the other before the application gives up.
+/// The consecutive aborted transactions after which the application fails.
 const ABORTS_MAX: u32 = 30;
 
-/// What a thread does after a failure.
+/// A worker failure, classified by how to recover.
 #[derive(Debug)]
 enum Trouble {
-    /// The transaction cannot be committed: everything since the last one is done again.
+    /// Abort the transaction and reprocess from the last commit.
     Again(String),
-    /// Only what the cluster has is known for certain: begin as a new member.
+    /// Local state is uncertain: restart the worker as a new member.
     Anew(String),
-    /// The same, as long as the group may have members of another topology that are dead.
+    /// The group has members with another topology. Restart until their sessions could have
+    /// expired.
     Refused(String),
-    /// The same, and what the disk has is of no use.
+    /// The on-disk state is corrupt: discard it and restart the worker.
     Damaged(String),
-    /// Nothing will help.
+    /// Unrecoverable: stop the application.
     Over(ApplicationError),
 }
 
 impl Trouble {
-    /// Where doing it again is not enough.
+    /// Escalates a retry to a worker restart.
     fn anew(self) -> Self {
         match self {
             Self::Again(reason) => Self::Anew(reason),
@@ -85,7 +86,7 @@ impl From<TransactionError> for Trouble {
             TransactionError::Fenced(error) | TransactionError::Unanswered(error) => {
                 Self::Anew(error.to_string())
             }
-            // The coordinator has ended the transaction, and its leader died before it could say so.
+            // The coordinator ended the transaction, but failed over before it could respond.
             TransactionError::Fatal(error)
                 if error.code() == Some(ErrorCode::INVALID_TXN_STATE) =>
             {
@@ -116,19 +117,19 @@ impl From<StateError> for Trouble {
     }
 }
 
-/// A task that is this thread's.
+/// An active task assigned to this thread.
 #[derive(Debug)]
 struct Work {
     inputs: Inputs,
     phase: Phase,
-    /// Where the changes of each store go on, and the id of their topic.
+    /// The changelog topic ID and next offset of each store.
     logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
 }
 
 #[derive(Debug)]
 enum Phase {
     Restoring(oneshot::Receiver<Result<Restored, ApplicationError>>),
-    /// With what was counted of it so far.
+    /// Holds the task's counts as last added to the process totals.
     Running(Box<Task>, Counts),
 }
 
@@ -145,14 +146,14 @@ impl Work {
     }
 }
 
-/// A copy of a task's state; dropped, it ends.
+/// A handle to a running standby task. Dropping it stops the standby.
 #[derive(Debug)]
 struct Copying {
     wanted: oneshot::Sender<()>,
     ended: oneshot::Receiver<Result<Option<Copy>, ApplicationError>>,
 }
 
-/// See the module's documentation.
+/// A processing thread with its consumer, transactional producer and tasks.
 pub(super) struct Worker {
     process: Arc<Process>,
     thread: usize,
@@ -164,19 +165,19 @@ pub(super) struct Worker {
     purge_at: Monotonic,
     save_at: Monotonic,
     look_at: Monotonic,
-    /// A topic that was not there when they were looked at last.
+    /// A topic that was missing at the last check.
     missing: Option<TopicName>,
     works: BTreeMap<TaskId, Work>,
     copies: BTreeMap<TaskId, Copying>,
-    /// Transactions that were aborted since the last that was committed.
+    /// Transactions aborted since the last successful commit.
     aborts: u32,
 }
 
 impl Worker {
-    /// Works until it is told to stop, or cannot go on.
+    /// Runs the worker, restarting it after recoverable failures, until shutdown or a fatal error.
     pub(super) async fn run(process: Arc<Process>, thread: usize) -> Result<(), ApplicationError> {
         let mut are_globals_there = process.are_globals_there.subscribe();
-        // The sender is the process's, which lives as long as this.
+        // The process owns the sender and outlives this call.
         are_globals_there.wait_for(|are_there| *are_there).await.ok();
         let clock = Arc::clone(&process.env.clock);
         let mut refused_since = None;
@@ -190,7 +191,7 @@ impl Worker {
                         if let Trouble::Damaged(_) = trouble {
                             damaged = std::mem::take(&mut worker.works).into_keys().collect();
                         }
-                        // What it has open is aborted at once if it can be reached.
+                        // Aborts the open transaction immediately if the coordinator is reachable.
                         worker.leave().await.ok();
                         trouble
                     }
@@ -209,7 +210,8 @@ impl Worker {
             if process.is_stopping() {
                 return Ok(());
             }
-            // Members of another topology may be dead, and the group not have missed them yet.
+            // The members with another topology may be dead, with sessions that have not expired
+            // yet.
             let now = clock.monotonic();
             refused_since = refused_since.filter(|_| is_refused).or(is_refused.then_some(now));
             let patience = process.settings.session_timeout + CLOSE_MAX;
@@ -290,7 +292,7 @@ impl Worker {
         }
     }
 
-    /// Reads, works and writes once; whether that was the last time.
+    /// Runs one iteration of poll, process and commit. Returns `true` on shutdown.
     async fn turn(&mut self) -> Result<bool, Trouble> {
         if self.process.is_stopping() {
             self.commit().await?;
@@ -330,11 +332,10 @@ impl Worker {
         Ok(false)
     }
 
-    /// Ends the application when one of its topics is gone: nothing would come of it any more, and nobody
-    /// would know why.
+    /// Fails the application if one of its topics was deleted, instead of stalling silently.
     async fn find_topics(&mut self) -> Result<(), Trouble> {
         let layout = &self.process.layout;
-        // Who cannot be asked now is asked again.
+        // After a failed refresh, check again at the next interval.
         let Ok(known) = self.client.refresh_topics(layout.outside(), false).await else {
             return Ok(());
         };
@@ -343,7 +344,7 @@ impl Worker {
             refused.is_some_and(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         };
         let missing = layout.outside().find(is_gone);
-        // A broker that has just come may not know all topics yet.
+        // Require two misses in a row: a broker that has just started may not know all topics.
         if missing.is_some() && missing == self.missing {
             let name = missing.as_ref().map_or("", TopicName::as_str);
             return Err(Trouble::Over(ApplicationError::Topics(format!(
@@ -355,7 +356,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Gives records to the tasks that read them, and back those that no task reads.
+    /// Queues records for their tasks and returns those that belong to no task.
     fn sort_in(&mut self, records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
         let mut left = Vec::new();
         let mut records = records.into_iter().peekable();
@@ -375,7 +376,7 @@ impl Worker {
         left
     }
 
-    /// Has the consumer leave out partitions that are far ahead of those that their tasks wait for.
+    /// Pauses partitions with too many queued records, and resumes those that have drained.
     fn keep_pace(&mut self) -> Result<(), Trouble> {
         for work in self.works.values_mut().filter(|work| matches!(work.phase, Phase::Running(..)))
         {
@@ -395,7 +396,7 @@ impl Worker {
         let mut starts = BTreeMap::new();
         let mut inputs = Inputs::default();
         for (topic, partition) in partitions {
-            // The committed offset, which is known only when no transaction is open that might move it.
+            // The committed offset, which is known only once no open transaction can change it.
             let first = records.iter().find(|record| record.partition == partition);
             let start = match first {
                 Some(first) => first.offset,
@@ -423,7 +424,7 @@ impl Worker {
         let copying = self.copies.remove(&at);
         let restore = async move {
             let copy = match copying {
-                // Its task is gone if it failed: nobody is told, and another begins.
+                // If the standby has already ended, start a new restore.
                 Some(Copying { wanted, ended }) => match wanted.send(()) {
                     Ok(()) => ended.await.ok().transpose()?.flatten(),
                     Err(()) => None,
@@ -439,7 +440,7 @@ impl Worker {
         let task = async move {
             let restored = tokio::select! {
                 biased;
-                // The worker has given the task up.
+                // The worker has dropped the task.
                 () = done.closed() => return,
                 restored = restore => restored,
             };
@@ -451,7 +452,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Keeps a copy of the state of a task that runs elsewhere.
+    /// Starts a standby for a task that is active elsewhere.
     fn begin_copy(&mut self, at: TaskId) {
         let (wanted, is_wanted) = oneshot::channel();
         let (done, ended) = oneshot::channel();
@@ -468,7 +469,7 @@ impl Worker {
         self.copies.insert(at, Copying { wanted, ended });
     }
 
-    /// Has the tasks run whose state is there.
+    /// Starts the tasks whose restore has finished.
     fn take_restored(&mut self) -> Result<(), Trouble> {
         for work in self.works.values_mut() {
             let Phase::Restoring(restored) = &mut work.phase else { continue };
@@ -490,7 +491,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Has each task work on what there is for it.
+    /// Lets each running task process its queued records.
     async fn process_records(&mut self) -> Result<(), Trouble> {
         let wall_ms = self.process.env.clock.wall_ms();
         let positions = self.consumer.next_offsets();
@@ -521,7 +522,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Answers questions about the state as it was committed last.
+    /// Serves pending queries from the last committed state.
     fn answer(&mut self) {
         for Question { task, store, wanted, answer } in self.process.take_questions(self.thread) {
             let task = self.works.get_mut(&task).and_then(Work::task);
@@ -529,7 +530,7 @@ impl Worker {
                 let found = wanted.find_in(task.state_mut().store_mut(store));
                 found.inspect_err(|error| tracing::warn!(%error, "a question is not answered")).ok()
             });
-            // Whoever asked may have gone.
+            // The caller may have timed out.
             answer.send(found).ok();
         }
     }

@@ -1,11 +1,11 @@
-//! Types whose bytes are by a schema that a registry has, as the serializers of other languages write them.
+//! Serialization with Schema Registry schemas, in the Confluent wire format.
 //!
 //! ```text
-//! 0  4-byte id of the schema  [Protobuf: places of the message in its file]  value
+//! 0  4-byte schema ID  [Protobuf: message indexes]  value
 //! ```
 //!
-//! What was written is read by the schema that it names. Registries are asked once for each schema; the
-//! thread that needs one waits for it.
+//! A value is read with the schema that its header names. Each schema is fetched once, which blocks
+//! the thread that needs it.
 
 use super::BadData;
 use keld_config::SslOptions;
@@ -21,17 +21,17 @@ use std::io;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// How long a registry may take to answer.
+/// The timeout of a registry request.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The longest answer that is read: a schema as JSON, in which every byte may take several.
+/// The maximum response size. JSON escaping can expand each byte of a schema to several.
 const ANSWER_BYTES_MAX: usize = 4 * keld_schemas::TEXT_BYTES_MAX;
-/// How many schemas one may refer to, directly or not.
+/// The maximum number of direct and transitive references of a schema.
 const REFERENCES_MAX: usize = 1_000;
 
-/// Asks registries for all threads of the process: they wait for it, and cannot wait for themselves.
+/// A separate runtime for registry requests. Workers block on them, so they cannot run them too.
 static RUNTIME: LazyLock<io::Result<OsRuntime>> = LazyLock::new(|| OsRuntime::start(1, 1));
 
-/// By which schema a type is written, and where that is registered.
+/// The schema with which a [`Json`](crate::Json) type is serialized, and its registry and subject.
 ///
 /// ```no_run
 /// use keld_streams::{Json, Registered};
@@ -70,24 +70,24 @@ pub struct Registered {
     subject: String,
     format: Format,
     text: String,
-    /// The schema of what is written, with its id.
+    /// The writer schema and its ID, once registered.
     own: OnceLock<(i32, Arc<Schema>)>,
     known: Mutex<BTreeMap<i32, Arc<Schema>>>,
 }
 
 impl Registered {
-    /// An Avro schema. It is registered under this subject, such as `orders-value`, with the first value that
-    /// is written.
+    /// Uses an Avro schema. It is registered under `subject`, such as `orders-value`, when the
+    /// first value is written. `registry` is the registry's base URL.
     pub fn avro(registry: &str, subject: &str, schema: &str) -> Self {
         Self::new(Format::Avro, registry, subject, schema)
     }
 
-    /// The same with a JSON Schema.
+    /// Like [`avro`](Self::avro), with a JSON Schema.
     pub fn json(registry: &str, subject: &str, schema: &str) -> Self {
         Self::new(Format::Json, registry, subject, schema)
     }
 
-    /// The same with a Protobuf file, whose first message is what is written.
+    /// Like [`avro`](Self::avro), with a Protobuf file. Values use the file's first message.
     pub fn protobuf(registry: &str, subject: &str, schema: &str) -> Self {
         Self::new(Format::Protobuf, registry, subject, schema)
     }
@@ -103,7 +103,7 @@ impl Registered {
         }
     }
 
-    /// Appends a value that was given as JSON.
+    /// Encodes JSON text with the writer schema and appends it to `bytes`.
     pub(crate) fn write(&self, value: &str, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         let (id, schema) = match self.own.get() {
             Some(own) => own,
@@ -121,7 +121,7 @@ impl Registered {
         Ok(())
     }
 
-    /// A value as JSON, by the schema that it names.
+    /// Decodes a value to JSON text, with the schema that its header names.
     pub(crate) fn read(&self, bytes: &[u8]) -> Result<String, BadData> {
         let framed = bytes.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
         let (id, data) = framed.ok_or_else(|| {
@@ -150,7 +150,7 @@ impl Registered {
         Ok(schema)
     }
 
-    /// Has the registry know the own schema, if it does not yet.
+    /// Registers the writer schema, or gets its ID if it already exists.
     fn register(&self) -> Result<(i32, Arc<Schema>), BadData> {
         let Self { registry, subject, format, text, .. } = self;
         let schema = Schema::parse(*format, text, &[]);
@@ -158,7 +158,7 @@ impl Registered {
             .map_err(|error| BadData::passing(format_args!("the schema of {subject}: {error}")))?;
         let body = json!({ "schema": text, "schemaType": format.name() });
         let path = format!("/subjects/{}/versions", escaped(subject));
-        // No record is at fault where the registry refuses it: none could be written.
+        // A rejected schema is not the record's fault, since no record could be written.
         let refused = |reason| {
             BadData::passing(format_args!("{registry} refuses the schema of {subject}: {reason}"))
         };
@@ -167,7 +167,7 @@ impl Registered {
         Ok((id.ok_or_else(|| refused("it gives no id".to_owned()))?, Arc::new(schema)))
     }
 
-    /// A schema as the registry tells it, with those that it refers to.
+    /// Parses a schema from a registry response, fetching its references.
     fn parse(&self, found: &Value) -> Result<Schema, BadData> {
         let mut references = Vec::new();
         self.resolve(found, &mut references)?;
@@ -178,7 +178,7 @@ impl Registered {
         Schema::parse_stored(format, text, &references).map_err(BadData::new)
     }
 
-    /// The texts that a schema refers to, each after those that it refers to itself.
+    /// Collects a schema's references as `(name, text)` pairs, dependencies first.
     fn resolve(&self, schema: &Value, found: &mut Vec<(String, String)>) -> Result<(), BadData> {
         for reference in schema["references"].as_array().into_iter().flatten() {
             let name = reference["name"].as_str().unwrap_or_default();
@@ -188,7 +188,7 @@ impl Registered {
             let subject = escaped(reference["subject"].as_str().unwrap_or_default());
             let path = format!("/subjects/{subject}/versions/{}", reference["version"]);
             let other = self.ask("GET", &path, &Value::Null)?.map_err(BadData::new)?;
-            // Its place is kept, so that a circle ends.
+            // A placeholder entry ends reference cycles.
             let place = found.len();
             found.push((name.to_owned(), String::new()));
             self.resolve(&other, found)?;
@@ -198,7 +198,7 @@ impl Registered {
         Ok(())
     }
 
-    /// What the registry answers, or why it refuses. That it does not answer is an error that passes.
+    /// Sends a registry request. The inner error is a 4xx message, and the outer one is transient.
     fn ask(
         &self,
         method: &'static str,
@@ -233,7 +233,7 @@ async fn ask(env: &Env, url: &str, method: &str, body: &[u8]) -> io::Result<Answ
     endpoint.ask(Request { method, head, body, answer_bytes_max, timeout: PATIENCE }).await
 }
 
-/// A subject as a part of a path.
+/// Percent-encodes a subject for use in a URL path.
 fn escaped(subject: &str) -> String {
     let escape = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {

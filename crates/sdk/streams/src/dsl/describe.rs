@@ -1,11 +1,11 @@
-//! A topology as text, and as a picture.
+//! Topology descriptions as text and as Mermaid diagrams.
 
 use super::Topology;
 use crate::plan::{Log, NodeId, Part, Plan};
 use std::fmt::{self, Write};
 
 impl Topology {
-    /// What the topology does, step by step, for people.
+    /// Returns a human-readable description of the subtopologies and their operators.
     ///
     /// ```
     /// let topology = keld_streams::Topology::new();
@@ -25,7 +25,7 @@ impl Topology {
         written(|text| self.write_text(text))
     }
 
-    /// The topology as a flowchart of Mermaid, which many sites show as a picture.
+    /// Returns the topology as a Mermaid flowchart.
     pub fn to_mermaid(&self) -> String {
         written(|text| self.write_mermaid(text))
     }
@@ -58,7 +58,7 @@ impl Topology {
         for (place, part) in plan.parts().iter().enumerate() {
             writeln!(text, "  subgraph part{0} [part {0}]", place + 1)?;
             for node in &part.nodes {
-                // Mermaid takes what is in angle brackets for HTML, and leaves it out.
+                // Mermaid treats text in angle brackets as HTML and drops it.
                 let name = plan.nodes[node.0].name.replace('<', "#lt;").replace('>', "#gt;");
                 writeln!(text, "    n{}[\"{name}\"]", node.0)?;
                 for input in &plan.nodes[node.0].inputs {
@@ -70,7 +70,7 @@ impl Topology {
             }
             writeln!(text, "  end")?;
         }
-        // Where a part ends in a topic that another reads.
+        // Dashed edges link a sink to the sources that read its topic.
         for (topic, node) in &plan.sinks {
             for reader in plan.readers.iter().filter(|reader| reader.topic == *topic) {
                 writeln!(text, "  n{} -.-> n{}", node.0, reader.node.0)?;

@@ -1,14 +1,14 @@
-//! Joins of tables by a key that stands in the rows of one of them.
+//! Foreign-key joins between tables.
 //!
 //! ```text
-//! left row changes --question, by the foreign key--> right: who asks for which row
-//!        ^                                             |  that row, now and whenever it changes
-//!        +------------------answer, by the left key----+
+//! left row changes --subscription, keyed by foreign key--> right: subscription store
+//!        ^                                                   |  the row, now and on every change
+//!        +--------------response, keyed by left key----------+
 //! ```
 //!
-//! A question has a sum of the row that it is about, and so has its answer. One that comes when the row is
-//! another already is of no interest: the answer to the newer question is on its way. What comes out, and
-//! when a deletion is told, is as in Kafka Streams.
+//! A subscription carries a hash of the left row, and the response echoes it. A response whose hash
+//! no longer matches is dropped, because the response for the newer row is on its way. Results and
+//! tombstones match those of Kafka Streams.
 
 use super::stream::Stream;
 use super::table::Table;
@@ -20,16 +20,16 @@ use crate::store::{Kind, Shape};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// What is to come of a question.
+/// What the right side must do with a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Wish {
-    /// The row, if there is one.
+    /// Subscribe, and respond only if the right row exists.
     Row,
-    /// The row, or that there is none.
+    /// Subscribe, and respond even if the right row does not exist.
     Answer,
-    /// Nothing: the row is not asked for any more.
+    /// Unsubscribe without a response.
     Silence,
-    /// Neither, but an answer: what was joined is gone.
+    /// Unsubscribe and send an empty response, which deletes the join result.
     Farewell,
 }
 
@@ -37,16 +37,16 @@ impl Wish {
     const ALL: [Self; 4] = [Self::Row, Self::Answer, Self::Silence, Self::Farewell];
 }
 
-/// What a left row wants to know.
+/// A left row's subscription to a right row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Question<K> {
     wish: Wish,
-    /// Of the left row; none if it is gone.
+    /// The hash of the left row, or `None` if it was deleted.
     sum: Option<u64>,
     key: K,
 }
 
-/// A byte for the wish, the sum, the key.
+/// Layout: instruction (1 byte), hash, key.
 impl<K: Data> Data for Question<K> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         bytes.push(self.wish as u8);
@@ -63,14 +63,14 @@ impl<K: Data> Data for Question<K> {
     }
 }
 
-/// What there is for it.
+/// The right side's response to a subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Answer<V> {
     sum: Option<u64>,
     row: Option<V>,
 }
 
-/// The sum, and if there is a row, a byte and the row.
+/// Layout: hash, then a marker byte and the row if there is one.
 impl<V: Data> Data for Answer<V> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         write_sum(self.sum, bytes);
@@ -107,8 +107,8 @@ fn sum_of(row: Option<&impl Data>) -> Result<Option<u64>, BadData> {
 }
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// A row for each row of this table whose foreign key is there in another. The name is that of the state,
-    /// and of topics by which questions and answers go.
+    /// Foreign-key inner join: has a row for each row of this table whose foreign key is in `other`.
+    /// `name` names the state store and prefixes the join's internal topics.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -130,7 +130,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         self.by_foreign_key(name, false, (foreign_key, make), other)
     }
 
-    /// As [`join_by`](Self::join_by), also for rows whose foreign key is not there, or that have none.
+    /// Like [`join_by`](Self::join_by), but keeps rows that have no foreign key or no match.
     pub fn left_join_by<K2: Data, V2: Data, O: Data, F: Into<Option<K2>>>(
         &self,
         name: &str,
@@ -199,7 +199,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
             match new_key {
                 Some(new_key) if is_left || has_moved => ask(state, &new_key, Wish::Answer),
                 Some(new_key) => ask(state, &new_key, Wish::Row),
-                // Nobody else knows more of a row that has no foreign key.
+                // A row without a foreign key needs no response from the right side.
                 None if is_left && (old.is_some() || new.is_some()) => {
                     join(state, Record { key, value: &Answer { sum, row: None }, timestamp })
                 }
@@ -210,7 +210,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     }
 }
 
-/// The answers of a table to the questions that come to it, which it keeps.
+/// Builds the right side of the join, which stores subscriptions and responds to them.
 fn answered<'t, K: Data, K2: Data, V2: Data>(
     name: &str,
     questions: &Stream<'t, K2, Question<K>>,
@@ -218,7 +218,7 @@ fn answered<'t, K: Data, K2: Data, V2: Data>(
 ) -> Stream<'t, K, Answer<V2>> {
     let topology = questions.topology;
     let node = topology.step(&format!("answer {name}"), &[questions.node, other.node]);
-    // By the foreign key and the left one.
+    // Keyed by (foreign key, left key).
     let shape = Shape::new(Kind::Keys { kept: None }).sorted();
     let store = topology.store::<(K2, K), Question<()>>(&format!("{name}-questions"), shape, node);
     let outlet: Arc<Outlet<Step<K, Answer<V2>>>> = Outlet::of(node.0);
@@ -244,7 +244,7 @@ fn answered<'t, K: Data, K2: Data, V2: Data>(
     });
     let out = Arc::clone(&outlet);
     other.attach(move |state, key, Change { new, timestamp, .. }| {
-        // All pairs that begin with this key: its length, it, whatever else.
+        // Scan the subscriptions for this foreign key, which share its length-prefixed bytes.
         let first = state.raw(&(key.clone(), ()))?;
         let mut last = first.clone();
         last.extend_from_slice(&[u8::MAX; 64]);

@@ -1,4 +1,4 @@
-//! Tables that every process has as a whole, so that any record can look into them by any key.
+//! Global tables, which every process holds in full so that records can look up any key.
 
 use super::Topology;
 use super::stream::Stream;
@@ -8,8 +8,9 @@ use crate::plan::{GlobalPlan, Types};
 use crate::state::{Failure, GlobalId, State, StateError};
 use std::marker::PhantomData;
 
-/// A topic as a table, with all of its partitions in each process: for what is small, and looked up by other
-/// keys than those that records have.
+/// A table that every process holds in full, like Kafka Streams' `GlobalKTable`.
+///
+/// Use it for small data sets that are looked up by something other than the record key.
 #[derive(Debug)]
 pub struct GlobalTable<'t, K, V> {
     topology: &'t Topology,
@@ -19,7 +20,7 @@ pub struct GlobalTable<'t, K, V> {
 }
 
 impl Topology {
-    /// A topic as a table that every process has as a whole.
+    /// Reads all partitions of a topic into a [`GlobalTable`].
     pub fn global_table<K: Data, V: Data>(&self, topic: &str) -> GlobalTable<'_, K, V> {
         let types = Types::of::<K, V>();
         let id = self.plan().global(GlobalPlan { topic: topic.to_owned(), types });
@@ -48,8 +49,8 @@ impl<K: Data, V: Data> GlobalTable<'_, K, V> {
 }
 
 impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
-    /// Looks a key up in a global table, which `key_of` takes from each record, and makes a record of both;
-    /// of none where the key is not there.
+    /// Inner join with a global table, on the key that `key_of` derives from each record. Records
+    /// without a match are dropped.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -67,7 +68,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         self.look_up_global(table, key_of, make)
     }
 
-    /// As [`join_global`](Self::join_global), also where the key is not there.
+    /// Like [`join_global`](Self::join_global), but keeps records without a match.
     pub fn left_join_global<K2: Data, V2: Data, O: 'static>(
         &self,
         table: &GlobalTable<'t, K2, V2>,

@@ -1,4 +1,4 @@
-//! Records of one key, counted and added up.
+//! Grouped streams and their aggregations, including cogroups.
 
 use super::Topology;
 use super::stream::Stream;
@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 
 impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
-    /// Puts the records of each key together, to be counted or added up.
+    /// Groups records by their current key, for aggregation.
     pub fn group_by_key(&self) -> Grouped<'t, K, V>
     where
         K: Data,
@@ -23,7 +23,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         Grouped { stream: self.clone() }
     }
 
-    /// Gives each record another key, and puts those of each together.
+    /// Groups records by a new key. The aggregation then repartitions the stream.
     pub fn group_by<K2: Data>(
         &self,
         key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
@@ -35,20 +35,20 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     }
 }
 
-/// The records of a stream, those of each key together.
+/// A stream grouped by key and ready for aggregation, like Kafka Streams' `KGroupedStream`.
 #[derive(Clone, Debug)]
 pub struct Grouped<'t, K, V> {
     pub(super) stream: Stream<'t, K, V>,
 }
 
 impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
-    /// How many records each key has had. The name is that of the state.
+    /// Counts the records of each key. `name` names the state store.
     pub fn count(&self, name: &str) -> Table<'t, K, u64> {
         self.aggregate(name, || 0, |_, _, count| *count += 1)
     }
 
-    /// Makes one value of each key's, beginning with the first: `add` takes the next one in. The name is
-    /// that of the state.
+    /// Combines the values of each key with `add`, starting from the first value. `name` names the
+    /// state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -60,8 +60,7 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
         })
     }
 
-    /// Makes one value of each key's, beginning with `start`: `add` takes the next record in. The name is
-    /// that of the state.
+    /// Aggregates the records of each key, from `start` with `add`. `name` names the state store.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -93,17 +92,17 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
         table
     }
 
-    /// Divides the records of each key by time.
+    /// Divides each key's records into time windows.
     pub fn windowed(&self, windows: Windows) -> GroupedWindows<'t, K, V> {
         GroupedWindows::new(self.stream.clone(), windows)
     }
 
-    /// Divides the records of each key where none came for a while.
+    /// Divides each key's records into session windows.
     pub fn sessions(&self, sessions: Sessions) -> GroupedSessions<'t, K, V> {
         GroupedSessions::new(self.stream.clone(), sessions)
     }
 
-    /// Begins a value that several streams add to.
+    /// Starts a cogroup, in which several streams update one aggregate per key.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -123,7 +122,7 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
     }
 }
 
-/// Adds each record of a stream to what its key has in a store.
+/// Attaches an operator that aggregates each record of `stream` into `store`.
 fn feed<K: Data, V: Data, A: Data>(
     stream: &Stream<'_, K, V>,
     store: StoreId,
@@ -146,24 +145,23 @@ fn feed<K: Data, V: Data, A: Data>(
     });
 }
 
-/// Where the streams of a [`Cogrouped`] meet.
+/// The shared store into which the streams of a [`Cogrouped`] aggregate.
 enum Meeting<K, A> {
     Keys(StoreId, Arc<Outlet<Update<K, A>>>),
     Windows(Place<K, A>),
     Sessions(SessionPlace<K, A>),
 }
 
-/// How a value begins.
+/// Creates the initial aggregate.
 type Start<A> = Arc<dyn Fn() -> A + Send + Sync>;
 
-/// Leads a stream to the meeting.
+/// Connects one stream to the shared store.
 type Lead<'t, K, A> = Box<dyn FnOnce(&Meeting<K, A>, Start<A>) + 't>;
 
-/// Brings a stream's records to the partitions of their keys, by a topic of this name if need be; gives
-/// the last step of it.
+/// Repartitions one stream under the given name if needed. Returns its last node and its connector.
 type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Lead<'t, K, A>) + 't>;
 
-/// Several streams that add to one value a key.
+/// Several grouped streams that update one aggregate per key.
 pub struct Cogrouped<'t, K, A> {
     topology: &'t Topology,
     members: Vec<Member<'t, K, A>>,
@@ -176,7 +174,7 @@ impl<K, A> fmt::Debug for Cogrouped<'_, K, A> {
 }
 
 impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
-    /// Has another stream add to the value.
+    /// Adds another stream, with its own aggregator.
     #[must_use]
     pub fn cogroup<V: Data>(
         mut self,
@@ -202,19 +200,19 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         self
     }
 
-    /// Divides the records by time.
+    /// Divides the records into time windows.
     #[must_use]
     pub fn windowed(self, windows: Windows) -> CogroupedWindows<'t, K, A> {
         CogroupedWindows { group: self, windows, is_final: false }
     }
 
-    /// Divides the records where none came for a while.
+    /// Divides the records into session windows.
     #[must_use]
     pub fn sessions(self, sessions: Sessions) -> CogroupedSessions<'t, K, A> {
         CogroupedSessions { group: self, sessions }
     }
 
-    /// The values, each beginning with `start`. The name is that of the state.
+    /// Returns the table of aggregates, each initialized by `start`. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,
@@ -245,7 +243,7 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
     }
 }
 
-/// Several streams that add to one value a key and window.
+/// Several grouped streams that update one aggregate per key and time window.
 #[derive(Debug)]
 pub struct CogroupedWindows<'t, K, A> {
     group: Cogrouped<'t, K, A>,
@@ -254,13 +252,13 @@ pub struct CogroupedWindows<'t, K, A> {
 }
 
 impl<'t, K: Data, A: Data> CogroupedWindows<'t, K, A> {
-    /// Tells each window's result once, when the window closes, instead of at every record.
+    /// Emits each window's result once, when the window closes, instead of on every update.
     #[must_use]
     pub fn on_close(self) -> Self {
         Self { is_final: true, ..self }
     }
 
-    /// The values, each beginning with `start`. The name is that of the state.
+    /// Returns the table of aggregates, each initialized by `start`. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,
@@ -275,7 +273,7 @@ impl<'t, K: Data, A: Data> CogroupedWindows<'t, K, A> {
     }
 }
 
-/// Several streams that add to one value a key and session.
+/// Several grouped streams that update one aggregate per key and session.
 #[derive(Debug)]
 pub struct CogroupedSessions<'t, K, A> {
     group: Cogrouped<'t, K, A>,
@@ -283,8 +281,8 @@ pub struct CogroupedSessions<'t, K, A> {
 }
 
 impl<'t, K: Data, A: Data> CogroupedSessions<'t, K, A> {
-    /// The values, each beginning with `start`; `merge` adds another session's value, when a record has joined
-    /// them. The name is that of the state.
+    /// Returns the table of aggregates, each initialized by `start`. `merge` combines two sessions
+    /// when a record bridges them. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,

@@ -1,4 +1,4 @@
-//! Records and rows that belong together.
+//! Stream-stream, stream-table and table-table joins.
 
 use super::stream::Stream;
 use super::table::{Row, Table};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
 
-/// Which side's records count without a partner.
+/// The sides whose unmatched records are emitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Alone {
     left: bool,
@@ -25,8 +25,8 @@ impl Alone {
 }
 
 impl<'t, K: Data, V: Data> Stream<'t, K, V> {
-    /// Makes a record of each pair of records that have one key and times close to each other. The name is
-    /// that of the state.
+    /// Inner windowed join: emits a record for each pair with equal keys and timestamps within
+    /// `windows`. `name` prefixes the state stores.
     pub fn join<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -40,8 +40,8 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         pair(name, (self, other), windows, Alone::NONE, make)
     }
 
-    /// As [`join`](Self::join), and when its window has closed, one of each record of this stream that has
-    /// found no partner.
+    /// Like [`join`](Self::join), but also emits each unmatched record of this stream when its
+    /// window closes.
     pub fn left_join<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -55,8 +55,8 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         pair(name, (self, other), windows, Alone::LEFT, make)
     }
 
-    /// As [`join`](Self::join), and when its window has closed, one of each record of either stream that has
-    /// found no partner.
+    /// Like [`join`](Self::join), but also emits each unmatched record of either stream when its
+    /// window closes.
     pub fn outer_join<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -69,8 +69,9 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         pair(name, (self, other), windows, Alone::BOTH, make)
     }
 
-    /// Looks the key of each record up in a table, and makes a record of both; of none where the key is not
-    /// there. The name is that of the topic by which records with new keys get to the table's partitions.
+    /// Inner join with a table on the record key. Records without a match are dropped.
+    ///
+    /// `name` names the repartition topic, which is needed if this stream's key was changed.
     pub fn join_table<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -80,7 +81,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         self.look_up(name, table, move |key, value, row| row.map(|row| make(key, value, row)))
     }
 
-    /// As [`join_table`](Self::join_table), also where the key is not there.
+    /// Like [`join_table`](Self::join_table), but keeps records without a match.
     pub fn left_join_table<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -166,14 +167,14 @@ const RIGHT: usize = 1;
 
 type Make<K, A, B, O> = dyn Fn(&K, Option<&A>, Option<&B>) -> Option<O> + Send + Sync;
 
-/// Two streams that are joined; what there is of each side stands left first.
+/// A windowed stream-stream join. Per-side arrays are indexed by `LEFT` and `RIGHT`.
 struct Join<K, A, B, O> {
-    /// The records of each side.
+    /// The window store of each side.
     stores: [StoreId; 2],
-    /// Records that have found no partner yet: their time (8 bytes), side (0 for right, as Kafka has it),
-    /// key; and their values.
+    /// The store of unmatched records, for left and outer joins. Its key is the timestamp (8
+    /// bytes), the side (0 for right, as in Kafka Streams) and the record key.
     waiting: Option<StoreId>,
-    /// How much later a partner may be.
+    /// For each side, how much later a matching record may be, in milliseconds.
     reach: [i64; 2],
     grace: i64,
     make: Box<Make<K, A, B, O>>,
@@ -181,7 +182,7 @@ struct Join<K, A, B, O> {
 }
 
 impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
-    /// Takes a record of a side in. `made` makes what comes out of it with a partner, or alone.
+    /// Processes a record of one side. `made` builds the result, with or without a match.
     fn take<V: Data>(
         &self,
         state: &mut State,
@@ -231,12 +232,12 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         Ok(())
     }
 
-    /// Tells of the records that can find no partner any more.
+    /// Emits the unmatched records whose join window has closed.
     fn tell_waiting(&self, state: &mut State, now: i64) -> Done {
         let Some(waiting) = self.waiting else { return Ok(()) };
         let is_open = |time: i64, reach: i64| time + reach + self.grace >= now;
         let shortest = self.reach[LEFT].min(self.reach[RIGHT]);
-        // Before the first key of the first time that may be open.
+        // The scan ends before the first timestamp whose window may still be open.
         let end = (now - shortest - self.grace).max(0).to_be_bytes();
         for (at, _) in state.range(waiting, &[], &end)? {
             let is_over = |(time, side, _)| !is_open(time, self.reach[side]);
@@ -277,7 +278,7 @@ fn waiting_key(time: i64, side: usize, key: &[u8]) -> Raw {
     bytes
 }
 
-/// The time, side and key of a record that waits.
+/// Splits an unmatched record's store key into timestamp, side and record key.
 fn waiting_of(at: &[u8]) -> Option<(i64, usize, &[u8])> {
     let (time, rest) = at.split_first_chunk::<8>()?;
     let (side, key) = rest.split_first()?;
@@ -285,7 +286,7 @@ fn waiting_of(at: &[u8]) -> Option<(i64, usize, &[u8])> {
 }
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// A row for each key that both tables have.
+    /// Inner join: has a row for each key that is in both tables.
     pub fn join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -297,7 +298,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         self.beside(other, Alone::NONE, make)
     }
 
-    /// A row for each key that this table has.
+    /// Left join: has a row for each key in this table.
     pub fn left_join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -309,7 +310,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         self.beside(other, Alone::LEFT, make)
     }
 
-    /// A row for each key that one of the tables has.
+    /// Outer join: has a row for each key in either table.
     pub fn outer_join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -358,7 +359,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     }
 }
 
-/// The row beside one that changes, and the time of what comes of both; none where nothing can.
+/// Returns the result timestamp and the other table's row, or `None` if the change has no result.
 fn partner<A, B>(
     row: Option<(i64, B)>,
     change: &Change<'_, A>,

@@ -1,4 +1,4 @@
-//! Steps of your own, with state and called as time passes.
+//! The Processor API: custom operators with a state store and punctuation.
 
 use super::stream::Stream;
 use crate::data::{BadData, Data};
@@ -9,10 +9,10 @@ use crate::store::{Entry, KEYS_END, Kind, Raw, Shape};
 use std::fmt;
 use std::sync::Arc;
 
-/// A step that keeps keys and values of its own choice, apart for each partition.
+/// A custom operator with its own key-value store for each partition.
 ///
-/// It must not keep anything else: what a `Mutex` in it holds is lost with the process, is shared by all
-/// partitions, and is not taken back when a transaction is.
+/// Keep all state in that store. State in the processor itself, such as behind a `Mutex`, is shared
+/// by all partitions, lost on restart and not rolled back when a transaction aborts.
 ///
 /// ```
 /// use keld_streams::{Context, ProcessError, Processor, Record};
@@ -45,45 +45,47 @@ use std::sync::Arc;
 /// topology.stream::<String, String>("all").process("seen", First).to("first");
 /// ```
 pub trait Processor: Send + Sync + Sized + 'static {
-    /// The key of the records it takes.
+    /// The key type of input records.
     type Key: 'static;
-    /// The value of the records it takes.
+    /// The value type of input records.
     type Value: 'static;
-    /// By what it keeps things.
+    /// The key type of the state store.
     type StateKey: Data;
-    /// What it keeps.
+    /// The value type of the state store.
     type StateValue: Data;
-    /// The key of the records it makes. They stay in their partition: where keys change, steps behind
-    /// that need them in the partitions of their keys want a [`Stream::repartition`].
+    /// The key type of output records. Output stays in the input's partition, so if the key
+    /// changes, call [`Stream::repartition`] before any operator that depends on partitioning.
     type OutKey: 'static;
-    /// The value of the records it makes.
+    /// The value type of output records.
     type OutValue: 'static;
 
-    /// Takes a record. An error makes the record a dead letter; what was kept and forwarded stays.
+    /// Processes one record. An error sends the record to the dead-letter topic, but does not undo
+    /// earlier state changes or forwarded records.
     fn process(
         &self,
         record: Record<'_, Self::Key, Self::Value>,
         context: &mut Context<'_, Self>,
     ) -> Result<(), ProcessError>;
 
-    /// How often it is called without a record.
+    /// Returns the schedule for [`punctuate`](Self::punctuate). The default is never.
     fn every(&self) -> Option<Every> {
         None
     }
 
-    /// Is called as time passes, with the time that it is.
+    /// Called on the schedule of [`every`](Self::every). `now` is that clock's time in Unix
+    /// milliseconds.
     fn punctuate(&self, now: i64, context: &mut Context<'_, Self>) -> Result<(), ProcessError> {
         let _ = (now, context);
         Ok(())
     }
 }
 
-/// Why a [`Processor`] cannot go on with a record.
+/// An error returned by a [`Processor`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProcessError(Failure);
 
 impl ProcessError {
-    /// Of your own, with the reason.
+    /// Creates an error that sends the current record to the dead-letter topic with `reason`.
     pub fn new(reason: impl fmt::Display) -> Self {
         Self(Failure::Record(reason.to_string()))
     }
@@ -112,10 +114,10 @@ impl From<StateError> for ProcessError {
     }
 }
 
-/// What a [`Processor`] keeps.
+/// All entries of a [`Processor`]'s state store.
 type Kept<P> = Vec<(<P as Processor>::StateKey, <P as Processor>::StateValue)>;
 
-/// What a [`Processor`] has beside the record.
+/// A [`Processor`]'s access to its state store, its downstream operators and the clocks.
 pub struct Context<'c, P: Processor> {
     state: &'c mut State,
     store: StoreId,
@@ -130,27 +132,27 @@ impl<P: Processor> fmt::Debug for Context<'_, P> {
 }
 
 impl<P: Processor> Context<'_, P> {
-    /// What is kept by a key.
+    /// Returns the stored value of `key`.
     pub fn get(&mut self, key: &P::StateKey) -> Result<Option<P::StateValue>, ProcessError> {
         let key = self.state.raw(key)?;
         let found = self.state.get(self.store, &key)?;
         Ok(found.map(|(_, value)| value))
     }
 
-    /// Keeps a value by a key.
+    /// Stores `value` under `key`.
     pub fn put(&mut self, key: &P::StateKey, value: &P::StateValue) -> Result<(), ProcessError> {
         let key = self.state.raw(key)?;
         Ok(self.state.put(self.store, &key, self.time, value)?)
     }
 
-    /// Forgets what is kept by a key.
+    /// Deletes `key` from the store.
     pub fn remove(&mut self, key: &P::StateKey) -> Result<(), ProcessError> {
         let key = self.state.raw(key)?;
         self.state.store_mut(self.store).remove(&key);
         Ok(())
     }
 
-    /// Everything that is kept, in the order of the keys' bytes.
+    /// Returns all entries, ordered by the serialized key.
     pub fn all(&self) -> Result<Kept<P>, ProcessError> {
         let all = self.state.range(self.store, &[], KEYS_END)?.into_iter();
         let read = |(key, entry): (Raw, Entry)| {
@@ -159,7 +161,7 @@ impl<P: Processor> Context<'_, P> {
         all.map(read).collect()
     }
 
-    /// Hands a record on to the steps behind.
+    /// Forwards a record to the downstream operators.
     pub fn forward(
         &mut self,
         record: Record<'_, P::OutKey, P::OutValue>,
@@ -167,19 +169,19 @@ impl<P: Processor> Context<'_, P> {
         self.out.send(self.state, record).map_err(ProcessError)
     }
 
-    /// The latest time of a record that this task has taken, or −1.
+    /// Returns the task's stream time: the largest record timestamp so far, or −1.
     pub fn stream_time(&self) -> i64 {
         self.state.stream_time
     }
 
-    /// What the clock on the wall says, in milliseconds since 1970.
+    /// Returns the wall-clock time in Unix milliseconds.
     pub fn wall_clock_ms(&self) -> i64 {
         self.state.wall_ms
     }
 }
 
 impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
-    /// Hands the records to a step of your own. The name is that of its state.
+    /// Applies a custom [`Processor`] to each record. `name` names its state store.
     pub fn process<P: Processor<Key = K, Value = V>>(
         &self,
         name: &str,

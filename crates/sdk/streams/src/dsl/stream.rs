@@ -1,4 +1,4 @@
-//! Streams: records that each stand for something that happened.
+//! Streams and their stateless operators.
 
 use super::Topology;
 use crate::data::{Data, Field};
@@ -8,17 +8,18 @@ use crate::state::{Failure, State};
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// Records of one key and value type, one after the other. Functions get both, key first.
+/// A stream of independent records, like Kafka Streams' `KStream`. Callbacks receive the key, then
+/// the value.
 #[derive(Debug)]
 pub struct Stream<'t, K, V> {
     pub(super) topology: &'t Topology,
     pub(super) node: NodeId,
     outlet: Arc<Outlet<Step<K, V>>>,
-    /// Whether records may lie in other partitions than their keys belong to.
+    /// Whether the key may have changed, so that key-based operators must repartition.
     is_rekeyed: bool,
 }
 
-/// A stream behind a step, and where its records are sent to.
+/// A downstream stream and the handle that feeds it.
 type Next<'t, K, V> = (Stream<'t, K, V>, Arc<Outlet<Step<K, V>>>);
 
 impl<K, V> Clone for Stream<'_, K, V> {
@@ -36,7 +37,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         Self { topology, node, outlet, is_rekeyed: false }
     }
 
-    /// Has a function called with each record.
+    /// Adds a downstream operator that is called with each record.
     pub(super) fn attach(
         &self,
         step: impl Fn(&mut State, Record<'_, K, V>) -> Done + Send + Sync + 'static,
@@ -44,7 +45,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         self.outlet.add(Arc::new(step));
     }
 
-    /// A stream behind this one, and where its records are sent to.
+    /// Adds a node and returns its stream with the handle that feeds it.
     pub(super) fn next<K2: 'static, V2: 'static>(&self, name: &str) -> Next<'t, K2, V2> {
         let node = self.topology.step(name, &[self.node]);
         let outlet = Outlet::of(node.0);
@@ -63,7 +64,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         (next, outlet)
     }
 
-    /// Keeps the records for which this is true.
+    /// Keeps the records for which `keep` returns `true`.
     pub fn filter(
         &self,
         keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static,
@@ -76,8 +77,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Makes another record of each. Where the key stays, [`map_values`](Self::map_values) saves the
-    /// way through a topic.
+    /// Transforms each record's key and value. If the key is unchanged, prefer
+    /// [`map_values`](Self::map_values), which avoids a repartition.
     pub fn map<K2: 'static, V2: 'static>(
         &self,
         make: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
@@ -90,7 +91,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Makes another value of each record.
+    /// Transforms each record's value.
     pub fn map_values<V2: 'static>(
         &self,
         make: impl Fn(&K, &V) -> V2 + Send + Sync + 'static,
@@ -103,8 +104,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Makes another value of each record where it can. A record with which it cannot becomes a dead
-    /// letter, with the error as its reason.
+    /// Transforms each record's value. On an error, the record goes to the dead-letter topic with
+    /// the error as its reason.
     pub fn try_map_values<V2: 'static, E: Display>(
         &self,
         make: impl Fn(&K, &V) -> Result<V2, E> + Send + Sync + 'static,
@@ -118,7 +119,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Makes any number of records of each.
+    /// Transforms each record into zero or more records.
     pub fn flat_map<K2: 'static, V2: 'static, I: IntoIterator<Item = (K2, V2)>>(
         &self,
         make: impl Fn(&K, &V) -> I + Send + Sync + 'static,
@@ -134,7 +135,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Makes any number of values of each record, with its key.
+    /// Transforms each record into zero or more values with the same key.
     pub fn flat_map_values<V2: 'static, I: IntoIterator<Item = V2>>(
         &self,
         make: impl Fn(&K, &V) -> I + Send + Sync + 'static,
@@ -150,7 +151,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Gives each record another key.
+    /// Replaces each record's key.
     pub fn select_key<K2: 'static>(
         &self,
         key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
@@ -163,7 +164,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Looks at each record. What is done here may be done again after a failure.
+    /// Calls `look` for each record. Its side effects may be repeated after a failure.
     pub fn peek(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<'t, K, V> {
         let (next, out) = self.next("peek");
         self.attach(move |state, record| {
@@ -173,7 +174,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Divides the stream: each record goes to the branch of this number, or nowhere if there is none.
+    /// Splits the stream into `N` branches. `choose` returns the branch index of each record. Records
+    /// with an index out of range are dropped.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -194,7 +196,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         branches.map(|(next, _)| next)
     }
 
-    /// The records of both, in no order between them.
+    /// Merges two streams, with no ordering guarantee between them.
     pub fn merge(&self, other: &Stream<'t, K, V>) -> Stream<'t, K, V> {
         let node = self.topology.step("merge", &[self.node, other.node]);
         let outlet: Arc<Outlet<Step<K, V>>> = Outlet::of(node.0);
@@ -206,7 +208,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         Stream { topology: self.topology, node, outlet, is_rekeyed }
     }
 
-    /// Writes each record to a topic, which is made if it is missing.
+    /// Writes each record to `topic`, which is created if it does not exist.
     pub fn to(&self, topic: &str)
     where
         K: Field,
@@ -230,8 +232,10 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         });
     }
 
-    /// Sends the records through a topic of the application's own, so that each lies in the partition of
-    /// its key. Steps that need it do so by themselves; it is there to share the way among several.
+    /// Repartitions the stream by key through an internal topic.
+    ///
+    /// Key-based operators do this automatically. Call it explicitly to share one repartition topic
+    /// among several.
     pub fn repartition(&self, name: &str) -> Stream<'t, K, V>
     where
         K: Data,
@@ -248,7 +252,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         self.topology.read(topic)
     }
 
-    /// The same records, each in the partition of its key.
+    /// Repartitions the stream if its key may have changed.
     pub(super) fn by_key(&self, name: &str) -> Stream<'t, K, V>
     where
         K: Data,

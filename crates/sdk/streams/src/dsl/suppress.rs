@@ -1,4 +1,4 @@
-//! Changes that are held back, so that of several only the last is told.
+//! Suppression: buffers table updates and emits only the latest per key.
 
 use super::table::{Delta, Row, Table};
 use crate::data::Data;
@@ -10,16 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// Tells of each key's changes at most once in so much time, and then only the last. The name is that of
-    /// the state. Time is that of the records: while none come, nothing is told.
+    /// Emits at most one update per key, the latest, in each period of `for_at_least`.
+    ///
+    /// The period is in stream time, so nothing is emitted while no records arrive. `name` names
+    /// the state store.
     pub fn suppress(&self, name: &str, for_at_least: Duration) -> Table<'t, K, V> {
         self.hold_back(name, millis(for_at_least), |_, came| came, false)
     }
 }
 
 impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
-    /// Tells of each window once, when it has closed. The name is that of the state. Right behind a group,
-    /// [`on_close`](super::GroupedWindows::on_close) does the same without a state of its own.
+    /// Emits only the final result of each window, when it closes. `name` names the state store.
+    ///
+    /// Directly after an aggregation, [`on_close`](super::GroupedWindows::on_close) does the same
+    /// without an extra store.
     pub fn suppress_until_closed(&self, name: &str) -> Table<'t, Windowed<K>, V> {
         let closes_after = self.closes_after.unwrap_or_else(|| {
             self.topology.problem(format!(
@@ -31,13 +35,13 @@ impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
     }
 }
 
-/// What is held back of a key: the time of the last change, what was told last and what is to be told. It is
-/// kept with the time from which on it waits.
+/// A buffered update: the timestamp of the last change, and the last emitted and pending values.
+/// The store entry's own timestamp is the start of the wait.
 type Held<V> = (i64, Delta<V>);
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// Holds changes back until the time is `wait` past that by which a key waits, which `since` chooses
-    /// from the key and the time of its first change.
+    /// Buffers each key's updates for `wait` milliseconds of stream time. `since` derives the start
+    /// of the wait from the key and the timestamp of its first change.
     fn hold_back(
         &self,
         name: &str,
@@ -70,7 +74,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
             for (key, entry) in state.store_mut(store).between(i64::MIN, now - wait) {
                 state.store_mut(store).remove(&key);
                 let (timestamp, held): Held<V> = state.read(store, &entry.value)?;
-                // Nobody was told of a window that is empty at its end.
+                // No tombstone is needed for a window that was never emitted.
                 if !is_final || held.new.is_some() {
                     let change =
                         Change { old: held.old.as_ref(), new: held.new.as_ref(), timestamp };

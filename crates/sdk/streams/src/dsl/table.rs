@@ -1,7 +1,7 @@
-//! Tables: what each key has now.
+//! Tables and their operators.
 //!
-//! A table hands on changes, each with the value before. What is derived from a table keeps no state of
-//! its own: a value that is looked up is made again from the table's.
+//! A table forwards changes with their old values. Tables derived with `filter` or `map_values`
+//! have no store: a lookup recomputes the value from the parent table.
 
 use super::Topology;
 use super::stream::Stream;
@@ -13,19 +13,19 @@ use crate::store::{Changed, Entry, Kind, Shape};
 use std::fmt;
 use std::sync::Arc;
 
-/// What a key has, with its time.
+/// The result of a table lookup: the row's timestamp and value.
 pub(super) type Row<V> = Result<Option<(i64, V)>, Failure>;
 
-/// Looks a key up.
+/// Looks up a key in a table.
 pub(super) type View<K, V> = dyn Fn(&mut State, &K) -> Row<V> + Send + Sync;
 
-/// Of each key the newest value.
+/// The latest value of each key, like Kafka Streams' `KTable`.
 pub struct Table<'t, K, V> {
     pub(super) topology: &'t Topology,
     pub(super) node: NodeId,
     outlet: Arc<Outlet<Update<K, V>>>,
     view: Arc<View<K, V>>,
-    /// How long after its end a window closes, where the keys have windows.
+    /// For windowed tables, the milliseconds from a window's end until it closes.
     pub(super) closes_after: Option<i64>,
 }
 
@@ -42,7 +42,7 @@ impl<K, V> fmt::Debug for Table<'_, K, V> {
 }
 
 impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
-    /// A table behind some steps, and where its changes are sent to.
+    /// Creates the table of `node` and the handle that feeds it.
     pub(super) fn new(
         topology: &'t Topology,
         node: NodeId,
@@ -53,7 +53,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         (table, outlet)
     }
 
-    /// Has a function called with each change.
+    /// Adds a downstream operator that is called with each change.
     pub(super) fn attach(
         &self,
         step: impl Fn(&mut State, &K, Change<'_, V>) -> Done + Send + Sync + 'static,
@@ -65,7 +65,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         Arc::clone(&self.view)
     }
 
-    /// Keeps the keys for which this is true.
+    /// Keeps the rows for which `keep` returns `true`.
     pub fn filter(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Table<'t, K, V> {
         let node = self.topology.step("filter", &[self.node]);
         let (keep, all) = (Arc::new(keep), self.view());
@@ -88,7 +88,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         table
     }
 
-    /// Makes another value of each.
+    /// Transforms each row's value.
     pub fn map_values<V2: 'static>(
         &self,
         make: impl Fn(&K, &V) -> V2 + Send + Sync + 'static,
@@ -110,7 +110,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         table
     }
 
-    /// The table's changes as a stream: the new value, or none where a key is gone.
+    /// Returns the table's changes as a stream of new values, with `None` for deletions.
     pub fn to_stream(&self) -> Stream<'t, K, Option<V>>
     where
         V: Clone,
@@ -124,8 +124,8 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         stream
     }
 
-    /// Writes each change to a topic, which is made if it is missing: the new value, or null where a key
-    /// is gone.
+    /// Writes each change to `topic`, with tombstones for deletions. The topic is created if it
+    /// does not exist.
     pub fn to(&self, topic: &str)
     where
         K: Field,
@@ -134,8 +134,8 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         self.to_stream().to(topic);
     }
 
-    /// Puts the rows that get the same new key together, to be counted or added up. What a row was is
-    /// taken off again when it changes.
+    /// Regroups the rows under new keys, for aggregation. When a row changes, its old value is
+    /// subtracted from the aggregate.
     pub fn group_by<K2: Data, V2: Data>(
         &self,
         make: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
@@ -164,7 +164,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
 }
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// A table whose rows are in a store.
+    /// Creates a table backed by `store`.
     pub(super) fn of_store(
         topology: &'t Topology,
         node: NodeId,
@@ -177,7 +177,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         Self::new(topology, node, Arc::new(view))
     }
 
-    /// A table whose state has this name.
+    /// Materializes a stream of upserts and deletes in the store `name`.
     pub(super) fn of_stream(rows: &Stream<'t, K, Option<V>>, name: &str, log: Log) -> Self {
         let topology = rows.topology;
         let node = topology.step(&format!("table {name}"), &[rows.node]);
@@ -200,14 +200,15 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
 }
 
 impl<'t, K: Data, V: Data> Stream<'t, K, V> {
-    /// The newest value of each key as a table, whose state has this name.
+    /// Converts the stream to a table of the latest value per key. `name` names the state store.
     pub fn to_table(&self, name: &str) -> Table<'t, K, V> {
         self.map_values(|_, value| Some(value.clone())).to_table(name)
     }
 }
 
 impl<'t, K: Data, V: Data> Stream<'t, K, Option<V>> {
-    /// The newest value of each key as a table, whose state has this name; a null deletes the key.
+    /// Converts the stream to a table of the latest value per key, where `None` deletes the key.
+    /// `name` names the state store.
     pub fn to_table(&self, name: &str) -> Table<'t, K, V> {
         Table::of_stream(&self.by_key(name), name, Log::Changelog)
     }
@@ -217,7 +218,7 @@ fn same(one: &impl Data, other: &impl Data) -> Result<bool, BadData> {
     Ok(encode(one)? == encode(other)?)
 }
 
-/// Has the changes of a store whose keys are the table's told at commits, where they are told no sooner.
+/// Registers the commit-time emitter (`Updates::Last`) of a store whose keys are the table's keys.
 pub(super) fn tell_rows<K: Data, V: Data>(
     topology: &Topology,
     store: StoreId,
@@ -226,7 +227,7 @@ pub(super) fn tell_rows<K: Data, V: Data>(
     tell_changes(topology, store, out, move |state, key| state.read(store, key).map(Some));
 }
 
-/// The same of any store: `key_of` makes the table's keys of those that it has.
+/// Registers the commit-time emitter of any store. `key_of` converts store keys to table keys.
 pub(super) fn tell_changes<K: 'static, V: Data>(
     topology: &Topology,
     store: StoreId,
@@ -248,14 +249,15 @@ pub(super) fn tell_changes<K: 'static, V: Data>(
     );
 }
 
-/// What is taken off a group, and what is added to it.
+/// The value to subtract from a group and the value to add to it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Delta<V> {
     pub(super) old: Option<V>,
     pub(super) new: Option<V>,
 }
 
-/// A byte that says which is there, the old one's length if both are, the old one, the new one.
+/// Layout: a presence byte, the old value's length if both are present, the old value, the new
+/// value.
 impl<V: Data> Data for Delta<V> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         bytes.push(u8::from(self.old.is_some()) | u8::from(self.new.is_some()) << 1);
@@ -280,21 +282,21 @@ impl<V: Data> Data for Delta<V> {
     }
 }
 
-/// The rows of a table under new keys.
+/// A table regrouped under new keys and ready for aggregation, like Kafka Streams' `KGroupedTable`.
 #[derive(Debug)]
 pub struct GroupedTable<'t, K, V> {
     deltas: Stream<'t, K, Delta<V>>,
 }
 
 impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
-    /// How many rows each key has. The name is that of the state.
+    /// Counts the rows of each key. `name` names the state store.
     pub fn count(&self, name: &str) -> Table<'t, K, u64> {
         let subtract = |_: &K, _: &V, count: &mut u64| *count = count.saturating_sub(1);
         self.aggregate(name, || 0, |_, _, count| *count += 1, subtract)
     }
 
-    /// Adds up the rows of each key, beginning with the first, and subtracts those that are gone. The
-    /// name is that of the state.
+    /// Combines the rows of each key with `add`, starting from the first, and removes old values
+    /// with `subtract`. `name` names the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -311,7 +313,8 @@ impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
         )
     }
 
-    /// Adds up the rows of each key, and subtracts those that are gone. The name is that of the state.
+    /// Aggregates the rows of each key from `start` with `add`, and removes old values with
+    /// `subtract`. `name` names the state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,

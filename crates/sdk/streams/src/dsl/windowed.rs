@@ -1,7 +1,7 @@
-//! Records of one key, counted and added up by time.
+//! Windowed aggregations.
 //!
-//! A window is open until records come that are later than its end by more than the grace. What comes for
-//! a closed one is late: it is counted, and left out.
+//! A window closes when stream time passes its end plus the grace period. Records for a closed
+//! window are counted as late and dropped.
 
 use super::Topology;
 use super::stream::Stream;
@@ -23,10 +23,10 @@ pub(super) use sessions::Place as SessionPlace;
 
 pub(super) type Results<K, A> = Outlet<Update<Windowed<K>, A>>;
 
-/// Takes a record into what a window has.
+/// Adds a record to a window's aggregate.
 type Add<K, V, A> = dyn Fn(&K, &V, &mut Option<A>) + Send + Sync;
 
-/// The records of each key, divided by time.
+/// A grouped stream divided into time windows and ready for aggregation.
 #[derive(Clone, Debug)]
 pub struct GroupedWindows<'t, K, V> {
     stream: Stream<'t, K, V>,
@@ -39,19 +39,19 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         Self { stream, windows, is_final: false }
     }
 
-    /// Tells each window's result once, when the window closes, instead of at every record.
+    /// Emits each window's result once, when the window closes, instead of on every update.
     #[must_use]
     pub fn on_close(self) -> Self {
         Self { is_final: true, ..self }
     }
 
-    /// How many records each key has had in each window. The name is that of the state.
+    /// Counts the records of each key and window. `name` names the state store.
     pub fn count(&self, name: &str) -> Table<'t, Windowed<K>, u64> {
         self.aggregate(name, || 0, |_, _, count| *count += 1)
     }
 
-    /// Makes one value of each key's in a window, beginning with the first: `add` takes the next one in.
-    /// The name is that of the state.
+    /// Combines the values of each key and window with `add`, starting from the first value. `name`
+    /// names the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -63,8 +63,8 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         })
     }
 
-    /// Makes one value of each key's in a window, beginning with `start`: `add` takes the next record in.
-    /// The name is that of the state.
+    /// Aggregates the records of each key and window, from `start` with `add`. `name` names the
+    /// state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,
@@ -88,7 +88,7 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
     }
 }
 
-/// Where the windows of a step are kept, and their results go.
+/// The store and output of a windowed aggregation, which several streams can feed.
 pub(super) struct Place<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
@@ -124,7 +124,7 @@ impl<K: Data, A: Data> Place<K, A> {
             ));
         }
         let is_sliding = matches!(windows, Windows::Sliding { .. });
-        // What slides is found by what came up to two lengths before.
+        // A sliding window is derived from windows that started up to twice its size earlier.
         let retention = if is_sliding { 2 * size } else { size }.saturating_add(grace);
         let shape = Shape::new(Kind::Windows { retention }).timed(is_final);
         let shape = if is_sliding { shape.sorted() } else { shape };
@@ -142,7 +142,7 @@ impl<K: Data, A: Data> Place<K, A> {
         (table, Self { store, out, is_final, windows, size, advance, grace })
     }
 
-    /// Has a stream's records added.
+    /// Attaches an operator that aggregates the records of `stream`.
     pub(super) fn feed<V: Data>(
         &self,
         stream: &Stream<'_, K, V>,
@@ -154,14 +154,14 @@ impl<K: Data, A: Data> Place<K, A> {
         if let Windows::Sliding { .. } = self.windows {
             stream.attach(move |state, record| windows.slide(state, record));
         } else {
-            // An advance of nothing is refused above, before any record comes.
+            // A zero advance is a topology error, so the clamp never takes effect at runtime.
             let fixed = Fixed { size, advance: self.advance.max(1), grace };
             stream.attach(move |state, record| windows.add_fixed(state, record, fixed));
         }
     }
 }
 
-/// The key and window that an entry of a store is of.
+/// Decodes a window store key into the record key and its window.
 fn windowed<K: Data>(
     state: &State,
     store: StoreId,
@@ -173,7 +173,7 @@ fn windowed<K: Data>(
     Ok(Some(Windowed { key: state.read(store, key)?, window }))
 }
 
-/// Windows of each key in a store, and where their results go.
+/// The operator that aggregates one stream into time windows.
 struct Store<K, V, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
@@ -196,12 +196,12 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
             let old = state.get::<A>(self.store, &window_key(&key, window.start, 0))?;
             self.update(state, record, &key, window, old)?;
         }
-        // Ends are exclusive: a window is closed from its end plus the grace on.
+        // Ends are exclusive: a window is closed once stream time reaches its end plus the grace.
         let first = if before < 0 { 0 } else { before - windows.grace - self.size + 1 };
         self.tell_closed(state, first, closed - self.size)
     }
 
-    /// Takes a record into a window that has, or had nothing.
+    /// Adds a record to a window whose current aggregate is `old`.
     fn update(
         &self,
         state: &mut State,
@@ -219,7 +219,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         self.tell(state, record.key, window, (old.as_ref(), &new), timestamp)
     }
 
-    /// Whether changes are told of when they happen.
+    /// Whether updates are emitted immediately.
     fn is_told(&self, state: &State) -> bool {
         !self.is_final && !state.manners.is_patient
     }
@@ -239,7 +239,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         self.out.send(state, &key, Change { old, new: Some(new), timestamp })
     }
 
-    /// Tells the results of the windows that began between two times, both included.
+    /// With `on_close`, emits the final results of the windows that start in `first..=last`.
     fn tell_closed(&self, state: &mut State, first: i64, last: i64) -> Done {
         if !self.is_final || last < 0 {
             return Ok(());

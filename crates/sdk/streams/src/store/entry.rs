@@ -1,29 +1,29 @@
-//! What a store keeps by a key, and by which time that is found and grows old.
+//! Store entries, and the store kinds that determine how entries are indexed and expired.
 
 use super::keys::{Raw, session_of, window_of};
 
-/// A value and its time.
+/// A serialized value and its timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) time: i64,
     pub(crate) value: Raw,
 }
 
-/// By which time entries are found and grow old.
+/// The kind of a store, which selects the timestamp used for time scans and retention.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// The entry's own; if `kept` is set, those that have not changed for so long are dropped.
+    /// Key-value: uses the entry's timestamp. `kept` is an optional TTL in milliseconds.
     Keys { kept: Option<i64> },
-    /// The start in the key; those that began so long ago are dropped.
+    /// Window: uses the window start in the key.
     Windows { retention: i64 },
-    /// The end in the key; those that ended so long ago are dropped.
+    /// Session: uses the session end in the key.
     Sessions { retention: i64 },
-    /// The entry's own; it is never dropped.
+    /// Suppression buffer: uses the entry's timestamp. Entries never expire.
     Buffer,
 }
 
 impl Kind {
-    /// How long entries are kept.
+    /// The retention in milliseconds, or `None` if entries never expire.
     pub(crate) fn retention(self) -> Option<i64> {
         match self {
             Self::Keys { kept } => kept,
@@ -32,7 +32,7 @@ impl Kind {
         }
     }
 
-    /// The time by which an entry is found; none where nobody asks for it.
+    /// The timestamp under which an entry is indexed, or `None` if the store needs no time index.
     pub(super) fn time_of(self, key: &[u8], entry: i64) -> Option<i64> {
         match self {
             Self::Keys { kept } => kept.map(|_| entry),
@@ -43,18 +43,18 @@ impl Kind {
     }
 }
 
-/// A store as its step needs it.
+/// A store's kind and the access patterns that its operator needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Shape {
     pub(crate) kind: Kind,
-    /// Whether it is asked for keys in their order, not just for single ones.
+    /// Whether the operator scans key ranges.
     pub(super) is_sorted: bool,
-    /// Whether it is asked for all entries of a time. Such a store stays in memory as a whole.
+    /// Whether the operator scans by time. Such a store stays entirely in memory.
     pub(super) is_timed: bool,
 }
 
 impl Shape {
-    /// Of single keys.
+    /// Creates the options of a store that needs only point lookups.
     pub(crate) fn new(kind: Kind) -> Self {
         Self { kind, is_sorted: false, is_timed: matches!(kind, Kind::Buffer) }
     }

@@ -1,22 +1,22 @@
-//! Bytes of keys and values, and what the keys of windows have in them.
+//! Serialized keys and values, and the key layout of window and session stores.
 //!
-//! Keys of windows are laid out as in Kafka's changelogs:
+//! The layouts match Kafka Streams' changelogs:
 //!
 //! | store | key |
 //! |---|---|
-//! | windows | key, start (8 bytes), number (4 bytes: 0, or what tells records of one time apart) |
-//! | sessions | key, end (8 bytes), start (8 bytes) |
+//! | window | key, start (8 bytes), sequence (4 bytes: 0 unless records share a timestamp) |
+//! | session | key, end (8 bytes), start (8 bytes) |
 
 use smallvec::SmallVec;
 
-/// Bytes of a key or value. Short ones stand in the place itself: most counts and many keys need no
-/// memory of their own, and comparing them follows no pointer.
+/// A serialized key or value. Up to 23 bytes are stored inline, so most counts and many keys need
+/// no allocation and compare without a pointer chase.
 pub(crate) type Raw = SmallVec<[u8; 23]>;
 
-/// Bytes behind the key of a window.
+/// The length of a window key's suffix: start and sequence number.
 const WINDOW_SUFFIX: usize = 12;
 
-/// The key of a window's entry.
+/// Builds a window store key.
 pub(crate) fn window_key(key: &[u8], start: i64, number: u32) -> Raw {
     let mut bytes = Raw::with_capacity(key.len() + WINDOW_SUFFIX);
     bytes.extend_from_slice(key);
@@ -25,14 +25,14 @@ pub(crate) fn window_key(key: &[u8], start: i64, number: u32) -> Raw {
     bytes
 }
 
-/// The record's key and the start in the key of a window's entry.
+/// Splits a window store key into the record key and the window start.
 pub(crate) fn window_of(key: &[u8]) -> Option<(&[u8], i64)> {
     let (rest, _) = key.split_last_chunk::<4>()?;
     let (key, start) = rest.split_last_chunk::<8>()?;
     Some((key, i64::from_be_bytes(*start)))
 }
 
-/// The key of a session's entry.
+/// Builds a session store key.
 pub(crate) fn session_key(key: &[u8], start: i64, end: i64) -> Raw {
     let mut bytes = Raw::with_capacity(key.len() + 16);
     bytes.extend_from_slice(key);
@@ -41,7 +41,7 @@ pub(crate) fn session_key(key: &[u8], start: i64, end: i64) -> Raw {
     bytes
 }
 
-/// The record's key, the start and the end in the key of a session's entry.
+/// Splits a session store key into the record key, the start and the end.
 pub(crate) fn session_of(key: &[u8]) -> Option<(&[u8], i64, i64)> {
     let (rest, start) = key.split_last_chunk::<8>()?;
     let (key, end) = rest.split_last_chunk::<8>()?;

@@ -1,16 +1,17 @@
-//! Files are not merged while a task waits for its state: what comes meanwhile would be merged again and
-//! again, on the disk and the processors that bring it.
+//! Pauses LSM compaction during a restore. Otherwise restored data would be rewritten repeatedly,
+//! using the disk and CPU that the restore needs.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Unmerged files of a store from which on merges wait no longer: a range is read from all of them.
+/// The number of level-0 files at which compaction resumes anyway, since a range scan reads them
+/// all.
 const FILES_MAX: usize = 64;
 
-/// How long a merge waits for a restore that does not get on.
+/// The longest that a compaction waits for a stalled restore.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Whether the merges of a process go on.
+/// Controls whether a process's compactions may run.
 #[derive(Debug, Default)]
 pub(super) struct Merges {
     state: Mutex<State>,
@@ -20,11 +21,11 @@ pub(super) struct Merges {
 #[derive(Debug, Default)]
 struct State {
     holds: usize,
-    /// Some store had too many files since the first of these holds.
+    /// Whether a store has reached `FILES_MAX` during the current pause.
     is_crowded: bool,
 }
 
-/// Merges wait until it is dropped.
+/// Pauses compaction until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Hold(Arc<Merges>);
 
@@ -46,7 +47,7 @@ impl Merges {
         Hold(Arc::clone(self))
     }
 
-    /// A store has so many unmerged files now.
+    /// Reports a store's current number of level-0 files.
     pub(super) fn note_files(&self, count: usize) {
         if count >= FILES_MAX {
             self.state().is_crowded = true;
@@ -54,7 +55,7 @@ impl Merges {
         }
     }
 
-    /// Blocks while merges are held.
+    /// Blocks while compaction is paused, for up to `WAIT_MAX`.
     pub(super) fn wait(&self) {
         drop(self.changed.wait_timeout_while(self.state(), WAIT_MAX, |state| state.is_held()));
     }

@@ -1,19 +1,19 @@
-//! Changes that are restored past memory: they only wait until there are enough of them for a file.
+//! A buffer for restored records that bypass the in-memory store and go straight to a file.
 //!
-//! Nobody asks for them by key, so they are not hashed, and their values lie side by side as the disk wants
-//! them: no allocation for each, and whoever writes them does the sorting.
+//! The records are never looked up by key, so they are not hashed. Values are packed into chunks in
+//! their on-disk format, which avoids an allocation per record. The writer thread sorts them.
 
 use super::keys::Raw;
 use super::size;
 
-/// Values are kept in pieces so small that the allocator takes them from what the slots have left.
+/// The chunk size, small enough that the allocator can reuse the memory freed by the slots.
 const PIECE_BYTES: usize = 32 << 10;
 
-/// Values are fetched from memory so many at a time, a line of the processor's cache each so many bytes.
+/// Values are prefetched this many at a time, with one read per cache line of `LINE_BYTES`.
 const TOGETHER: usize = 16;
 const LINE_BYTES: usize = 64;
 
-/// Where an entry's time and value are.
+/// The location of an entry's timestamp and value in the chunks.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     piece: usize,
@@ -21,10 +21,10 @@ struct Place {
     end: usize,
 }
 
-/// See the module's documentation.
+/// An append-only buffer of restored changelog records, sorted only when written to disk.
 #[derive(Debug, Default)]
 pub(crate) struct Run {
-    /// In the order they came; no place where an entry is gone.
+    /// In arrival order. `None` is a tombstone.
     changes: Vec<(Raw, Option<Place>)>,
     pieces: Vec<Vec<u8>>,
     bytes: usize,
@@ -35,7 +35,7 @@ impl Run {
         self.changes.is_empty()
     }
 
-    /// What it takes in memory, roughly, and would take in slots.
+    /// The approximate memory use in bytes, counting the slot that each record would need.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -59,7 +59,8 @@ impl Run {
         self.changes.push((Raw::from_slice(key), place));
     }
 
-    /// The last change of each key, by key: the entry's time (8 bytes) and its value.
+    /// Visits the last change of each key in key order. An entry is its timestamp (8 bytes) and
+    /// value.
     pub(super) fn try_for_each_sorted<E>(
         &self,
         mut take: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), E>,
@@ -69,7 +70,8 @@ impl Run {
             let Place { piece, start, end } = self.changes[index].1?;
             Some(&self.pieces[piece][start..end])
         };
-        // Most keys differ in their beginnings, which are compared as numbers. Of one key the last comes first.
+        // Compare 16-byte key prefixes as integers first. For equal keys, the latest change sorts
+        // first.
         let indexes = 0..self.changes.len();
         let mut order: Vec<(u128, usize)> = indexes.map(|at| (beginning(key(at)), at)).collect();
         order.sort_unstable_by(|one, other| {
@@ -78,8 +80,8 @@ impl Run {
         });
         order.dedup_by(|one, other| one.0 == other.0 && key(one.1) == key(other.1));
         for some in order.chunks(TOGETHER) {
-            // In this order they lie all over the pieces. None of these reads waits for another, each
-            // copy below would.
+            // In key order the values are scattered across chunks. These independent reads let the
+            // cache misses overlap, whereas the copies below would stall on each one.
             let entries = some.iter().filter_map(|(_, index)| entry(*index));
             let lines = entries.flat_map(|bytes| bytes.iter().step_by(LINE_BYTES));
             std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
@@ -88,7 +90,7 @@ impl Run {
         Ok(())
     }
 
-    /// Hands on all changes in the order they came, and gives its memory back as it goes.
+    /// Visits all changes in arrival order, freeing each chunk once it is consumed.
     pub(super) fn drain(self, mut take: impl FnMut(&[u8], Option<(i64, &[u8])>)) {
         let Self { changes, mut pieces, .. } = self;
         for (key, place) in changes {
@@ -104,7 +106,7 @@ impl Run {
     }
 }
 
-/// The first bytes of a key as a number that sorts as they do.
+/// The first 16 bytes of a key, as an integer with the same sort order.
 fn beginning(key: &[u8]) -> u128 {
     let mut bytes = [0; 16];
     let length = key.len().min(bytes.len());
@@ -121,7 +123,7 @@ mod tests {
     fn the_last_change_of_each_key_comes_in_order_however_keys_begin() {
         let (mut run, mut model) = (Run::default(), BTreeMap::new());
         for time in 0..500_i64 {
-            // Some are alike for sixteen bytes, some but for zeros at their end.
+            // Some keys share their first 16 bytes, and some differ only in trailing zeros.
             let mut key = vec![u8::from(time % 2 == 0); usize::try_from(time * 7 % 19).unwrap()];
             key.extend((time % 5 > 1).then_some(u8::from(time % 3 == 0)));
             let is_there = time % 11 > 0;

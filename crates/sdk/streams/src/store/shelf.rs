@@ -1,16 +1,15 @@
-//! The part of a process's state that is on disk: a snapshot of each store, and what memory has no room
-//! for.
+//! A process's on-disk state: a snapshot of each store, including entries evicted from memory.
 //!
-//! One embedded store (an LSM tree) serves all stores of the process. Each has a drawer in it, which is
-//! written as a whole: everything that has changed since, sorted, with the place in the changelog up to
-//! which it goes. Either all of that is there after a crash, or what was there before.
+//! One embedded LSM database serves all stores, with one keyspace per store. Each write ingests all
+//! changes since the previous one, sorted, together with their changelog offset. A write is atomic
+//! across crashes.
 //!
-//! | key in a drawer | value |
+//! | key in a keyspace | value |
 //! |---|---|
 //! | 0 | the [`Snapshot`] |
-//! | 1, the entry's key | the entry's time (8 bytes), its value |
+//! | 1, the entry's key | the entry's timestamp (8 bytes), its value |
 //!
-//! Nothing here has to last: the changelog has all of it. What cannot be read is thrown away, and restored.
+//! The changelog is the source of truth. Unreadable files are discarded and restored from it.
 
 use super::Changes;
 use super::entry::{Entry, Kind};
@@ -28,14 +27,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 const SNAPSHOT: &[u8] = &[0];
 const ENTRY: u8 = 1;
-/// Changes with what is written in a drawer: others are thrown away.
+/// The keyspace format version. Snapshots with another version are discarded.
 const FORMAT: u8 = 1;
 
-/// What is read of a file for one key. With the embedded store's 4 KiB the indexes of 5 GB would fill its
-/// cache by themselves; beyond this, reading single keys gets slower and writing no faster.
+/// The data block size. With the default of 4 KiB, the index of 5 GB would fill the whole cache.
+/// Larger blocks slow point reads without speeding up writes.
 const BLOCK_BYTES: u32 = 16 << 10;
 
-/// A snapshot that is still true is dated anew after so long: too old a one is thrown away.
+/// How often an unchanged snapshot gets a new timestamp, so that it is not discarded as too old.
 pub(super) const RENEWAL_MS: i64 = 60 * 60 * 1000;
 
 /// The state on disk cannot be read or written.
@@ -47,7 +46,7 @@ pub(crate) struct DiskError {
 }
 
 impl DiskError {
-    /// Whoever wrote did not come back.
+    /// The error for a write whose thread panicked.
     pub(crate) fn panicked() -> Self {
         unwritable("writing panicked")
     }
@@ -61,14 +60,14 @@ fn unwritable(reason: impl fmt::Debug) -> DiskError {
     DiskError { what: "cannot be written", reason: format!("{reason:?}") }
 }
 
-/// Up to where a drawer has a store's state, and what was counted beside it.
+/// The changelog position and store counters that a keyspace's contents correspond to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Snapshot {
-    /// The id of the topic with the changes: one that was made anew has other ones.
+    /// The changelog's topic ID, which detects a recreated topic.
     pub(crate) topic: [u8; 16],
-    /// The first change that is not in it.
+    /// The first changelog offset that the snapshot does not include.
     pub(crate) offset: i64,
-    /// When it was made, by the clock on the wall.
+    /// When the snapshot was written, in Unix milliseconds.
     pub(crate) wall_ms: i64,
     pub(crate) counters: [i64; 3],
 }
@@ -95,7 +94,7 @@ impl Snapshot {
     }
 }
 
-/// The first time of each store that is not too old: what is older goes when files are merged.
+/// The retention horizon of each store. Compaction drops older entries.
 #[derive(Debug, Default)]
 struct Horizons(Mutex<BTreeMap<String, (Kind, Arc<AtomicI64>)>>);
 
@@ -105,7 +104,7 @@ impl Horizons {
     }
 }
 
-/// See the module's documentation.
+/// The embedded database that holds all on-disk state of one process.
 pub(crate) struct Shelf {
     database: Database,
     horizons: Arc<Horizons>,
@@ -119,16 +118,17 @@ impl fmt::Debug for Shelf {
     }
 }
 
-/// How a shelf could not be opened.
+/// An error from opening the state database.
 #[derive(Debug)]
 pub(crate) enum OpenError {
-    /// Another process has it.
+    /// Another process holds the directory lock.
     Taken,
     Disk(DiskError),
 }
 
 impl Shelf {
-    /// Opens a folder, made if it is missing; what cannot be read is thrown away. Blocks.
+    /// Opens or creates the database at `path`, discarding it if it is unreadable. Blocks the
+    /// thread.
     pub(crate) fn open(disk: &dyn Disk, path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
         match Self::try_open(path, cache_bytes) {
             Err(OpenError::Disk(error)) => {
@@ -155,7 +155,7 @@ impl Shelf {
                 .with_compaction_filter_factories(Arc::new(filters))
                 .open()
         };
-        // Damage in some places makes it panic.
+        // Some kinds of corruption make `fjall` panic.
         let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
         match opened {
             Ok(Ok(database)) => Ok(Self { database, horizons, merges, path: path.to_owned() }),
@@ -165,12 +165,12 @@ impl Shelf {
         }
     }
 
-    /// Has merges of files wait.
+    /// Pauses compaction until the returned guard is dropped.
     pub(crate) fn hold_merges(&self) -> Hold {
         self.merges.hold()
     }
 
-    /// A store's drawer, made if it is missing.
+    /// Opens or creates a store's keyspace.
     pub(crate) fn drawer(&self, name: &str, kind: Kind) -> Result<Drawer, DiskError> {
         let horizon = {
             let mut horizons = self.horizons.lock();
@@ -189,19 +189,20 @@ impl Shelf {
         })
     }
 
-    /// The same without anything in it; nobody else may have it.
+    /// Returns a store's keyspace after deleting its contents. No other handle to it may exist.
     pub(crate) fn empty_drawer(&self, name: &str, kind: Kind) -> Result<Drawer, DiskError> {
         let drawer = self.drawer(name, kind)?;
         if drawer.keyspace.first_key_value().is_none() {
             return Ok(drawer);
         }
-        // Were it only cleared, that would be done again at each opening, to what is written after this.
+        // Delete instead of clear: `fjall` replays a clear at every open, which would erase later
+        // writes.
         self.database.delete_keyspace(drawer.keyspace).map_err(unwritable)?;
         self.drawer(name, kind)
     }
 }
 
-/// The place of one store on a [`Shelf`]. Whoever opens it twice shares it.
+/// One store's keyspace in the [`Shelf`]. Handles opened with the same name share it.
 #[derive(Clone)]
 pub(crate) struct Drawer {
     keyspace: fjall::Keyspace,
@@ -217,13 +218,13 @@ impl fmt::Debug for Drawer {
 }
 
 impl Drawer {
-    /// Up to where it goes; none where it was never written.
+    /// Reads the snapshot metadata. Returns `None` if the keyspace was never written.
     pub(crate) fn snapshot(&self) -> Result<Option<Snapshot>, DiskError> {
         let found = self.keyspace.get(SNAPSHOT).map_err(unreadable)?;
         Ok(found.and_then(|bytes| Snapshot::decode(&bytes)))
     }
 
-    /// Leaves out what is older from now on.
+    /// Sets the retention horizon. Older entries are hidden from reads and dropped by compaction.
     pub(crate) fn set_horizon(&self, horizon: i64) {
         self.horizon.store(horizon, Ordering::Relaxed);
     }
@@ -234,7 +235,7 @@ impl Drawer {
         Ok(entry.filter(|entry| self.is_young(key, entry)))
     }
 
-    /// Entries from one key to another, both included, in order.
+    /// Returns the entries with keys in `from..=to`, in key order.
     pub(super) fn range(
         &self,
         from: &[u8],
@@ -256,8 +257,9 @@ impl Drawer {
         time.is_none_or(|time| time >= self.horizon.load(Ordering::Relaxed))
     }
 
-    /// Writes changes; without any, only the date of a snapshot that has grown old. `freed` is called
-    /// when they take no memory any more, before the disk is waited for. Blocks.
+    /// Writes `changes` with their snapshot metadata. Without changes, only renews an old snapshot.
+    ///
+    /// Calls `freed` once the changes have left memory, before syncing. Blocks the thread.
     pub(crate) fn write(
         &self,
         changes: Changes,
@@ -267,7 +269,7 @@ impl Drawer {
         let is_old = |last: Snapshot| {
             !(0..RENEWAL_MS).contains(&snapshot.wall_ms.saturating_sub(last.wall_ms))
         };
-        // What cannot be read is not renewed.
+        // An unreadable snapshot is not renewed.
         if changes.is_empty() && !self.snapshot().is_ok_and(|last| last.is_some_and(is_old)) {
             return Ok(());
         }
@@ -314,7 +316,7 @@ fn entry_of(bytes: &[u8]) -> Result<Entry, DiskError> {
     Ok(Entry { time: i64::from_be_bytes(*time), value: Raw::from_slice(value) })
 }
 
-/// Drops what is too old when files are merged.
+/// Creates the compaction filters that drop expired entries.
 #[derive(Debug)]
 struct Sieve {
     name: String,
@@ -337,11 +339,11 @@ impl Factory for Sieve {
     }
 }
 
-/// One merge.
+/// The retention filter of one compaction.
 struct Pass {
-    /// The kind of its store and its horizon, as far as they are known.
+    /// The store's kind and retention horizon, if known.
     known: Option<(Kind, i64)>,
-    /// At the first item: before that the embedded store holds locks that writers need.
+    /// Waited on at the first item. Before that, `fjall` holds locks that writers need.
     to_ask: Option<Arc<Merges>>,
 }
 

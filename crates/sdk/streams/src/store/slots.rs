@@ -1,4 +1,4 @@
-//! What a store has in memory, by key.
+//! A store's in-memory entries, by key.
 
 use super::entry::Entry;
 use super::keys::Raw;
@@ -6,29 +6,29 @@ use indexmap::IndexMap;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// What is known of a key.
+/// The in-memory state of one key.
 #[derive(Debug)]
 pub(super) struct Slot {
-    /// None where the key has nothing.
+    /// `None` if the key has no value.
     pub(super) entry: Option<Entry>,
-    /// What there was at the last commit, if the key has changed since.
+    /// The committed entry, if the key has changed since the last commit.
     pub(super) before: Option<Box<Before>>,
-    /// Whether the disk has what was committed last.
+    /// Whether the committed entry is on disk.
     pub(super) is_saved: bool,
-    /// Whether somebody has asked for it since memory was last looked through.
+    /// Whether the key was accessed since the last eviction pass.
     pub(super) is_used: bool,
 }
 
-/// What a key had at the last commit.
+/// A key's entry as of the last commit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Before {
     Known(Option<Entry>),
-    /// What the disk has.
+    /// The committed entry is on disk and was not loaded.
     Stored,
 }
 
-/// See the module's documentation. Keys that are only asked for one by one are hashed, and stand in the
-/// order in which they came, so that whatever goes through them is the same in each run.
+/// The in-memory map of a store. Stores without range scans use a hash map, with a deterministic
+/// iteration order.
 #[derive(Debug)]
 pub(super) enum Slots {
     Hashed(IndexMap<Raw, Slot>),
@@ -68,7 +68,7 @@ impl Slots {
         }
     }
 
-    /// Keys from one to another, both included, in order.
+    /// Returns the slots with keys in `from..=to`, in key order.
     pub(super) fn range(&self, from: &[u8], to: &[u8]) -> Vec<(&Raw, &Slot)> {
         if to < from {
             return Vec::new();
@@ -86,7 +86,7 @@ impl Slots {
         }
     }
 
-    /// Everything, in an order that is the same in each run.
+    /// Visits all slots in a deterministic order.
     pub(super) fn for_each(&mut self, mut call: impl FnMut(&Raw, &mut Slot)) {
         match self {
             Self::Hashed(slots) => slots.iter_mut().for_each(|(key, slot)| call(key, slot)),

@@ -1,4 +1,4 @@
-//! What can be taken back, what grows old, and what the disk does for a store.
+//! Store tests: rollback, retention and disk spill.
 
 use super::*;
 use keld_env::os::OsDisk;
@@ -106,7 +106,7 @@ fn a_key_that_has_not_changed_for_long_is_forgotten() {
     assert_eq!(keys(&store), [b"c"]);
 }
 
-/// A store that is on disk, in memory, or both; and what it should have.
+/// A store under test and the model that it must match.
 struct Compared {
     store: Store,
     model: BTreeMap<Vec<u8>, i64>,
@@ -186,7 +186,7 @@ fn a_store_is_the_same_wherever_its_entries_are() {
         drop(it.store);
         drop(shelf);
 
-        // Another process finds all of it, whether it has room or not.
+        // Another process reads the same contents, whether or not they fit in memory.
         let shelf = Shelf::open(&OsDisk, folder.path(), 1 << 20)
             .unwrap_or_else(|error| panic!("{error:?}"));
         for bytes_max in [0, usize::MAX] {
@@ -203,7 +203,7 @@ fn a_store_is_the_same_wherever_its_entries_are() {
     }
 }
 
-/// An empty store with its place on a shelf.
+/// An empty store with an on-disk keyspace.
 fn shelved(shelf: &Shelf, kind: Kind) -> Store {
     let mut store = Store::new(Shape::new(kind));
     store.open(shelf.drawer("a-0", kind).expect("a drawer"), None, 0).expect("opens");
@@ -217,7 +217,7 @@ fn what_is_restored_past_memory_keeps_its_order() {
     let mut store = shelved(&shelf, Kind::Keys { kept: Some(1_000_000) });
     let mut model = BTreeMap::new();
     for time in 0..3_500_i64 {
-        // Some keys come again and again, most have their last change in an earlier file.
+        // Some keys recur often. Most have their last change in an earlier file.
         let key =
             raw(format!("key-{}", if time % 2 == 0 { time % 74 } else { time / 4 }).as_bytes());
         let length = if time % 499 == 0 { 40_000 } else { time % 300 };
@@ -301,7 +301,7 @@ fn damaged_files_are_an_error_or_thrown_away() {
     assert!(read.is_err() || store.bytes() == 0, "damage went unseen");
     drop((drawer, store));
 
-    // What is written after it was emptied is there for the next process.
+    // Writes after the keyspace was emptied survive a reopen.
     let drawer = shelf.empty_drawer("a-0", kind).expect("emptied");
     assert_eq!(drawer.snapshot(), Ok(None));
     write(&drawer);

@@ -1,8 +1,8 @@
-//! The same topologies here and in Kafka Streams, fed with the same records: what comes out is equal, record
-//! by record.
+//! Differential tests: the same topologies and input must give identical output here and in Kafka
+//! Streams.
 //!
-//! `tests/java/Topologies.java` has the other side. Records are random, many of them late, and keys and
-//! values are null now and then; `KELD_TEST_SEED` repeats a run.
+//! The Java side is `tests/java/Topologies.java`. Records are random, often late and sometimes have
+//! null keys or values. `KELD_TEST_SEED` repeats a run.
 
 use crate::support::seed;
 use crate::topologies::{Nulls, TOPOLOGIES};
@@ -16,7 +16,7 @@ use std::thread;
 const ROUNDS: u64 = 2;
 const RECORDS: u64 = 80;
 
-/// Numbers that follow from a seed.
+/// A seeded random number generator.
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
@@ -39,21 +39,21 @@ struct Input {
     timestamp: i64,
 }
 
-/// Whether Kafka Streams tells of some records later than it could, and so in another order.
+/// Whether Kafka Streams emits some results of this topology later, and so in a different order.
 fn is_told_late(name: &str) -> bool {
     matches!(name, "left join" | "outer join" | "outer join without grace")
 }
 
 fn inputs(random: &mut Random, name: &str, nulls: Nulls) -> Vec<Input> {
-    // How late records are, and one more. Where a side tells earlier or keeps more than the other, records
-    // that are later than the grace would show it.
+    // The exclusive bound on lateness. Where the libraries emit or expire at different times,
+    // records later than the grace period would expose the difference.
     let late_max = match name {
         "sliding on close" | "left join" | "outer join" => 5,
         "outer join without grace" => 1,
         "cogroup tumbling" | "cogroup sessions" => 7,
         _ => 25,
     };
-    // Half of the runs begin with 1970, where windows are cut off.
+    // Half of the runs start at the Unix epoch, where windows are truncated.
     let mut time = if random.below(2) == 0 { 0 } else { 1_000 };
     let mut input = || {
         time += random.below(5);
@@ -72,7 +72,7 @@ fn inputs(random: &mut Random, name: &str, nulls: Nulls) -> Vec<Input> {
     };
     let mut inputs: Vec<Input> = (0..RECORDS).map(|_| input()).collect();
     if is_told_late(name) {
-        // All that waits is told of before the end.
+        // Advance stream time so that all pending results are emitted.
         inputs.extend([10_000, 20_000].map(|later| Input {
             topic: "a",
             key: Some("z".to_owned()),
@@ -101,7 +101,7 @@ fn ours(build: fn(&Topology), inputs: &[Input]) -> Vec<String> {
     records.into_iter().map(line).collect()
 }
 
-/// The program that has the other side.
+/// The command that runs the Kafka Streams side.
 pub(crate) fn java() -> Command {
     let jars = [setup::kafka_jars(), setup::program_jars()].map(|jars| jars.expect("Kafka's jars"));
     let classes = setup::topologies().expect("the program");
@@ -112,7 +112,7 @@ pub(crate) fn java() -> Command {
     java
 }
 
-/// What Kafka Streams makes of each case's records.
+/// The Kafka Streams output for each case.
 fn theirs(input: String) -> Vec<Vec<String>> {
     let mut java = java()
         .stdin(Stdio::piped())

@@ -1,4 +1,5 @@
-//! What Kafka Streams has no twin of, in the test driver: clocks, lifetimes, dead letters, pictures.
+//! Test driver tests of features without a Kafka Streams counterpart: clocks, TTLs, dead letters
+//! and diagrams.
 
 use keld_streams::{Context, Every, ProcessError, Processor, Record, Stream, TestDriver, Topology};
 use std::sync::{Arc, Mutex};
@@ -15,7 +16,7 @@ fn values(driver: &mut TestDriver, topic: &str) -> Vec<String> {
     records.into_iter().map(|(_, value, _)| value).collect()
 }
 
-/// Keeps the last value of each key, and sends all of them on every ten seconds.
+/// Stores the last value of each key and forwards all of them every ten seconds.
 struct Collecting;
 
 impl Processor for Collecting {
@@ -72,7 +73,7 @@ fn a_record_that_is_refused_or_has_no_time_becomes_a_dead_letter() {
         .try_map_values(|_, text| text.parse::<i64>())
         .to("out");
     let mut driver = TestDriver::new(topology).expect("a good topology");
-    // A record without a time has −1.
+    // A record without a timestamp has −1.
     for (text, timestamp) in [("1", 0), ("two", 1), ("3", -1), ("4", i64::MIN), ("5", 2)] {
         send(&mut driver, "ann", text, timestamp);
     }

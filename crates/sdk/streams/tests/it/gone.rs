@@ -1,4 +1,4 @@
-//! A topic that somebody deletes while an application works on it.
+//! Deleting a topic while an application uses it.
 
 use crate::support::{connect, read_all, start_node, topics, write};
 use keld_client::Admin;

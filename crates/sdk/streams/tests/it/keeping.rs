@@ -1,4 +1,4 @@
-//! What a later process finds of an earlier one, and what is refused.
+//! State that survives a restart, and topologies that are rejected.
 
 use crate::support::{connect, read_all, start_node_of, topics, write};
 use keld_client::{Admin, Client, NewTopic, Producer, ProducerConfig, ProducerRecord};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Orders with who has made them, and what they come to.
+/// Joins orders with their customers and sums them.
 fn orders() -> Topology {
     let topology = Topology::new();
     let customers = topology.table::<String, String>("customers");
@@ -26,7 +26,7 @@ fn orders() -> Topology {
     topology
 }
 
-/// A join of topics that are divided differently.
+/// A join of topics that are not co-partitioned.
 fn uneven() -> Topology {
     let topology = Topology::new();
     let (one, other) = (topology.stream::<String, i64>("orders"), topology.stream("odd"));
@@ -47,14 +47,14 @@ fn minutes() -> Topology {
 
 fn start(id: &str, topology: Topology, bootstrap: &str) -> Result<Application, String> {
     let mut settings = Settings::new(id, bootstrap).expect("an address");
-    // All of it comes from the cluster.
+    // Restore all state from the cluster.
     settings.directory = None;
     settings.session_timeout = Duration::from_secs(1);
     settings.keep_late = true;
     Application::start(topology, settings).map_err(|error| error.to_string())
 }
 
-/// Writes a record of one key for each time.
+/// Produces one record per timestamp, all with the same key.
 async fn visit(client: &Client, visits: &[(i64, &'static str)]) {
     let producer = Producer::new(client, ProducerConfig::default()).expect("good settings");
     for (timestamp, value) in visits {
@@ -90,7 +90,7 @@ fn keep(broker: Broker) {
         assert!(missing.contains("there is no topic customers, orders: make it"), "{missing}");
 
         topics(&client, &[("customers", 2), ("orders", 2)]).await;
-        // It takes records of next year.
+        // Let the topic accept timestamps a year ahead.
         let odd = NewTopic::new(TopicName::new("odd")).with_partitions(3);
         let odd = odd.with_config("message.timestamp.after.max.ms", i64::MAX.to_string());
         let made = Admin::new(client.clone()).create_topics(&[odd], false).await;
@@ -113,12 +113,12 @@ fn keep(broker: Broker) {
         let dead = || second.counts().dead;
         eventually("it is counted", || (dead() == 1).then_some(()).ok_or_else(dead));
         if broker == Broker::Kafka {
-            // The rest is decided by the library, and takes long.
+            // The rest is slow and does not depend on the broker.
             let stopped = env.block("stop", move || second.stop()).await;
             return stopped.expect("no panic").expect("it stops");
         }
 
-        // Records of the past and of next year, and another topology by the id of one that runs.
+        // Late and far-future records, and a different topology under a running application's ID.
         let at = bootstrap.clone();
         let other = env.block("start", move || {
             let visits = start("visits", minutes(), &at)?;

@@ -1,6 +1,6 @@
-//! Processes that come, die and stand still at random moments: every record counts once.
+//! Exactly-once processing while instances start, crash and freeze at random.
 //!
-//! `KELD_TEST_MINUTES` has it go on for so long, `KELD_TEST_SEED` repeats a run.
+//! `KELD_TEST_MINUTES` sets the duration. `KELD_TEST_SEED` repeats a run.
 
 use crate::answers::Random;
 use crate::support::{
@@ -25,10 +25,10 @@ const PARTITIONS: i32 = 4;
 const RECORDS: u64 = 1_500;
 const PROCESSES_MAX: usize = 3;
 
-/// By which a process of this test knows what it is to do.
+/// The environment variable that configures a child process.
 const ORDERS: &str = "KELD_TEST_INSTANCE";
 
-/// Counts the words of lines: they get new keys, so there are two parts with a topic between them.
+/// A word count. It rekeys records, so it has two subtopologies and a repartition topic.
 fn words(name: &str) -> Topology {
     let topology = Topology::new();
     topology
@@ -40,12 +40,12 @@ fn words(name: &str) -> Topology {
     topology
 }
 
-/// One of the applications tells of each change, the other of the last before each commit.
+/// One application emits every update, and the other only the last before each commit.
 fn updates(name: &str) -> Updates {
     if name == "streams" { Updates::Each } else { Updates::Last }
 }
 
-/// By itself it looks for a cluster where there is none; the other test starts it as a process of its own.
+/// Run directly, this tests a missing cluster. The other tests run it as an application instance.
 #[test]
 fn a_process_that_finds_no_cluster_says_so() {
     let Ok(orders) = std::env::var(ORDERS) else {
@@ -72,7 +72,7 @@ fn a_process_that_finds_no_cluster_says_so() {
     panic!("it ended by itself: {ended:?}");
 }
 
-/// A process of the application; killed when dropped, and its last words are shown when the test failed.
+/// An application instance. It is killed on drop, and its log is printed if the test failed.
 struct Instance {
     child: Child,
     log: PathBuf,
@@ -98,7 +98,7 @@ impl Instance {
         kill_process(pid, signal).expect("it lives");
     }
 
-    /// Has it stand still, or go on as if nothing had happened.
+    /// Freezes or resumes the process.
     fn pause(&mut self) {
         self.is_paused = !self.is_paused;
         self.signal(if self.is_paused { Signal::STOP } else { Signal::CONT });
@@ -107,7 +107,7 @@ impl Instance {
 
 impl Drop for Instance {
     fn drop(&mut self) {
-        // It may have ended by itself; both calls then say so, and that is fine.
+        // Both calls fail harmlessly if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {
@@ -119,7 +119,7 @@ impl Drop for Instance {
     }
 }
 
-/// Does something to the processes, none of which may have ended by itself; one at least works on.
+/// Injects a random fault. No instance may have exited by itself, and at least one keeps running.
 fn meddle(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u64) {
     for instance in instances.iter_mut() {
         let ended = instance.child.try_wait().expect("a process");
@@ -136,7 +136,7 @@ fn meddle(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u
     }
 }
 
-/// Counts words by one of the protocols, for some rounds and until a time.
+/// Runs the word count with one protocol, for at least `rounds` rounds and until `until`.
 async fn count(
     (env, client, bootstrap): (&Env, &Client, &str),
     (name, folder): (&str, &Path),
@@ -155,7 +155,7 @@ async fn count(
             break;
         }
         write_lines(client, &lines, (round, RECORDS), &mut written).await;
-        // Some of it is counted, and then something happens in the middle of the rest.
+        // Inject the fault while part of the round is still unprocessed.
         let total: u64 = written.values().sum();
         let some = total - random.below(RECORDS);
         told += read_updates(&mut consumer, &mut counted, some, updates).await;
@@ -171,7 +171,7 @@ async fn count(
     assert_eq!(told < total, updates == Updates::Last, "{name} told {told} of {total} changes");
 }
 
-/// Counts by both protocols at once; `rounds_done` has the rounds of both.
+/// Runs both protocols concurrently. `rounds_done` counts the rounds of both.
 fn count_all(bootstrap: String, rounds: u64, seed: u64, rounds_done: Arc<AtomicU64>) {
     let minutes = std::env::var("KELD_TEST_MINUTES")
         .map_or(0, |minutes| minutes.parse::<u64>().expect("a number"));
@@ -212,7 +212,7 @@ fn every_record_counts_once_though_leaders_die_too() {
         let led = ["__transaction_state", "__consumer_offsets", "lines-streams", "counts-classic"];
         let mut seen = 0;
         loop {
-            // Between two deaths something is counted.
+            // Require progress between two broker failures.
             eventually_within("words are counted", PATIENCE, || {
                 let is_on = rounds_done.load(Ordering::Relaxed) > seen || counting.is_finished();
                 is_on.then_some(()).ok_or("not yet")

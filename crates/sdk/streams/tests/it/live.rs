@@ -1,5 +1,5 @@
-//! The same topologies here and in Kafka Streams on a real node, one after the other: the topic `out` gets the
-//! same records from both.
+//! Runs the same topologies with this library and with Kafka Streams on a real node, and compares
+//! the topic `out`.
 
 use crate::answers::{Random, java};
 use crate::support::{PATIENCE, connect, reader, seed, start_node, topics};
@@ -33,7 +33,7 @@ const NAMES: [&str; 12] = [
 const RECORDS: u64 = 150;
 const POLL: Duration = Duration::from_millis(200);
 
-/// Writes records that are late now and then; those of one topic never have the time of one of the other.
+/// Produces records, some of them late. The two topics never share a timestamp.
 async fn write_all(client: &Client, random: &mut Random) {
     let producer = Producer::new(client, ProducerConfig::default()).expect("good settings");
     let mut time = 1_000;
@@ -52,7 +52,7 @@ async fn write_all(client: &Client, random: &mut Random) {
     producer.close(Duration::from_secs(30)).await.expect("written");
 }
 
-/// Where topics of one partition end.
+/// The end offsets of single-partition topics.
 async fn ends(client: &Client, names: &[String]) -> BTreeMap<String, i64> {
     let partition =
         |name: &String| TopicPartition::new(TopicName::new(&**name), PartitionIndex::new(0));
@@ -67,14 +67,15 @@ async fn ends(client: &Client, names: &[String]) -> BTreeMap<String, i64> {
     listed.map(end).collect()
 }
 
-/// What an application has still to read for good, but for the mark of the last transaction.
+/// Checks that an application has committed all of its input, apart from the last transaction
+/// marker.
 async fn check_done(client: &Client, id: &str, sources: &[&str]) -> Result<(), String> {
     let group = GroupId::new(id);
     let read = Admin::new(client.clone()).list_group_offsets(&group, None).await;
     let read = read.expect("an answer");
     let all = client.refresh_all().await.expect("an answer");
     let own = all.topics.keys().map(ToString::to_string).filter(|name| {
-        // The latter are those of joins by value in Kafka Streams.
+        // Kafka Streams' foreign-key join topics end in `-topic`.
         name.starts_with(id) && (name.ends_with("-repartition") || name.ends_with("-topic"))
     });
     let names: Vec<String> = own.chain(sources.iter().map(ToString::to_string)).collect();
@@ -96,7 +97,7 @@ fn topology(name: &str) -> Topology {
     topology
 }
 
-/// A node with the records that all applications read.
+/// A node with the input records that all applications read.
 struct Place {
     client: Client,
     runtime: OsRuntime,
@@ -114,11 +115,11 @@ impl Place {
         self.ask(|client| async move { ends(&client, &["out".to_owned()]).await["out"] })
     }
 
-    /// Gives where the records of an application are in `out`. `work` has it run, by an id, until the
-    /// function returns that it gets.
+    /// Returns the offset range of an application's output in `out`. `work` runs the application
+    /// under the given ID until the given function returns.
     fn run(&self, side: &str, name: &str, work: impl FnOnce(&str, &dyn Fn())) -> Range<i64> {
         let id = format!("{side}-{}", name.replace(' ', "-"));
-        // Of global tables nobody commits offsets.
+        // Global tables commit no offsets.
         let is_global = name.contains("global");
         let driver = TestDriver::new(topology(name)).expect("a good topology");
         let sources: Vec<&str> = ["a", "b"]
@@ -202,8 +203,8 @@ fn a_cluster_gets_the_same_records_from_both() {
             let line = |record: &keld_client::ConsumerRecord| {
                 format!("{}\t{}\t{}", text(&record.key), text(&record.value), record.timestamp)
             };
-            // Rows of a join by value are told of when answers come, which is different each time, and have
-            // the times of these; in the end the same rows are there.
+            // The order and timestamps of foreign-key join results depend on response timing, so
+            // compare only the final rows.
             let is_settled_later = *name == "tables join by value";
             let mut last = BTreeMap::new();
             let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! The library as its users have it: beside Kafka Streams, and on real nodes.
+//! Integration tests of the public API, against Kafka Streams and on real nodes.
 
 mod answers;
 mod driven;

@@ -1,4 +1,4 @@
-//! What a task begins with: a snapshot and the tail behind it, or a copy that was kept up to date.
+//! Restoring from a snapshot plus the changelog tail, and from a standby.
 
 use crate::state::{forget_changes, until_there};
 use crate::support::{connect, read_on, reader, start_node, topics, write};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);
 
-/// A value that counts how often it is read; a restore does that once for each row.
+/// A value that counts its deserializations. A restore deserializes each row once.
 #[derive(Clone)]
 struct Row;
 
@@ -70,13 +70,14 @@ fn a_table_is_whole_after_a_crash_by_its_snapshot_and_the_tail_behind_it() {
         topology.table::<String, Row>("rows");
         let mut settings = Settings::new("rows", &node.bootstrap()).expect("an address");
         (settings.directory, settings.memory_bytes) = (directory.map(Path::to_owned), 400_000);
-        // Only by its name does a process get the task of the dead one while this test waits.
+        // Static membership lets the new process take the dead one's task without a session
+        // timeout.
         settings.instance = Some("only".to_owned());
         settings.session_timeout = Duration::from_secs(280);
         Application::start(topology, settings).expect("it starts")
     };
 
-    // More rows than a restore takes at once, and the first is from next year: a dead letter.
+    // More rows than one restore poll returns. The first is a year ahead and becomes a dead letter.
     let (old, new) = (13_000, 500);
     add(0..1, now_ms() + 365 * 24 * 3_600_000);
     add(1..old, now_ms());
@@ -84,7 +85,7 @@ fn a_table_is_whole_after_a_crash_by_its_snapshot_and_the_tail_behind_it() {
     has_read(&first, old);
     first.stop().expect("it stops");
 
-    // The restore fetches the new rows with the old ones, and leaves only the old ones to the disk.
+    // The restore fetches old and new rows together, but snapshots only the old ones.
     add(old..old + new, now_ms());
     let second = start(Some(folder.path()));
     has_read(&second, new);
@@ -100,7 +101,7 @@ fn a_table_is_whole_after_a_crash_by_its_snapshot_and_the_tail_behind_it() {
     assert_eq!(ROWS_READ.load(Ordering::Relaxed), new, "rows that the last restore has read");
 }
 
-/// Whether some file has these bytes.
+/// Whether any state file contains `bytes`.
 fn is_on_disk(path: &Path, bytes: &[u8]) -> bool {
     match std::fs::read_dir(path) {
         Ok(files) => files.flatten().any(|file| is_on_disk(&file.path(), bytes)),
@@ -125,7 +126,8 @@ fn a_standby_takes_over_without_the_changelog() {
             topology.stream::<String, String>("visits").group_by_key().count("sums").to("counts");
             let mut settings = Settings::new("copied", &bootstrap).expect("an address");
             settings.protocol = GroupProtocol::Streams;
-            // Without memory a copy writes what it has read at once, where this test sees it.
+            // With no memory budget, the standby writes to disk immediately, where this test can
+            // see it.
             (settings.directory, settings.memory_bytes) = (directory, 0);
             let started = env.block("start", move || Application::start(topology, settings)).await;
             started.expect("no panic").expect("it starts")
@@ -145,7 +147,7 @@ fn a_standby_takes_over_without_the_changelog() {
         write(&client, "visits", &[("late-visitor", b"")]).await;
         read_on(&mut consumer, &mut counted, 2).await;
         is_copied("late-visitor").await.expect("no panic");
-        // It is still the first that has the task.
+        // The first instance still owns the task.
         has_read(&active, 2);
         forget_changes(&client, "copied-sums-changelog", 1).await;
         env.block("stop", move || active.stop()).await.expect("no panic").expect("it stops");

@@ -1,4 +1,4 @@
-//! Types that are written by schemas of a registry, with a stock serializer on the other side.
+//! Schema Registry serialization, checked against a stock serializer.
 
 use bytes::Bytes;
 use keld_streams::{Json, Registered, TestDriver, Topology};
@@ -46,7 +46,7 @@ impl<const SCHEMA: usize> Json for Order<SCHEMA> {
     }
 }
 
-/// Adds up the orders of a note.
+/// Sums the orders by note.
 fn orders<const SCHEMA: usize>() -> TestDriver {
     let topology = Topology::new();
     topology
@@ -93,7 +93,7 @@ fn stock_serializers_write_what_is_read_and_read_what_is_written() {
         assert_eq!(written.len(), 2, "{format}: {letters:?}");
         let asked = json!({ "topic": format!("{format}-next"), "format": format, "bytes": to_hex(&written[1].1) });
         let read = python.call("read", asked);
-        // In Protobuf's JSON 64 bits are a text.
+        // Protobuf's JSON mapping writes 64-bit integers as strings.
         assert_eq!(read["id"].to_string().trim_matches('"'), "15", "{format}");
         assert_eq!(read["note"], "zażółć", "{format}");
     }

@@ -1,4 +1,4 @@
-//! The example, as its users start it.
+//! Runs the `shop` example as a user would.
 
 use crate::support::start_node;
 use keld_testkit::try_within;
@@ -18,7 +18,7 @@ fn the_shop_shows_its_reports() {
         .stdout(File::create(&board).expect("a file"))
         .spawn()
         .expect("it is built by `cargo test` without `--test`, or `cargo build --example shop`");
-    // Carts count as left behind only after a minute.
+    // Carts count as abandoned only after a minute.
     let lines = ["Sales a minute\n  ", "Top searches\n  ", "\"] for \""];
     let shown = || fs::read_to_string(&board).unwrap_or_default();
     let is_whole = try_within(crate::support::PATIENCE, || {

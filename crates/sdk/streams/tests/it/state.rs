@@ -1,5 +1,4 @@
-//! State on disk, and questions about it: what a process finds of an earlier one, what memory has no room
-//! for, and who answers.
+//! On-disk state and interactive queries: restarts, spilling to disk and query routing.
 
 use crate::support::{connect, read_on, reader, start_node, topics, write_lines};
 use keld_client::{Admin, Client, ConfigOperation, ConfigResource, ConfigResourceType};
@@ -42,7 +41,7 @@ async fn stop(env: &Env, application: Application) {
     stopped.expect("no panic").unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Overwrites the middle of every file that has state.
+/// Overwrites the middle of every state file.
 fn damage(folder: &Path) -> usize {
     let mut count = 0;
     for file in std::fs::read_dir(folder).expect("readable") {
@@ -60,14 +59,14 @@ fn damage(folder: &Path) -> usize {
     count
 }
 
-/// Deletes what a changelog has.
+/// Deletes all records of a changelog.
 pub(crate) async fn forget_changes(client: &Client, changelog: &str, partitions: i32) {
     let partition = |index| {
         let topic = TopicName::new(changelog);
         (TopicPartition::new(topic, PartitionIndex::new(index)), Offset::new(-1))
     };
     let admin = Admin::new(client.clone());
-    // What is only compacted nobody may delete.
+    // DeleteRecords is not allowed on a compact-only topic.
     let topic = ConfigResource::new(ConfigResourceType::Topic, changelog);
     let both = ConfigOperation::Append("delete".to_owned());
     let change = [(topic, vec![("cleanup.policy".to_owned(), both)])].into();
@@ -78,7 +77,7 @@ pub(crate) async fn forget_changes(client: &Client, changelog: &str, partitions:
     assert!(deleted.values().all(|low| low.as_ref().is_ok_and(|low| *low > Offset::ZERO)));
 }
 
-/// Writes more words than memory has room for, each once.
+/// Produces more distinct words than fit in the memory budget.
 async fn write_rare(client: &Client, written: &mut BTreeMap<String, u64>) {
     let words: Vec<String> = (0..6_000).map(|number| format!("rare-{number:04}")).collect();
     words.iter().for_each(|word| *written.entry(word.clone()).or_default() += 1);
@@ -87,7 +86,7 @@ async fn write_rare(client: &Client, written: &mut BTreeMap<String, u64>) {
     crate::support::write(client, "lines", &lines).await;
 }
 
-/// The status and the body of an answer.
+/// Sends an HTTP GET and returns the status and body.
 pub(crate) fn get(address: &str, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("it listens");
     let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
@@ -98,7 +97,7 @@ pub(crate) fn get(address: &str, path: &str) -> (String, String) {
     (head.split(' ').nth(1).expect("a status").to_owned(), body.to_owned())
 }
 
-/// Asks until the state is there.
+/// Retries a query until the store is available.
 pub(crate) fn until_there<T>(ask: impl Fn() -> Result<T, QuestionError>) -> T {
     keld_testkit::eventually("the state is there", || ask().map_err(|error| error.to_string()))
 }
@@ -125,16 +124,16 @@ fn state_is_on_disk_and_answers_whoever_asks() {
         }
         stop(&env, first).await;
 
-        // The next process finds all of it on the disk, without the cluster's help.
+        // The next process restores everything from disk, without the changelog.
         forget_changes(&client, "state-words-changelog", PARTITIONS).await;
         let second = start(&env, &bootstrap, &directory).await;
-        // So the changelog has them again, for whoever gets a task without its files.
+        // Put the words back into the changelog, for an instance that has no local files.
         write_rare(&client, &mut written).await;
         write_lines(&client, "lines", (2, 500), &mut written).await;
         read_on(&mut consumer, &mut counted, written.values().sum()).await;
         assert_eq!(counted, written, "after a restart");
 
-        // Another process has a part of it; each answers for both.
+        // A second instance takes some of the tasks. Each serves queries for both.
         let third = start(&env, &bootstrap, &directory).await;
         let expected = written.clone();
         let asked = env.block("ask", move || {
@@ -177,8 +176,7 @@ fn state_is_on_disk_and_answers_whoever_asks() {
         assert_eq!(counted, written, "after a process has left");
         stop(&env, second).await;
 
-        // Files that are damaged are restored from what has changed since the changelog was emptied, which
-        // is every word that lines have.
+        // Corrupt files are restored from the changelog, which by now has every word again.
         assert!(damage(&directory) > 0, "there are no files");
         let last = start(&env, &bootstrap, &directory).await;
         write_lines(&client, "lines", (4, 500), &mut written).await;

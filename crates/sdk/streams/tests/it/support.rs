@@ -1,4 +1,4 @@
-//! A node, and clients that write and read what an application works on.
+//! Test helpers: a node, and clients that produce input and read output.
 
 use bytes::Bytes;
 use keld_client::{
@@ -12,10 +12,10 @@ use keld_types::{GroupId, IsolationLevel, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest that records take to come.
+/// The timeout for records to arrive.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What random numbers follow from; `KELD_TEST_SEED` repeats a run.
+/// The random seed. `KELD_TEST_SEED` repeats a run.
 pub(crate) fn seed() -> u64 {
     let seed = std::env::var("KELD_TEST_SEED")
         .map_or_else(|_| now_ms(), |seed| seed.parse().expect("a number"));
@@ -28,7 +28,7 @@ pub(crate) async fn connect(env: Env, bootstrap: String) -> Client {
     Client::connect(env, config).await.expect("the node answers")
 }
 
-/// Has brokers soon notice who is gone.
+/// Broker settings for fast failure detection.
 pub(crate) const WATCHFUL: [(&str, &str); 9] = [
     ("group.min.session.timeout.ms", "500"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200"),
@@ -79,7 +79,7 @@ async fn next(consumer: &mut Consumer) -> Vec<ConsumerRecord> {
     records
 }
 
-/// The values of a topic that has so many, in their own order.
+/// Reads `count` values from a topic and returns them sorted.
 pub(crate) async fn read_all(client: &Client, topic: &str, count: usize) -> Vec<String> {
     let mut consumer = reader(client, topic);
     let mut values = Vec::new();
@@ -102,7 +102,7 @@ pub(crate) async fn write(client: &Client, topic: &str, records: &[(&str, &[u8])
     producer.close(Duration::from_secs(30)).await.expect("written");
 }
 
-/// Writes lines of two words, and notes how often each was written.
+/// Produces two-word lines and counts each word in `written`.
 pub(crate) async fn write_lines(
     client: &Client,
     topic: &str,
@@ -121,7 +121,7 @@ pub(crate) async fn write_lines(
     producer.close(PATIENCE).await.expect("written");
 }
 
-/// Reads on until so many counts have come; each must be one more than the one before.
+/// Reads until the counts sum to `total`. Each update must increase its count by exactly one.
 pub(crate) async fn read_on(
     consumer: &mut Consumer,
     counted: &mut BTreeMap<String, u64>,
@@ -130,7 +130,7 @@ pub(crate) async fn read_on(
     read_updates(consumer, counted, total, Updates::Each).await;
 }
 
-/// The same, but with [`Updates::Last`] a count only has to grow. Gives how many records have come.
+/// Like `read_on`, but with [`Updates::Last`] a count need only increase. Returns the records read.
 pub(crate) async fn read_updates(
     consumer: &mut Consumer,
     counted: &mut BTreeMap<String, u64>,

@@ -1,4 +1,4 @@
-//! Several threads of one process: they share the work and the figures, and end together.
+//! Several threads in one process share tasks and metrics, and stop together.
 
 use crate::state::get;
 use crate::support::{connect, start_node, topics, write};
@@ -35,7 +35,7 @@ fn threads_share_the_work_and_end_when_one_panics() {
             "sums",
             || 0,
             move |_, value, sum: &mut u64| {
-                // Once, so that the other thread would work on.
+                // Panic only once, so that the other thread could keep running.
                 assert!(value != "bad" || has_panicked.swap(true, Ordering::Relaxed), "on purpose");
                 *sum += 1;
             },
@@ -61,7 +61,7 @@ fn threads_share_the_work_and_end_when_one_panics() {
             }
         });
     }
-    // What was done again after an abort counts twice.
+    // Records reprocessed after an abort are counted twice.
     let address = application.address().expect("it listens");
     eventually("steps are counted", || {
         let (_, metrics) = get(&address, "/metrics");

@@ -1,15 +1,15 @@
 //! The topologies of `tests/java/Topologies.java`.
 //!
-//! Deliberate differences are kept out of the records, or away from the results:
+//! The inputs and comparisons avoid these deliberate differences:
 //!
-//! | Kafka Streams | here | because |
+//! | Kafka Streams | this library | reason |
 //! |---|---|---|
-//! | counts a null value in tumbling, hopping and session windows, and leaves it out everywhere else | such a record becomes a dead letter | a value that is not there cannot be added up |
-//! | hands a record without a key on from left joins, alone | such a record becomes a dead letter | read the key as an `Option` where it may be missing |
-//! | tells of records without a partner when a later one is due, too | tells of each when its window has closed | nobody has to wait for it |
-//! | with windows that are told of once, drops some before, unless they are kept for longer | tells of all | results would be missing |
-//! | closes the windows of several streams together by the time of each alone | has one time for all | a window would be closed for one stream and open for another |
-//! | takes the value that an aggregation begins with for one that was there before | a key that was not there was not there | a filtered table would delete keys that nobody was told of |
+//! | counts null values in tumbling, hopping and session windows, and drops them elsewhere | dead-letters the record | a missing value cannot be aggregated |
+//! | forwards a keyless record from a left join, unmatched | dead-letters the record | a key that may be missing is read as an `Option` |
+//! | emits unmatched records only when a later one is due too | emits each when its window closes | lower latency |
+//! | with final results, drops some windows early unless retention is raised | emits all windows | results would be missing |
+//! | closes cogrouped windows by each stream's own time | uses one time for all streams | a window would be closed for one stream and open for another |
+//! | treats an aggregation's initial value as the old value | a new key has no old value | a filtered table would delete keys that it never emitted |
 
 use keld_streams::{
     Context, Every, JoinWindows, ProcessError, Processor, Record, Sessions, Stream, Table,
@@ -52,7 +52,7 @@ fn valued<'t>(it: &'t Topology, topic: &str) -> Stream<'t, (), String> {
     it.stream(topic)
 }
 
-/// As Java writes it.
+/// Formats a nullable string as Java does.
 fn java(text: &Text) -> &str {
     text.as_deref().unwrap_or("null")
 }
@@ -129,7 +129,7 @@ const fn sessions(gap: u64, grace: u64) -> Sessions {
     Sessions { gap: ms(gap), grace: ms(grace) }
 }
 
-/// Lets a record through if its value is another than that of the one before.
+/// Forwards a record only if its value differs from the previous one.
 struct Changes;
 
 impl Processor for Changes {
@@ -153,7 +153,7 @@ impl Processor for Changes {
     }
 }
 
-/// Tells each key's latest value now and then.
+/// Periodically emits each key's latest value.
 struct Latest;
 
 impl Processor for Latest {
@@ -372,7 +372,7 @@ pub(crate) const TOPOLOGIES: &[(&str, Nulls, Build)] = &[
     }),
     ("join global table", Any, |it| {
         let stream = it.stream::<Text, String>("a");
-        // Nothing has this key.
+        // The empty key matches no row.
         let key = |_: &Text, value: &String| foreign(value).unwrap_or_default();
         stream
             .join_global(&it.global_table("b"), key, |_, one, other: &String| one.clone() + other)

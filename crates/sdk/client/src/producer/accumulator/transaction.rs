@@ -1,30 +1,30 @@
-//! A transaction's batches: one identity for all, and none sent in vain.
+//! The accumulator's handling of transactional batches.
 //!
-//! After a failure the transaction can only be aborted, so what was never sent is given up. What may
-//! have been written is sent again until the broker has said so: the next transaction of the same
-//! epoch goes on with the sequences behind it.
+//! After a failure the transaction can only be aborted, so unsent batches fail immediately. Batches
+//! that may have been written are retried until their outcome is known, because the next
+//! transaction in the same epoch continues their sequence numbers.
 
 use super::Accumulator;
 use crate::error::ClientError;
 use crate::producer::batch::{Batch, Identity};
 use std::collections::VecDeque;
 
-/// How partitions come to take part in a transaction.
+/// How partitions are added to a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Enlistment {
-    /// The coordinator is told of each: `transaction.version` below 2.
+    /// With AddPartitionsToTxn, when `transaction.version` is below 2.
     Announced,
-    /// By being written to (KIP-890).
+    /// Implicitly, by the first write (KIP-890).
     Written,
 }
 
-/// What the accumulator knows of the open transaction.
+/// The accumulator's state for the open transaction.
 #[derive(Debug)]
 pub(super) struct Transaction {
     enlistment: Enlistment,
-    /// Why it cannot be committed any more.
+    /// The first failure, which prevents a commit.
     failure: Option<ClientError>,
-    /// It is being aborted.
+    /// Whether the transaction is being aborted.
     is_given_up: bool,
 }
 
@@ -34,14 +34,13 @@ impl Transaction {
         self.failure.get_or_insert_with(|| error.clone());
     }
 
-    /// Why it cannot be committed any more.
     pub(super) fn failure(&self) -> Option<&ClientError> {
         self.failure.as_ref()
     }
 }
 
 impl Accumulator {
-    /// Begins a transaction. Nothing may wait or be under way.
+    /// Begins a transaction. No batch may be queued or in flight.
     pub(in crate::producer) fn begin(&mut self, identity: Identity, enlistment: Enlistment) {
         if self.identity != Some(identity) {
             self.queues.clear();
@@ -50,17 +49,17 @@ impl Accumulator {
         self.transaction = Some(Transaction { enlistment, failure: None, is_given_up: false });
     }
 
-    /// How partitions come to take part; `None` outside of transactions.
+    /// How partitions are added to the transaction. `None` if the producer is not transactional.
     pub(in crate::producer) fn enlistment(&self) -> Option<Enlistment> {
         self.transaction.as_ref().map(|transaction| transaction.enlistment)
     }
 
-    /// Why the transaction cannot be committed any more.
+    /// The failure that prevents the transaction from committing, if any.
     pub(in crate::producer) fn failure(&self) -> Option<ClientError> {
         self.transaction.as_ref()?.failure.clone()
     }
 
-    /// Sends nothing more of the transaction that was not sent before.
+    /// Marks the transaction as aborting and fails its unsent batches.
     pub(in crate::producer) fn give_up(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.is_given_up = true;
@@ -68,7 +67,7 @@ impl Accumulator {
         self.fail_unsent();
     }
 
-    /// Fails what need not be sent any more, if the transaction cannot be committed.
+    /// Fails the unsent batches if the transaction can no longer commit.
     pub(in crate::producer) fn fail_unsent(&mut self) {
         let Some(transaction) = &self.transaction else { return };
         if !transaction.is_given_up && transaction.failure.is_none() {

@@ -1,4 +1,4 @@
-//! The fake broker's transactions: one name, its producer, and what is open.
+//! The fake broker's transaction coordinator, which supports one transactional ID.
 
 use super::{FakeBroker, Fault, Log, State};
 use keld_record::{BatchBuilder, BatchHeader, BatchProducer, Compression, EndTxnMarker};
@@ -24,14 +24,14 @@ const PRODUCER: i64 = 7;
 pub(crate) struct Transactions {
     /// `transaction.version`.
     pub(crate) level: i16,
-    /// How the next requests to the coordinator are treated instead of well.
+    /// Faults to inject into the next coordinator requests.
     pub(crate) faults: VecDeque<Fault>,
     epoch: i16,
-    /// The epoch whose last request made the newest, for answers that were lost.
+    /// The previous epoch, accepted when a request is retried after a lost response.
     epoch_before: i16,
     open: BTreeSet<(String, i32)>,
     offsets: BTreeMap<(String, i32), i64>,
-    /// How the last transaction ended.
+    /// Whether the last transaction committed.
     ended: Option<bool>,
 }
 
@@ -58,7 +58,7 @@ impl Transactions {
         }
     }
 
-    /// Whether a batch may be written, as the leader of its partition sees it.
+    /// The partition leader's check of a transactional batch.
     pub(super) fn admit(
         &mut self,
         place: (String, i32),
@@ -202,7 +202,7 @@ impl State {
 }
 
 impl FakeBroker {
-    /// The answer of the coordinator; `None` when the request is no matter of transactions.
+    /// Handles a transaction request. Returns `None` for other requests.
     pub(super) fn coordinate(&self, request: &Request, fault: Option<Fault>) -> Option<Response> {
         let mut state = self.state();
         let refusal = match fault {
@@ -252,7 +252,7 @@ impl FakeBroker {
 }
 
 impl Log {
-    /// The values that a reader of committed records is given.
+    /// The values that a `read_committed` consumer sees.
     pub(crate) fn committed_values(&self) -> Vec<String> {
         let mut open = Vec::new();
         let mut committed = Vec::new();

@@ -1,4 +1,4 @@
-//! Makes what a thread has done last: in the cluster, and on its disk.
+//! A worker's commit path: transactions, changelog writes, rollback and disk snapshots.
 
 use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Trouble, Worker};
 use crate::application::ApplicationError;
@@ -16,7 +16,7 @@ use keld_transport::timer;
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The transaction that a thread writes in. It begins when there is something to write.
+/// A worker's current transaction. It begins lazily, at the first write.
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) producer: TransactionalProducer,
@@ -35,7 +35,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Sends what a task has written.
+    /// Produces a task's pending output records.
     pub(super) async fn send(
         &mut self,
         layout: &Layout,
@@ -56,13 +56,13 @@ impl Transaction {
 }
 
 impl Worker {
-    /// Makes what was done since the last commit last: what was written, what changed, how far was read.
+    /// Commits the output records, changelog records and input offsets in one transaction.
     pub(super) async fn commit(&mut self) -> Result<(), Trouble> {
         let settings = &self.process.settings;
         self.commit_at = self.process.env.clock.monotonic() + settings.commit_interval;
         self.tell().await?;
         let positions = self.consumer.next_offsets();
-        // Where questions are answered, others learn from the offsets who has a task.
+        // The offset metadata tells other instances where to send queries for a task.
         let endpoint = self.process.endpoint.get().cloned();
         let mut offsets = BTreeMap::new();
         for work in self.works.values() {
@@ -92,7 +92,8 @@ impl Worker {
         for (at, delivery) in logged {
             let (task, store) = at;
             let log = self.works.get_mut(&task).and_then(|work| work.logs.get_mut(&store));
-            // Where an answer was lost the offset is not known: the snapshot stays behind for once.
+            // If a response was lost, the offset is unknown and the next snapshot keeps the older
+            // one.
             if let (Some((_, next)), Some(Ok(last))) = (log, delivery.now_or_never())
                 && last.offset != Offset::NONE
             {
@@ -110,7 +111,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Has tables tell of their changes that do it at commits only.
+    /// Emits the table changes that `Updates::Last` holds back until the commit.
     async fn tell(&mut self) -> Result<(), Trouble> {
         for work in self.works.values_mut() {
             let Phase::Running(task, _) = &mut work.phase else { continue };
@@ -120,7 +121,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Writes what has changed in the stores to their changelogs; gives the last record of each.
+    /// Writes store changes to the changelogs. Returns the delivery of each store's last record.
     async fn log_changes(
         &mut self,
     ) -> Result<Vec<((TaskId, crate::state::StoreId), Delivery)>, Trouble> {
@@ -150,7 +151,7 @@ impl Worker {
         Ok(logged)
     }
 
-    /// Ends the transaction, asking until the answer is known.
+    /// Commits or aborts the transaction, retrying up to 10 times while the outcome is unknown.
     async fn end(&mut self, is_commit: bool) -> Result<(), Trouble> {
         let mut attempts = 0;
         loop {
@@ -174,7 +175,7 @@ impl Worker {
         }
     }
 
-    /// Takes everything back to the last commit, and reads on from there.
+    /// Aborts the transaction and rewinds stores and input positions to the last commit.
     pub(super) async fn roll_back(&mut self) -> Result<(), Trouble> {
         if self.transaction.is_open {
             self.end(false).await.map_err(Trouble::anew)?;
@@ -192,7 +193,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Deletes what was read from the application's own topics, now and then.
+    /// Deletes consumed records from repartition topics, every `PURGE_INTERVAL`.
     pub(super) fn purge(&mut self) {
         let now = self.process.env.clock.monotonic();
         if now < self.purge_at {
@@ -213,8 +214,8 @@ impl Worker {
         self.process.env.spawn.spawn("streams purge", Box::pin(task));
     }
 
-    /// Writes state to the disk now and then, and leaves to it what memory has no room for. Only right after
-    /// a commit.
+    /// Snapshots state periodically and evicts entries above the memory budget. Call only right
+    /// after a commit.
     pub(super) async fn keep_memory(&mut self) -> Result<(), Trouble> {
         let bytes = |worker: &mut Self| -> usize {
             let tasks = worker.works.values_mut().filter_map(super::Work::task);
@@ -233,7 +234,7 @@ impl Worker {
         }
         self.save_at = now + SAVE_INTERVAL;
         self.save(|_| true).await?;
-        // What was asked for since the last time stays at first.
+        // The first pass keeps recently used entries. The second evicts those too, if needed.
         for _ in 0..2 {
             if bytes(self) > bytes_max / 4 * 3 && is_full {
                 let tasks = self.works.values_mut().filter_map(super::Work::task);
@@ -245,7 +246,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Writes the state of some tasks to the disk. Only right after a commit.
+    /// Snapshots the selected tasks to disk. Call only right after a commit.
     pub(super) async fn save(&mut self, of: impl Fn(TaskId) -> bool) -> Result<(), Trouble> {
         if self.process.shelf.is_none() {
             return Ok(());

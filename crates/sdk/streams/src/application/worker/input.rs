@@ -1,4 +1,4 @@
-//! What a task reads: records that wait for it, and how far it is.
+//! A task's input partitions: their record queues and offsets.
 
 use crate::plan::Topic;
 use crate::state::Source;
@@ -6,24 +6,24 @@ use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Records that wait for one partition while others are awaited: more are not fetched.
+/// The queue length at which a partition is paused while the task waits for its other inputs.
 const WAITING_MAX: usize = 5_000;
 
-/// A partition that a task reads.
+/// One input partition of a task.
 #[derive(Debug)]
 pub(super) struct Input {
     pub(super) partition: TopicPartition,
     topic: Topic,
-    /// The readers of the topic, by their places in the plan.
+    /// The indexes of the source nodes that read the topic.
     readers: Vec<usize>,
     queue: VecDeque<ConsumerRecord>,
-    /// Behind the last record that was worked on.
+    /// The offset after the last processed record.
     next: Offset,
     committed: Offset,
-    /// Whether somebody has to be told where this partition is, though nothing has changed.
+    /// Whether this owner has not committed yet, so the offset metadata lacks its address.
     is_new: bool,
-    /// Where the partition ended when the task began. Up to there the task waits for its records, so that
-    /// a table is read before what is looked up in it.
+    /// The end offset when the task started. The task waits for the records up to there, so that a
+    /// table is loaded before the stream that joins it.
     until: Offset,
     is_paused: bool,
 }
@@ -56,7 +56,7 @@ impl Input {
     }
 }
 
-/// All partitions of a task.
+/// All input partitions of a task.
 #[derive(Debug, Default)]
 pub(super) struct Inputs {
     all: Vec<Input>,
@@ -79,8 +79,7 @@ impl Inputs {
         self.all.iter().all(|input| input.queue.is_empty())
     }
 
-    /// Notes how far the consumer is: what was there in the beginning need not be awaited any longer once
-    /// it has come.
+    /// Stops waiting for partitions whose consumer position has reached the initial end offset.
     pub(super) fn see(&mut self, position: impl Fn(&TopicPartition) -> Option<Offset>) {
         for input in self.all.iter_mut().filter(|input| input.until > Offset::ZERO) {
             if position(&input.partition).is_some_and(|position| position >= input.until) {
@@ -89,8 +88,8 @@ impl Inputs {
         }
     }
 
-    /// The earliest record among the first of each partition, with its readers; none while one is awaited
-    /// that may be earlier.
+    /// Returns the queued record with the earliest timestamp, with its source nodes. Returns `None`
+    /// while an awaited partition could still deliver an earlier one.
     pub(super) fn next(&mut self) -> Option<(&[usize], Source)> {
         let is_awaited = |input: &Input| input.until > Offset::ZERO && input.queue.is_empty();
         if self.all.len() > 1 && self.all.iter().any(is_awaited) {
@@ -112,7 +111,7 @@ impl Inputs {
         Some((&input.readers, source))
     }
 
-    /// Partitions that are to be read no further for now, and those that are to be read again.
+    /// Returns the partitions to pause and the partitions to resume.
     pub(super) fn pauses(&mut self) -> (Vec<TopicPartition>, Vec<TopicPartition>) {
         let (mut paused, mut resumed) = (Vec::new(), Vec::new());
         for input in &mut self.all {
@@ -128,8 +127,8 @@ impl Inputs {
         (paused, resumed)
     }
 
-    /// How far each partition was read since the last commit. Where nothing waits, that is where the
-    /// consumer is: behind the marks of transactions, too.
+    /// The offsets to commit. With an empty queue this is the consumer's position, which also skips
+    /// transaction markers.
     pub(super) fn progress(
         &self,
         position: impl Fn(&TopicPartition) -> Option<Offset>,
@@ -154,12 +153,12 @@ impl Inputs {
         }
     }
 
-    /// How far a topic was read for good.
+    /// The committed offset for `topic`.
     pub(super) fn committed(&self, topic: &Topic) -> Option<Offset> {
         self.all.iter().find(|input| input.topic == *topic).map(|input| input.committed)
     }
 
-    /// Forgets what was read since the last commit; gives from where on it has to be read again.
+    /// Clears the queues and returns the committed offsets to seek to.
     pub(super) fn roll_back(&mut self) -> Vec<(TopicPartition, Offset)> {
         let back = self.all.iter_mut().map(|input| {
             input.queue.clear();
@@ -169,7 +168,7 @@ impl Inputs {
         back.collect()
     }
 
-    /// How far the application's own topics were read for good.
+    /// The committed offsets of the repartition topics.
     pub(super) fn read_of_own(&self) -> impl Iterator<Item = (TopicPartition, Offset)> {
         let own = self.all.iter().filter(|input| matches!(input.topic, Topic::Repartition(_)));
         own.map(|input| (input.partition.clone(), input.committed))

@@ -1,4 +1,4 @@
-//! A thread's place among those that share the work, by either protocol.
+//! A worker's group membership and task assignment, with the classic or the streams protocol.
 
 use super::{Trouble, Worker};
 use crate::application::ApplicationError;
@@ -15,22 +15,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What is fetched at once, in all and of a partition. The records of one fetch are worked on while the next
-/// is under way, so twice as much is in memory; more at once is not faster.
+/// Fetch size limits, in total and per partition. One fetch is processed while the next is in
+/// flight, so memory use is twice this. Larger fetches do not improve throughput.
 const FETCH_BYTES_MAX: i32 = 2 << 20;
 const PARTITION_FETCH_BYTES_MAX: i32 = 256 << 10;
 
-/// How long a task may take to be given up: a commit, and a snapshot of what it keeps.
+/// The time allowed for revoking a task, which includes a commit and a snapshot.
 const REBALANCE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(super) enum Seat {
-    /// The consumer is the member.
+    /// The consumer itself is the group member.
     Classic,
     Streams(StreamsMember),
 }
 
-/// Joins the group, and gives who reads for it.
+/// Creates the worker's consumer and joins the group.
 pub(super) fn take(
     process: &Process,
     client: &Client,
@@ -83,7 +83,7 @@ fn tasks(ids: &TaskIds) -> BTreeSet<TaskId> {
         .collect()
 }
 
-/// What a refusal of the group means.
+/// Classifies an error from the streams group coordinator.
 fn refused(error: ClientError) -> Trouble {
     match error.code() {
         Some(ErrorCode::INVALID_REQUEST | ErrorCode::STREAMS_INVALID_TOPOLOGY) => {
@@ -100,7 +100,7 @@ fn refused(error: ClientError) -> Trouble {
 }
 
 impl Worker {
-    /// The member's place, as it commits offsets.
+    /// The group metadata for transactional offset commits.
     pub(super) fn place(&self) -> Result<GroupMetadata, Trouble> {
         let place = match &self.seat {
             Seat::Classic => self.consumer.group_metadata(),
@@ -109,7 +109,7 @@ impl Worker {
         place.map_err(|error| Trouble::Again(error.to_string()))
     }
 
-    /// Takes over a new share of the work, if there is one.
+    /// Applies a new assignment, if there is one.
     pub(super) async fn keep_share(&mut self, records: &[ConsumerRecord]) -> Result<(), Trouble> {
         let target = match &self.seat {
             Seat::Classic => {
@@ -140,12 +140,13 @@ impl Worker {
         self.process.set_home(self.thread, self.works.keys().copied());
     }
 
-    /// Gives up tasks that others are to have, and begins with new ones and with copies.
+    /// Applies a streams protocol assignment: revokes old tasks and starts new active and standby
+    /// tasks.
     async fn take_tasks(&mut self, target: &StreamsTasks) -> Result<(), Trouble> {
         let active = tasks(&target.active);
         let copies = &tasks(&target.standby) | &tasks(&target.warmup);
         if self.works.keys().any(|task| !active.contains(task)) {
-            // Nobody gets the tasks before the group hears that they are given up.
+            // The tasks are not reassigned until this member reports their revocation.
             self.commit().await.map_err(Trouble::anew)?;
             self.save(|task| !active.contains(&task)).await?;
         }
@@ -172,7 +173,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Gives up what others have, and takes what is new, as the consumer says it.
+    /// Applies the consumer's rebalance events (classic protocol).
     async fn reassign(
         &mut self,
         events: &[RebalanceEvent],
@@ -194,12 +195,13 @@ impl Worker {
             _ => None,
         });
         if !revoked.is_disjoint(&added) {
-            // Others may have had it in between: what was done of it since the last commit is worth nothing.
+            // Another member may have owned it in between, so the uncommitted work on it is
+            // invalid.
             return Err(Trouble::Anew("a partition was taken away and given back".to_owned()));
         }
         let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
         if events.iter().any(|event| matches!(event, RebalanceEvent::Revoked(_))) {
-            // Nobody gets the partitions before this member joins again.
+            // The partitions are not reassigned until this member rejoins.
             self.commit().await.map_err(Trouble::anew)?;
             let works = self.works.iter();
             let given_up = works.filter(|(_, work)| !work.is_within(&assigned));
@@ -219,7 +221,7 @@ impl Worker {
                     self.begin_task(task, inputs, records).await?;
                     continue;
                 }
-                // The rest of the task's partitions is still somebody else's.
+                // Another member still owns some of the task's partitions.
                 for (_, partition) in inputs.iter().filter(|(_, it)| assigned.contains(it)) {
                     if let Some(first) = records.iter().find(|it| it.partition == *partition) {
                         self.consumer.seek(partition, first.offset)?;

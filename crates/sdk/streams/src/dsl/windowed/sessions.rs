@@ -1,4 +1,4 @@
-//! Windows that last for as long as records of a key keep coming.
+//! Session window aggregations.
 
 use super::super::Topology;
 use super::super::stream::Stream;
@@ -12,7 +12,7 @@ use crate::store::{Kind, Raw, Shape, session_key, session_of};
 use crate::window::{Sessions, Window, Windowed, millis};
 use std::sync::Arc;
 
-/// The records of each key, divided where none came for a while.
+/// A grouped stream divided into session windows and ready for aggregation.
 #[derive(Clone, Debug)]
 pub struct GroupedSessions<'t, K, V> {
     stream: Stream<'t, K, V>,
@@ -25,19 +25,19 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         Self { stream, sessions, is_final: false }
     }
 
-    /// Tells each session's result once, when the session closes, instead of at every record.
+    /// Emits each session's result once, when the session closes, instead of on every update.
     #[must_use]
     pub fn on_close(self) -> Self {
         Self { is_final: true, ..self }
     }
 
-    /// How many records each session has had. The name is that of the state.
+    /// Counts the records of each session. `name` names the state store.
     pub fn count(&self, name: &str) -> Table<'t, Windowed<K>, u64> {
         self.aggregate(name, || 0, |_, _, count| *count += 1, |_, count, other| *count += other)
     }
 
-    /// Makes one value of each session's, beginning with the first: `add` takes the next one in. The name
-    /// is that of the state.
+    /// Combines the values of each session with `add`, starting from the first value. `name` names
+    /// the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -55,8 +55,8 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         })
     }
 
-    /// Makes one value of each session's, beginning with `start`: `add` takes the next record in, and
-    /// `merge` another session's value, when a record has joined them. The name is that of the state.
+    /// Aggregates the records of each session, from `start` with `add`. `merge` combines two
+    /// sessions when a record bridges them. `name` names the state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,
@@ -89,10 +89,10 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
     }
 }
 
-/// Takes what another session has into that of a key.
+/// Merges another session's aggregate into the current one.
 type Merge<K, A> = dyn Fn(&K, &mut Option<A>, A) + Send + Sync;
 
-/// Where the sessions of a step are kept, and their results go.
+/// The store and output of a session aggregation, which several streams can feed.
 pub(in crate::dsl) struct Place<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
@@ -124,7 +124,7 @@ impl<K: Data, A: Data> Place<K, A> {
         (table, Self { store, out, merge, is_final, gap, retention })
     }
 
-    /// Has a stream's records added.
+    /// Attaches an operator that aggregates the records of `stream`.
     pub(in crate::dsl) fn feed<V: Data>(
         &self,
         stream: &Stream<'_, K, V>,
@@ -175,7 +175,8 @@ impl<K: Data, A: Data> Place<K, A> {
     }
 }
 
-/// The sessions of a key that a record joins, by their ends: end, start, value.
+/// Returns the sessions of `key` within `gap` of the record, as `(end, start, value)` ordered by
+/// end.
 fn joined(
     state: &State,
     id: StoreId,
@@ -192,7 +193,7 @@ fn joined(
     Ok(found.collect())
 }
 
-/// Tells the results of the sessions that ended between two times, both included.
+/// Emits the final results of the sessions that end in `first..=last`.
 fn tell_closed<K: Data, A: Data>(
     state: &mut State,
     store: StoreId,

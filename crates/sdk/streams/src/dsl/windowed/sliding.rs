@@ -1,9 +1,9 @@
-//! Windows that slide: one ends with each record, and one begins right after each.
+//! Sliding window aggregations: one window ends at each record and one starts just after it.
 //!
-//! Both ends are included. A window is there only if it has a record, so what is written here for one
-//! record are the windows that it is in, the one that ends with it, the one that begins after the record
-//! before it, and the one that begins after it, where later records have come already. The results and
-//! their order are those of Kafka Streams.
+//! Both bounds are inclusive, and empty windows do not exist. A record updates the windows that
+//! contain it. It can also create the window that ends at it, the one that starts after the
+//! previous record, and the one that starts after it if later records exist. Results and their
+//! order match Kafka Streams.
 
 use super::Store;
 use crate::data::Data;
@@ -12,26 +12,27 @@ use crate::state::{State, StateError};
 use crate::store::{Entry, window_key};
 use crate::window::Window;
 
-/// What a window has, with the time of its latest record.
+/// The timestamp of a window's latest record, and its aggregate.
 type Sum<A> = (i64, A);
 
-/// What the windows of a key say about a record's neighbours.
+/// Information about a record's neighbours, gathered from the existing windows.
 struct Neighbours<A> {
-    /// The starts of the windows that were found.
+    /// The start times of the existing windows.
     starts: Vec<i64>,
-    /// The time of the record before.
+    /// The timestamp of the previous record.
     previous: Option<i64>,
-    /// A window that ended before the record: what of it is in the new one's window, too.
+    /// The last window that ended before the record. It seeds the window that ends at the record.
     left: Option<Sum<A>>,
-    /// The latest window that has the record: what comes after it.
+    /// The latest window that contains the record. It seeds the window that starts after the
+    /// record.
     right: Option<Sum<A>>,
 }
 
-/// A record that is taken in.
+/// The record being aggregated, with its serialized key.
 struct Taken<'r, K, V> {
     record: Record<'r, K, V>,
     key: &'r [u8],
-    /// Windows that end before are closed.
+    /// Windows that end before this time are closed.
     closed: i64,
 }
 
@@ -55,7 +56,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         self.tell_closed(state, first, closed - self.size - 1)
     }
 
-    /// The windows of a key that start between two times, latest first.
+    /// The windows of `key` that start in `from..=to`, latest first.
     fn found(
         &self,
         state: &State,
@@ -86,7 +87,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
                 has_left = true;
                 self.take_into(state, taken, start, Some(sum))?;
                 if latest >= time {
-                    // A record of this time was here before, and has made all windows.
+                    // An earlier record with this timestamp has already created all the windows.
                     return Ok(());
                 }
                 near.previous = Some(latest);
@@ -105,8 +106,8 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         self.begin_after(state, taken, near.right.filter(|_| !has_right))
     }
 
-    /// A record so early that its window would begin before 1970: all such records share the window that
-    /// begins with 1970.
+    /// Handles a record whose window would start before the Unix epoch. All such records share the
+    /// window that starts at 0.
     fn slide_early(&self, state: &mut State, taken: &Taken<'_, K, V>) -> Done {
         let time = taken.record.timestamp;
         let mut near = Neighbours { starts: Vec::new(), previous: None, left: None, right: None };
@@ -138,7 +139,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         self.take_into(state, taken, 0, near.left)
     }
 
-    /// Takes a record into a window, unless it has closed.
+    /// Adds the record to the window at `start`, unless that window has closed.
     fn take_into(
         &self,
         state: &mut State,
@@ -154,7 +155,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         self.update(state, taken.record, taken.key, window, sum)
     }
 
-    /// The window that begins right after the record before, if this one is in it.
+    /// Creates the window that starts just after the previous record, if it contains this one.
     fn begin_after_previous(
         &self,
         state: &mut State,
@@ -168,7 +169,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         self.take_into(state, taken, start, None)
     }
 
-    /// The window that begins right after a record, if later ones are in it.
+    /// Creates the window that starts just after this record, if it contains later ones.
     fn begin_after(
         &self,
         state: &mut State,
