@@ -3,10 +3,10 @@
 mod acls;
 mod cluster;
 mod configs;
-mod copies;
 mod delegation_tokens;
 mod groups;
 mod offsets;
+mod replica_checksums;
 mod replicas;
 mod share_groups;
 mod streams_groups;
@@ -20,13 +20,13 @@ pub use configs::{
     ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType, ConfigSynonym,
     DescribedConfigs,
 };
-pub use copies::{ReplicaPart, StoredBatch};
 pub use delegation_tokens::DelegationToken;
 pub use groups::{GroupDescription, GroupListing, GroupMember, GroupOffset};
 pub(crate) use groups::{
     OFFSETS_BY_NAME_VERSION, commit_request, fetch_offsets, is_coordinator_error,
 };
 pub use offsets::{ListedOffset, OffsetSpec};
+pub use replica_checksums::{ReplicaPart, StoredBatch};
 pub use replicas::{Election, Reassignment};
 pub use share_groups::ShareGroupOffset;
 pub use streams_groups::{

@@ -3,14 +3,14 @@
 //! Strategy names and the subscription and assignment encodings match the Java client, so both
 //! clients can join the same group.
 
-mod balance;
+mod algorithms;
 mod protocol;
 
 pub(crate) use protocol::{
     read_assignment, read_subscription, write_assignment, write_subscription,
 };
 
-use balance::{colocated, range, round_robin, sticky};
+use algorithms::{colocated, range, round_robin, sticky};
 use keld_types::{TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +97,7 @@ fn withhold_moving(
     members: &BTreeMap<String, Subscription>,
     mut assignment: BTreeMap<String, Vec<TopicPartition>>,
 ) -> BTreeMap<String, Vec<TopicPartition>> {
-    let owners = balance::valid_owners(members);
+    let owners = algorithms::valid_owners(members);
     for (member, partitions) in &mut assignment {
         partitions.retain(|partition| match owners.get(partition) {
             Some(owner) => *owner == member.as_str(),

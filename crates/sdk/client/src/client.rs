@@ -6,7 +6,7 @@ use crate::config::ClientConfig;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
-pub(crate) use coordinators::Coordinated;
+pub(crate) use coordinators::CoordinatorKey;
 use keld_env::{Address, Env, Monotonic};
 use keld_transport::{protected_later, timer};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long all brokers may be unreachable before the client logs it. Retries continue.
-const SILENCE_TOLD_AFTER: Duration = Duration::from_secs(2);
+const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(2);
 
 /// A handle to a cluster: a connection pool and a metadata cache. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -59,11 +59,11 @@ struct State {
     metadata: Arc<ClusterMetadata>,
     refreshed: Monotonic,
     is_stale: bool,
-    coordinators: BTreeMap<Coordinated, BrokerId>,
+    coordinators: BTreeMap<CoordinatorKey, BrokerId>,
     transactions: TransactionLevel,
     /// Round-robin index of the broker for the next request that any broker can serve.
     turn: usize,
-    silence: Option<Silence>,
+    outage: Option<Outage>,
 }
 
 /// The cluster's finalized `transaction.version`, from ApiVersions responses.
@@ -76,11 +76,11 @@ struct TransactionLevel {
 
 /// A period during which no broker has been reachable.
 #[derive(Debug)]
-struct Silence {
+struct Outage {
     since: Monotonic,
     /// The most recent connection error.
     reason: Option<String>,
-    is_told: bool,
+    is_logged: bool,
 }
 
 /// Which topics a Metadata request asks for.
@@ -118,7 +118,7 @@ impl Client {
                     coordinators: BTreeMap::new(),
                     transactions: TransactionLevel { epoch: -1, level: 0 },
                     turn: 0,
-                    silence: None,
+                    outage: None,
                 }),
             }),
             lane: 0,
@@ -396,24 +396,24 @@ impl Client {
         let now = clock.monotonic();
         let since = {
             let mut state = self.state();
-            let new = || Silence { since: now, reason: None, is_told: false };
-            state.silence.get_or_insert_with(new).since
+            let new = || Outage { since: now, reason: None, is_logged: false };
+            state.outage.get_or_insert_with(new).since
         };
         let mut finding = pin!(self.find_any());
         let found = tokio::select! {
             biased;
             found = &mut finding => found,
-            () = clock.sleep_until(since + SILENCE_TOLD_AFTER) => {
-                self.tell_silence();
+            () = clock.sleep_until(since + OUTAGE_LOG_DELAY) => {
+                self.log_outage();
                 finding.await
             }
         };
         let mut state = self.state();
         match &found {
-            Ok(_) => state.silence = None,
+            Ok(_) => state.outage = None,
             Err(error) => {
-                if let Some(silence) = &mut state.silence {
-                    silence.reason = Some(error.to_string());
+                if let Some(outage) = &mut state.outage {
+                    outage.reason = Some(error.to_string());
                 }
             }
         }
@@ -421,13 +421,13 @@ impl Client {
         found
     }
 
-    fn tell_silence(&self) {
+    fn log_outage(&self) {
         let mut state = self.state();
-        let Some(silence) = state.silence.as_mut().filter(|silence| !silence.is_told) else {
+        let Some(outage) = state.outage.as_mut().filter(|outage| !outage.is_logged) else {
             return;
         };
-        silence.is_told = true;
-        let reason = silence.reason.take();
+        outage.is_logged = true;
+        let reason = outage.reason.take();
         drop(state);
         let reason = reason.unwrap_or_else(|| {
             let asked: Vec<String> =

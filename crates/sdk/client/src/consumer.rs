@@ -55,7 +55,7 @@ impl fmt::Debug for Subscription {
 
 /// The consumer's state for one assigned partition.
 #[derive(Debug, Default)]
-struct Reading {
+struct PartitionState {
     /// The offset of the next record to return.
     position: Option<Offset>,
     /// The leader epoch of the record before `position`, if known.
@@ -80,7 +80,7 @@ pub struct Consumer {
     config: ConsumerConfig,
     subscription: Subscription,
     group: Option<Group>,
-    reading: BTreeMap<TopicPartition, Reading>,
+    assigned: BTreeMap<TopicPartition, PartitionState>,
     fetches: Fetches,
     events: Vec<RebalanceEvent>,
     committed_at: Monotonic,
@@ -114,7 +114,7 @@ impl Consumer {
             config,
             subscription: Subscription::None,
             group,
-            reading: BTreeMap::new(),
+            assigned: BTreeMap::new(),
             events: Vec::new(),
             turn: 0,
             snapshot: None,
@@ -146,7 +146,7 @@ impl Consumer {
             return Err(ClientError::Misuse(what.to_owned()));
         };
         if matches!(self.subscription, Subscription::Manual) {
-            self.reading.clear();
+            self.assigned.clear();
         }
         group.rejoin();
         self.subscription = subscription;
@@ -166,16 +166,16 @@ impl Consumer {
         }
         self.subscription = Subscription::Manual;
         let wanted: BTreeSet<TopicPartition> = partitions.into_iter().collect();
-        self.reading.retain(|partition, _| wanted.contains(partition));
+        self.assigned.retain(|partition, _| wanted.contains(partition));
         for partition in wanted {
-            self.reading.entry(partition).or_default();
+            self.assigned.entry(partition).or_default();
         }
         Ok(())
     }
 
     /// Returns the partitions currently assigned to this consumer.
     pub fn assignment(&self) -> Vec<TopicPartition> {
-        self.reading.keys().cloned().collect()
+        self.assigned.keys().cloned().collect()
     }
 
     /// Returns the rebalance events since the last call.
@@ -190,12 +190,12 @@ impl Consumer {
 
     /// Sets the offset of the next record to return from `partition`.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<(), ClientError> {
-        let reading = self.read_mut(partition)?;
-        *reading = Reading {
+        let assigned = self.assigned_mut(partition)?;
+        *assigned = PartitionState {
             position: Some(offset),
-            is_paused: reading.is_paused,
-            turn: reading.turn,
-            ..Reading::default()
+            is_paused: assigned.is_paused,
+            turn: assigned.turn,
+            ..PartitionState::default()
         };
         Ok(())
     }
@@ -206,12 +206,12 @@ impl Consumer {
         partition: &TopicPartition,
         spec: OffsetSpec,
     ) -> Result<(), ClientError> {
-        let reading = self.read_mut(partition)?;
-        *reading = Reading {
+        let assigned = self.assigned_mut(partition)?;
+        *assigned = PartitionState {
             reset: Some(spec),
-            is_paused: reading.is_paused,
-            turn: reading.turn,
-            ..Reading::default()
+            is_paused: assigned.is_paused,
+            turn: assigned.turn,
+            ..PartitionState::default()
         };
         Ok(())
     }
@@ -219,32 +219,35 @@ impl Consumer {
     /// Stops returning records from `partitions`. They stay assigned.
     pub fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         partitions.iter().try_for_each(|partition| {
-            self.read_mut(partition).map(|reading| reading.is_paused = true)
+            self.assigned_mut(partition).map(|assigned| assigned.is_paused = true)
         })
     }
 
     /// Resumes paused partitions.
     pub fn resume(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         partitions.iter().try_for_each(|partition| {
-            self.read_mut(partition).map(|reading| reading.is_paused = false)
+            self.assigned_mut(partition).map(|assigned| assigned.is_paused = false)
         })
     }
 
-    fn read_mut(&mut self, partition: &TopicPartition) -> Result<&mut Reading, ClientError> {
-        self.reading.get_mut(partition).ok_or_else(|| {
+    fn assigned_mut(
+        &mut self,
+        partition: &TopicPartition,
+    ) -> Result<&mut PartitionState, ClientError> {
+        self.assigned.get_mut(partition).ok_or_else(|| {
             ClientError::Misuse(format!("{partition} is not assigned to this consumer"))
         })
     }
 
     /// Returns the offset of the next record to be consumed, looking it up if necessary.
     pub async fn position(&mut self, partition: &TopicPartition) -> Result<Offset, ClientError> {
-        self.read_mut(partition)?;
+        self.assigned_mut(partition)?;
         let clock = Arc::clone(&self.client.env().clock);
         let after = self.client.config().api_timeout;
         let deadline = clock.monotonic() + after;
         loop {
             self.find_positions().await?;
-            if let Some(position) = self.read_mut(partition)?.position {
+            if let Some(position) = self.assigned_mut(partition)?.position {
                 return Ok(position);
             }
             if clock.monotonic() >= deadline {
@@ -257,8 +260,8 @@ impl Consumer {
 
     /// Returns the consumer lag: the high watermark of the last fetch minus the position.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
-        let reading = self.reading.get(partition)?;
-        Some((reading.high_watermark? - reading.position?).max(0))
+        let assigned = self.assigned.get(partition)?;
+        Some((assigned.high_watermark? - assigned.position?).max(0))
     }
 
     /// Returns the current positions, which [`commit`](Self::commit) would commit. Use this to
@@ -280,7 +283,7 @@ impl Consumer {
         let group = self.group()?;
         match self.committer() {
             Committer::Member => group.metadata(),
-            Committer::Nobody => Ok(GroupMetadata::of_nobody(group.id().clone())),
+            Committer::Standalone => Ok(GroupMetadata::standalone(group.id().clone())),
         }
     }
 
@@ -326,7 +329,7 @@ impl Consumer {
     }
 
     fn committer(&self) -> Committer {
-        if self.is_subscribed() { Committer::Member } else { Committer::Nobody }
+        if self.is_subscribed() { Committer::Member } else { Committer::Standalone }
     }
 
     fn group(&self) -> Result<&Group, ClientError> {
@@ -339,13 +342,13 @@ impl Consumer {
         &self,
         of: impl Fn(&TopicPartition) -> bool,
     ) -> BTreeMap<TopicPartition, GroupOffset> {
-        self.reading
+        self.assigned
             .iter()
             .filter(|(partition, _)| of(partition))
-            .filter_map(|(partition, reading)| {
+            .filter_map(|(partition, assigned)| {
                 let offset = GroupOffset {
-                    offset: reading.position?,
-                    leader_epoch: reading.leader_epoch.unwrap_or(LeaderEpoch::NONE),
+                    offset: assigned.position?,
+                    leader_epoch: assigned.leader_epoch.unwrap_or(LeaderEpoch::NONE),
                     metadata: String::new(),
                 };
                 Some((partition.clone(), offset))
@@ -369,11 +372,11 @@ impl Consumer {
             if let Some(group) = &self.group {
                 group.polled(now);
             }
-            self.keep_metadata().await?;
-            self.keep_membership().await?;
+            self.maintain_metadata().await?;
+            self.maintain_membership().await?;
             self.commit_if_due(now).await;
             self.find_positions().await?;
-            let records = self.hand_out()?;
+            let records = self.drain_records()?;
             self.start_fetches();
             if !records.is_empty() || now >= deadline {
                 return Ok(records);
@@ -384,10 +387,10 @@ impl Consumer {
                 biased;
                 joined = group::event(&mut self.group) => {
                     if let Some(joined) = joined {
-                        self.take_join(joined).await?;
+                        self.apply_assignment(joined).await?;
                     }
                 }
-                Some(fetched) = self.fetches.next() => self.take_in(fetched)?,
+                Some(fetched) = self.fetches.next() => self.handle_response(fetched)?,
                 () = clock.sleep_until(wake) => {}
             }
         }
@@ -400,7 +403,7 @@ impl Consumer {
         let close = async {
             let is_member = self.is_subscribed();
             if self.config.auto_commit {
-                self.commit_quietly(|_| true).await;
+                self.commit_best_effort(|_| true).await;
             }
             match self.group.take() {
                 Some(group) if is_member => group.leave("the consumer is being closed").await,

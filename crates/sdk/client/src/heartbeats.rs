@@ -9,14 +9,14 @@ use tokio::sync::Notify;
 
 /// Schedules heartbeats, with backoff after failures.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct HeartbeatSchedule {
     /// Consecutive retriable failures.
     failures: u32,
 }
 
-impl Pace {
+impl HeartbeatSchedule {
     /// Whether the last heartbeat failed, so the coordinator may have missed its contents.
-    pub(crate) fn is_again(&self) -> bool {
+    pub(crate) fn is_retry(&self) -> bool {
         self.failures > 0
     }
 
@@ -26,7 +26,7 @@ impl Pace {
         &mut self,
         (client, group): (&Client, &GroupId),
         answered: Result<Duration, ClientError>,
-        news: &Notify,
+        send_now: &Notify,
     ) -> Result<(), ClientError> {
         let pause = match answered {
             Ok(pause) => {
@@ -42,7 +42,7 @@ impl Pace {
         };
         tokio::select! {
             biased;
-            () = news.notified() => {}
+            () = send_now.notified() => {}
             () = timer::sleep(&*client.env().clock, pause) => {}
         }
         Ok(())

@@ -55,5 +55,9 @@ pub use producer::{
 };
 pub use schemas::{SchemaFault, Schemas};
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerConfig, ShareRecord};
-pub use streams::{StreamsMember, StreamsMemberConfig, StreamsPart};
+pub use streams::{StreamsMember, StreamsMemberConfig, SubtopologySpec};
 pub use transactions::{TransactionConfig, TransactionError, TransactionalProducer};
+
+/// The former name of [`SubtopologySpec`].
+#[deprecated(note = "renamed to `SubtopologySpec`")]
+pub type StreamsPart = SubtopologySpec;

@@ -8,13 +8,13 @@
 mod accumulator;
 mod batch;
 mod delivery;
+mod encoded_batches;
 mod partitioner;
 mod sender;
 mod transaction;
-mod whole;
 
-pub(crate) use accumulator::Enlistment;
-pub(crate) use batch::Identity;
+pub(crate) use accumulator::PartitionRegistration;
+pub(crate) use batch::ProducerIdentity;
 pub use delivery::Delivery;
 pub use partitioner::partition_for_key;
 

@@ -35,7 +35,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Error codes that may mean the partition leader has changed.
-const MOVED: [ErrorCode; 5] = [
+const LEADER_CHANGE_ERRORS: [ErrorCode; 5] = [
     ErrorCode::NOT_LEADER_OR_FOLLOWER,
     ErrorCode::FENCED_LEADER_EPOCH,
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -44,19 +44,19 @@ const MOVED: [ErrorCode; 5] = [
 ];
 
 #[derive(Debug)]
-enum Answer {
+enum ShareResponse {
     Fetched(ShareFetchResponse),
     Acknowledged(ShareAcknowledgeResponse),
 }
 
 /// The outcome of a request to one broker.
 #[derive(Debug)]
-struct Returned {
+struct CompletedRequest {
     broker: BrokerId,
-    answer: Result<Answer, ClientError>,
+    answer: Result<ShareResponse, ClientError>,
 }
 
-type UnderWay = FuturesUnordered<BoxFuture<Returned>>;
+type InFlight = FuturesUnordered<BoxFuture<CompletedRequest>>;
 
 /// Consumes records as a member of a share group (KIP-932), with per-record acknowledgement.
 #[derive(Debug)]
@@ -67,13 +67,13 @@ pub struct ShareConsumer {
     topics: BTreeSet<TopicName>,
     sessions: BTreeMap<BrokerId, Session>,
     /// The mutex is never locked. It only makes the consumer `Sync`, which boxed futures are not.
-    under_way: Mutex<UnderWay>,
+    in_flight: Mutex<InFlight>,
     /// Fetched records that `poll` has not returned yet.
     ready: Vec<ShareRecord>,
     /// Unacknowledged records from the last poll. Used only with implicit acknowledgement.
     open: BTreeSet<(BrokerId, TopicIdPartition, Offset)>,
     /// Acknowledgement results since the last commit, by partition.
-    told: BTreeMap<TopicPartition, ApiResult<()>>,
+    ack_results: BTreeMap<TopicPartition, ApiResult<()>>,
     retry_at: Option<Monotonic>,
 }
 
@@ -90,10 +90,10 @@ impl ShareConsumer {
             config,
             topics: BTreeSet::new(),
             sessions: BTreeMap::new(),
-            under_way: Mutex::default(),
+            in_flight: Mutex::default(),
             ready: Vec::new(),
             open: BTreeSet::new(),
-            told: BTreeMap::new(),
+            ack_results: BTreeMap::new(),
             retry_at: None,
         })
     }
@@ -120,7 +120,7 @@ impl ShareConsumer {
             let now = clock.monotonic();
             self.follow_assignment().await?;
             if !self.ready.is_empty() {
-                return Ok(self.hand_out());
+                return Ok(self.drain_records());
             }
             self.ask(now);
             if now >= deadline {
@@ -130,7 +130,7 @@ impl ShareConsumer {
             // `biased` keeps simulation runs deterministic.
             tokio::select! {
                 biased;
-                Some(returned) = under_way(&mut self.under_way).next() => self.take_in(returned)?,
+                Some(returned) = in_flight(&mut self.in_flight).next() => self.handle_response(returned)?,
                 () = self.member.changed() => {}
                 () = clock.sleep_until(wake) => {}
             }
@@ -141,7 +141,7 @@ impl ShareConsumer {
     pub fn acknowledge(&mut self, record: &ShareRecord, kind: AcknowledgeType) {
         self.open.remove(&(record.broker, record.place, record.record.offset));
         if let Some(session) = self.sessions.get_mut(&record.broker) {
-            session.say(record.place, record.record.offset, kind);
+            session.queue_ack(record.place, record.record.offset, kind);
         }
     }
 
@@ -157,7 +157,7 @@ impl ShareConsumer {
         timer::until(&*clock, deadline, settle).await.unwrap_or_else(|timer::Elapsed| {
             Err(ClientError::Timeout { what: "acknowledging records".to_owned(), after })
         })?;
-        Ok(std::mem::take(&mut self.told))
+        Ok(std::mem::take(&mut self.ack_results))
     }
 
     /// Sends pending acknowledgements, releases unacknowledged records and leaves the group. Waits
@@ -178,12 +178,12 @@ impl ShareConsumer {
     fn accept_open(&mut self) {
         for (broker, place, offset) in std::mem::take(&mut self.open) {
             if let Some(session) = self.sessions.get_mut(&broker) {
-                session.say(place, offset, AcknowledgeType::Accept);
+                session.queue_ack(place, offset, AcknowledgeType::Accept);
             }
         }
     }
 
-    fn hand_out(&mut self) -> Vec<ShareRecord> {
+    fn drain_records(&mut self) -> Vec<ShareRecord> {
         let records = std::mem::take(&mut self.ready);
         if self.config.accepts_by_itself {
             let places = records.iter().map(|it| (it.broker, it.place, it.record.offset));
@@ -196,20 +196,21 @@ impl ShareConsumer {
     async fn settle(&mut self, is_last: bool) -> Result<(), ClientError> {
         loop {
             let due = self.sessions.iter().filter(|(_, session)| {
-                session.has_begun() && !session.is_busy && (is_last || session.has_news())
+                session.has_begun() && !session.is_busy && (is_last || session.has_pending_acks())
             });
             let brokers: Vec<BrokerId> = due.map(|(broker, _)| *broker).collect();
             for broker in brokers {
                 self.send_acknowledgements(broker, is_last);
             }
             let is_waiting = self.sessions.values().any(|session| {
-                session.is_busy && (is_last || session.has_news() || session.is_telling())
+                session.is_busy
+                    && (is_last || session.has_pending_acks() || session.has_acks_in_flight())
             });
             if !is_waiting {
                 return Ok(());
             }
-            if let Some(returned) = under_way(&mut self.under_way).next().await {
-                self.take_in(returned)?;
+            if let Some(returned) = in_flight(&mut self.in_flight).next().await {
+                self.handle_response(returned)?;
             }
         }
     }
@@ -224,7 +225,7 @@ impl ShareConsumer {
         if self.client.is_stale() || is_missing {
             self.client.refresh_topics(self.topics.iter().cloned(), false).await?;
             if is_missing {
-                self.wait_a_moment();
+                self.schedule_retry();
             }
         }
         let metadata = self.client.metadata();
@@ -236,7 +237,7 @@ impl ShareConsumer {
             });
             match partition.and_then(|partition| partition.leader) {
                 Some(leader) => _ = wanted.entry(leader).or_default().insert(place),
-                None => self.forget_metadata(),
+                None => self.schedule_metadata_refresh(),
             }
         }
         for broker in wanted.keys() {
@@ -261,15 +262,15 @@ impl ShareConsumer {
             }
             if session.renews() {
                 renewing.push(*broker);
-            } else if !session.wanted.is_empty() || session.has_news() {
+            } else if !session.wanted.is_empty() || session.has_pending_acks() {
                 let request = session.fetch(self.member.id(), &self.config);
                 let (client, broker) = (self.client.clone(), *broker);
                 // The broker may hold the fetch for up to `fetch_wait_max`.
                 let timeout = client.config().request_timeout + self.config.fetch_wait_max;
-                under_way(&mut self.under_way).push(Box::pin(async move {
+                in_flight(&mut self.in_flight).push(Box::pin(async move {
                     let version_max = ShareFetchRequest::LATEST_STABLE_VERSION;
                     let answer = client.call_broker(broker, request, version_max, timeout).await;
-                    Returned { broker, answer: answer.map(Answer::Fetched) }
+                    CompletedRequest { broker, answer: answer.map(ShareResponse::Fetched) }
                 }));
             }
         }
@@ -283,18 +284,20 @@ impl ShareConsumer {
         let request = session.acknowledge(self.member.id(), &self.config, is_last);
         let client = self.client.clone();
         let timeout = client.config().request_timeout;
-        under_way(&mut self.under_way).push(Box::pin(async move {
+        in_flight(&mut self.in_flight).push(Box::pin(async move {
             let version_max = ShareAcknowledgeRequest::LATEST_STABLE_VERSION;
             let answer = client.call_broker(broker, request, version_max, timeout).await;
-            Returned { broker, answer: answer.map(Answer::Acknowledged) }
+            CompletedRequest { broker, answer: answer.map(ShareResponse::Acknowledged) }
         }));
     }
 
-    fn take_in(&mut self, returned: Returned) -> Result<(), ClientError> {
-        let Returned { broker, answer } = returned;
+    fn handle_response(&mut self, returned: CompletedRequest) -> Result<(), ClientError> {
+        let CompletedRequest { broker, answer } = returned;
         let (code, message) = match &answer {
-            Ok(Answer::Fetched(response)) => (response.error_code, &response.error_message),
-            Ok(Answer::Acknowledged(response)) => (response.error_code, &response.error_message),
+            Ok(ShareResponse::Fetched(response)) => (response.error_code, &response.error_message),
+            Ok(ShareResponse::Acknowledged(response)) => {
+                (response.error_code, &response.error_message)
+            }
             Err(_) => (ErrorCode::NETWORK_EXCEPTION, &None),
         };
         let message = message.as_ref().map(String::from);
@@ -307,7 +310,7 @@ impl ShareConsumer {
             let lost = session.reset();
             self.open.retain(|(of, _, _)| *of != broker);
             for place in lost {
-                self.note_told(place, code);
+                self.record_ack_result(place, code);
             }
             self.client.make_stale();
             let is_over = matches!(
@@ -329,22 +332,23 @@ impl ShareConsumer {
             };
         }
         let sent = session.take_sent();
-        let mut told = BTreeMap::new();
+        let mut ack_results = BTreeMap::new();
         let mut outcome = Ok(());
         match answer {
-            Ok(Answer::Acknowledged(response)) => {
+            Ok(ShareResponse::Acknowledged(response)) => {
                 for topic in response.responses {
                     for data in topic.partitions {
-                        told.insert(place(topic.topic_id, data.partition_index), data.error_code);
+                        ack_results
+                            .insert(place(topic.topic_id, data.partition_index), data.error_code);
                     }
                 }
             }
-            Ok(Answer::Fetched(response)) => {
+            Ok(ShareResponse::Fetched(response)) => {
                 for topic in response.responses {
                     for data in topic.partitions {
                         let place = place(topic.topic_id, data.partition_index);
-                        told.insert(place, data.acknowledge_error_code);
-                        let taken = self.take_in_partition(broker, place, data);
+                        ack_results.insert(place, data.acknowledge_error_code);
+                        let taken = self.handle_partition(broker, place, data);
                         outcome = outcome.and(taken);
                     }
                 }
@@ -352,12 +356,15 @@ impl ShareConsumer {
             Err(_) => {}
         }
         for place in sent {
-            self.note_told(place, told.get(&place).copied().unwrap_or(ErrorCode::NONE));
+            self.record_ack_result(
+                place,
+                ack_results.get(&place).copied().unwrap_or(ErrorCode::NONE),
+            );
         }
         outcome
     }
 
-    fn take_in_partition(
+    fn handle_partition(
         &mut self,
         broker: BrokerId,
         place: TopicIdPartition,
@@ -365,13 +372,13 @@ impl ShareConsumer {
     ) -> Result<(), ClientError> {
         let Some(partition) = self.named(place) else { return Ok(()) };
         let code = data.error_code;
-        if MOVED.contains(&code) {
-            self.forget_metadata();
+        if LEADER_CHANGE_ERRORS.contains(&code) {
+            self.schedule_metadata_refresh();
             return Ok(());
         }
         if !code.is_none() {
             if code.is_retriable() {
-                self.wait_a_moment();
+                self.schedule_retry();
                 return Ok(());
             }
             let message = data.error_message.as_ref().map(String::from);
@@ -400,12 +407,12 @@ impl ShareConsumer {
                     }
                     // Compaction removed the record at this offset.
                     Ok(_) => {
-                        session.say_gap(place, at);
+                        session.queue_gap(place, at);
                         at = at.next();
                         continue;
                     }
                     Err(_) => {
-                        session.say(place, at, AcknowledgeType::Release);
+                        session.queue_ack(place, at, AcknowledgeType::Release);
                         at = at.next();
                         continue;
                     }
@@ -417,12 +424,12 @@ impl ShareConsumer {
         next.map(|_| ()).or_else(|error| if self.ready.is_empty() { Err(error) } else { Ok(()) })
     }
 
-    fn note_told(&mut self, place: TopicIdPartition, code: ErrorCode) {
+    fn record_ack_result(&mut self, place: TopicIdPartition, code: ErrorCode) {
         let Some(partition) = self.named(place) else { return };
         if !code.is_none() {
             tracing::debug!(%partition, %code, "what became of records was not taken");
         }
-        let known = self.told.entry(partition).or_insert(Ok(()));
+        let known = self.ack_results.entry(partition).or_insert(Ok(()));
         if known.is_ok() {
             *known = ApiError::check(code, None);
         }
@@ -435,13 +442,13 @@ impl ShareConsumer {
     }
 
     /// Schedules a metadata refresh after a backoff.
-    fn forget_metadata(&mut self) {
+    fn schedule_metadata_refresh(&mut self) {
         self.client.make_stale();
-        self.wait_a_moment();
+        self.schedule_retry();
     }
 
     /// Makes the poll loop wake up after `retry_backoff`.
-    fn wait_a_moment(&mut self) {
+    fn schedule_retry(&mut self) {
         let at = self.client.env().clock.monotonic() + self.client.config().retry_backoff;
         self.retry_at = Some(self.retry_at.map_or(at, |known| known.min(at)));
     }
@@ -451,6 +458,6 @@ fn place(topic_id: keld_types::Uuid, index: i32) -> TopicIdPartition {
     TopicIdPartition { topic_id: TopicId::new(topic_id), partition: PartitionIndex::new(index) }
 }
 
-fn under_way(lock: &mut Mutex<UnderWay>) -> &mut UnderWay {
+fn in_flight(lock: &mut Mutex<InFlight>) -> &mut InFlight {
     lock.get_mut().unwrap_or_else(PoisonError::into_inner)
 }

@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::config::in_ms;
 use crate::consumer::GroupMetadata;
 use crate::error::{ApiError, ClientError};
-use crate::heartbeats::Pace;
+use crate::heartbeats::HeartbeatSchedule;
 use keld_env::Address;
 use keld_types::{ErrorCode, GroupId, TopicName};
 use keld_wire::messages::streams_group_heartbeat_request as request;
@@ -25,12 +25,12 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The member epoch that leaves the group. A static member that will return sends −2.
-const GONE: i32 = -1;
-const AWAY: i32 = -2;
+const LEAVE_EPOCH: i32 = -1;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A subtopology, as a member describes it to the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StreamsPart {
+pub struct SubtopologySpec {
     /// The subtopology ID, which is part of each task's ID.
     pub id: String,
     /// The external source topics.
@@ -58,7 +58,7 @@ pub struct StreamsMemberConfig {
     /// The time allowed for revoking tasks.
     pub rebalance_timeout: Duration,
     /// The application's subtopologies.
-    pub topology: Vec<StreamsPart>,
+    pub topology: Vec<SubtopologySpec>,
 }
 
 /// A member of a streams group (KIP-1071). It sends heartbeats and receives task assignments.
@@ -77,7 +77,7 @@ struct Shared {
     id: String,
     state: Mutex<State>,
     /// Notified to send a heartbeat immediately.
-    news: Notify,
+    send_now: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ struct State {
     /// The tasks that the application last reported.
     owned: StreamsTasks,
     /// Whether `owned` has changed since the last heartbeat.
-    is_owned_news: bool,
+    is_owned_changed: bool,
     /// The group's status details, while a problem blocks the group.
     obstacle: Option<String>,
     is_lost: bool,
@@ -113,8 +113,8 @@ impl StreamsMember {
     pub fn join(client: &Client, config: StreamsMemberConfig) -> Self {
         let client = client.separate();
         let id = client.env().random.uuid().to_string();
-        let (state, news) = (Mutex::default(), Notify::new());
-        let shared = Arc::new(Shared { client, config, id, state, news });
+        let (state, send_now) = (Mutex::default(), Notify::new());
+        let shared = Arc::new(Shared { client, config, id, state, send_now });
         let task = heartbeats(Arc::clone(&shared));
         shared.client.env().spawn.spawn("streams heartbeats", Box::pin(task));
         Self { shared }
@@ -131,9 +131,9 @@ impl StreamsMember {
     pub fn report(&self, owned: StreamsTasks) {
         let mut state = self.shared.state();
         state.owned = owned;
-        state.is_owned_news = true;
+        state.is_owned_changed = true;
         drop(state);
-        self.shared.news.notify_one();
+        self.shared.send_now.notify_one();
     }
 
     /// Returns the broker's description of any problem that blocks the group.
@@ -167,11 +167,12 @@ impl StreamsMember {
             state.is_closed = true;
             state.epoch > 0 && !state.is_lost
         };
-        shared.news.notify_one();
+        shared.send_now.notify_one();
         if !was_member {
             return Ok(());
         }
-        let epoch = if shared.config.instance_id.is_some() { AWAY } else { GONE };
+        let epoch =
+            if shared.config.instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
         let request = StreamsGroupHeartbeatRequest { member_epoch: epoch, ..named(shared) };
         let response = ask(shared, request).await?;
         let what = || format!("leaving group {}", shared.config.group);
@@ -182,7 +183,7 @@ impl StreamsMember {
 impl Drop for StreamsMember {
     fn drop(&mut self) {
         self.shared.state().is_closed = true;
-        self.shared.news.notify_one();
+        self.shared.send_now.notify_one();
     }
 }
 
@@ -208,20 +209,20 @@ async fn ask(
 
 /// Joins and sends heartbeats until the member is closed or loses its membership.
 async fn heartbeats(shared: Arc<Shared>) {
-    let mut pace = Pace::default();
+    let mut schedule = HeartbeatSchedule::default();
     loop {
         let told = {
             let mut state = shared.state();
             if state.is_closed {
                 return;
             }
-            let is_news = std::mem::take(&mut state.is_owned_news);
-            (state.epoch, (is_news || pace.is_again()).then(|| state.owned.clone()))
+            let is_news = std::mem::take(&mut state.is_owned_changed);
+            (state.epoch, (is_news || schedule.is_retry()).then(|| state.owned.clone()))
         };
         let answer = ask(&shared, report(&shared, &told)).await;
         let answered = answer.and_then(|response| take(&shared, response));
         let at = (&shared.client, &shared.config.group);
-        if let Err(error) = pace.wait(at, answered, &shared.news).await {
+        if let Err(error) = schedule.wait(at, answered, &shared.send_now).await {
             return shared.lose(error);
         }
     }
@@ -263,7 +264,7 @@ fn report(
     }
 }
 
-fn topology(parts: &[StreamsPart]) -> request::Topology {
+fn topology(parts: &[SubtopologySpec]) -> request::Topology {
     let names = |topics: &[TopicName]| topics.iter().map(|it| Str::from(it.as_str())).collect();
     let subtopologies = parts.iter().map(|part| request::Subtopology {
         subtopology_id: Str::from(&part.id),

@@ -20,7 +20,9 @@ pub use error::TransactionError;
 use crate::client::Client;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
-use crate::producer::{Delivery, Enlistment, Identity, Producer, ProducerConfig, ProducerRecord};
+use crate::producer::{
+    Delivery, PartitionRegistration, Producer, ProducerConfig, ProducerIdentity, ProducerRecord,
+};
 use coordinator::Coordinator;
 use keld_env::Clock;
 use keld_transport::timer;
@@ -66,14 +68,14 @@ pub struct TransactionalProducer {
     producer: Producer,
     coordinator: Coordinator,
     clock: Arc<dyn Clock>,
-    identity: Identity,
-    enlistment: Enlistment,
+    identity: ProducerIdentity,
+    registration: PartitionRegistration,
     phase: Phase,
     /// Whether the transaction may contain partitions or offsets, so that EndTxn is needed.
-    has_members: AtomicBool,
+    has_participants: AtomicBool,
     /// Whether a failed call has made the transaction abort-only.
     has_failed: AtomicBool,
-    members: Mutex<Members>,
+    open: Mutex<OpenTransaction>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,7 +86,7 @@ enum Phase {
     Ending(Ending),
     /// The transaction has ended, but the next one needs a new epoch.
     Renewing(Ending),
-    Over(TransactionError),
+    Failed(TransactionError),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,7 +97,7 @@ enum Ending {
 
 /// The state of the open transaction.
 #[derive(Debug, Default)]
-struct Members {
+struct OpenTransaction {
     /// Partitions added with AddPartitionsToTxn.
     announced: BTreeSet<TopicPartition>,
     /// The first failed call. The inner producer tracks delivery failures.
@@ -114,17 +116,17 @@ impl TransactionalProducer {
         let producer =
             Producer::of_transactions(client, config, &id).map_err(TransactionError::of_start)?;
         let coordinator = Coordinator::new(client, id, timeout);
-        let identity = coordinator.introduce(None).await?;
+        let identity = coordinator.init_producer_id(None).await?;
         Ok(Self {
             producer,
-            enlistment: coordinator.enlistment(),
+            registration: coordinator.registration(),
             coordinator,
             clock: Arc::clone(&client.env().clock),
             identity,
             phase: Phase::Idle,
-            has_members: AtomicBool::new(false),
+            has_participants: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
-            members: Mutex::default(),
+            open: Mutex::default(),
         })
     }
 
@@ -132,15 +134,15 @@ impl TransactionalProducer {
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         match &self.phase {
             Phase::Idle => {}
-            Phase::Over(error) => return Err(error.clone()),
+            Phase::Failed(error) => return Err(error.clone()),
             Phase::Open | Phase::Ending(_) | Phase::Renewing(_) => {
                 return misuse("the transaction before has to be committed or aborted first");
             }
         }
-        *self.members() = Members::default();
-        self.has_members.store(false, Ordering::Relaxed);
+        *self.open() = OpenTransaction::default();
+        self.has_participants.store(false, Ordering::Relaxed);
         self.has_failed.store(false, Ordering::Relaxed);
-        self.producer.begin(self.identity, self.enlistment);
+        self.producer.begin(self.identity, self.registration);
         self.phase = Phase::Open;
         Ok(())
     }
@@ -153,29 +155,29 @@ impl TransactionalProducer {
         if self.phase != Phase::Open || self.has_failed.load(Ordering::Relaxed) {
             self.check_open()?;
         }
-        let record = match self.enlistment {
-            Enlistment::Written => record,
-            Enlistment::Announced => self.announce(record).await?,
+        let record = match self.registration {
+            PartitionRegistration::Implicit => record,
+            PartitionRegistration::Explicit => self.add_partition_for(record).await?,
         };
-        self.has_members.store(true, Ordering::Relaxed);
+        self.has_participants.store(true, Ordering::Relaxed);
         let sent = self.producer.send(record).await;
         sent.map_err(|error| self.failed(TransactionError::of_record(error)))
     }
 
     /// Adds the record's partition to the transaction, unless it is already part of it.
-    async fn announce(
+    async fn add_partition_for(
         &self,
         mut record: ProducerRecord,
     ) -> Result<ProducerRecord, TransactionError> {
         let partition = self.producer.partition_of(&record).await;
         let partition =
             partition.map_err(|error| self.failed(TransactionError::of_record(error)))?;
-        let is_known = self.members().announced.contains(&partition);
+        let is_known = self.open().announced.contains(&partition);
         if !is_known {
             let added = self.coordinator.add_partition(self.identity, &partition).await;
             added.map_err(|error| self.failed(error))?;
-            self.has_members.store(true, Ordering::Relaxed);
-            self.members().announced.insert(partition.clone());
+            self.has_participants.store(true, Ordering::Relaxed);
+            self.open().announced.insert(partition.clone());
         }
         record.partition = Some(partition.partition);
         Ok(record)
@@ -193,8 +195,8 @@ impl TransactionalProducer {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.has_members.store(true, Ordering::Relaxed);
-        let place = (self.identity, self.enlistment);
+        self.has_participants.store(true, Ordering::Relaxed);
+        let place = (self.identity, self.registration);
         let committed = self.coordinator.commit_offsets(place, offsets, group).await;
         committed.map_err(|error| self.failed(error))
     }
@@ -216,7 +218,7 @@ impl TransactionalProducer {
         let open = match &self.phase {
             Phase::Open => Some(Ending::Abort),
             Phase::Ending(how) | Phase::Renewing(how) => Some(*how),
-            Phase::Idle | Phase::Over(_) => None,
+            Phase::Idle | Phase::Failed(_) => None,
         };
         if let Some(how) = open {
             let ended = timer::until(&*clock, deadline, self.end(how)).await;
@@ -241,19 +243,19 @@ impl TransactionalProducer {
                 return misuse("the transaction is being aborted: abort it again");
             }
             Phase::Idle => return misuse("no transaction is open"),
-            Phase::Over(error) => return Err(error.clone()),
+            Phase::Failed(error) => return Err(error.clone()),
         }
         if self.phase == Phase::Open {
             self.settle(how).await?;
             self.phase = Phase::Ending(how);
         }
         if self.phase == Phase::Ending(how) {
-            let needs_epoch = self.tell(how).await?;
+            let needs_epoch = self.end_at_coordinator(how).await?;
             self.phase = if needs_epoch { Phase::Renewing(how) } else { Phase::Idle };
         }
         if self.phase == Phase::Renewing(how) {
-            let renewed = self.coordinator.introduce(Some(self.identity)).await;
-            self.identity = renewed.map_err(|error| self.over(error))?;
+            let renewed = self.coordinator.init_producer_id(Some(self.identity)).await;
+            self.identity = renewed.map_err(|error| self.fail_if_fatal(error))?;
             self.phase = Phase::Idle;
         }
         Ok(())
@@ -263,22 +265,24 @@ impl TransactionalProducer {
     async fn settle(&mut self, how: Ending) -> Result<(), TransactionError> {
         match how {
             Ending::Commit => self.producer.flush().await,
-            Ending::Abort => self.producer.give_up().await,
+            Ending::Abort => self.producer.abandon().await,
         }
         match self.failure() {
-            Some(error) if how == Ending::Commit || error.is_final() => Err(self.over(error)),
+            Some(error) if how == Ending::Commit || error.is_final() => {
+                Err(self.fail_if_fatal(error))
+            }
             Some(_) | None => Ok(()),
         }
     }
 
     /// Sends EndTxn. Returns whether the producer must request a new epoch for the next
     /// transaction.
-    async fn tell(&mut self, how: Ending) -> Result<bool, TransactionError> {
+    async fn end_at_coordinator(&mut self, how: Ending) -> Result<bool, TransactionError> {
         let before = self.identity;
         let has_failed = self.failure().is_some();
         let mut is_unknown = false;
-        if self.has_members.load(Ordering::Relaxed) {
-            match self.coordinator.end((self.identity, self.enlistment), how).await {
+        if self.has_participants.load(Ordering::Relaxed) {
+            match self.coordinator.end((self.identity, self.registration), how).await {
                 Ok(next) => self.identity = next.unwrap_or(before),
                 Err(error @ TransactionError::Abortable(_)) if how == Ending::Commit => {
                     self.phase = Phase::Open;
@@ -290,13 +294,13 @@ impl TransactionalProducer {
                     tracing::debug!(%error, "the transaction is not known");
                     is_unknown = true;
                 }
-                Err(error) => return Err(self.over(error)),
+                Err(error) => return Err(self.fail_if_fatal(error)),
             }
         }
-        let enlistment = self.coordinator.enlistment();
-        let is_upgraded =
-            (self.enlistment, enlistment) == (Enlistment::Announced, Enlistment::Written);
-        self.enlistment = enlistment;
+        let registration = self.coordinator.registration();
+        let is_upgraded = (self.registration, registration)
+            == (PartitionRegistration::Explicit, PartitionRegistration::Implicit);
+        self.registration = registration;
         // After a failure, the sequence numbers that the partitions expect are unknown.
         Ok(is_unknown || is_upgraded || has_failed && self.identity == before)
     }
@@ -306,13 +310,13 @@ impl TransactionalProducer {
             Phase::Open => self.failure().map_or(Ok(()), Err),
             Phase::Idle => misuse("no transaction is open: begin one"),
             Phase::Ending(_) | Phase::Renewing(_) => misuse("the transaction is ending"),
-            Phase::Over(error) => Err(error.clone()),
+            Phase::Failed(error) => Err(error.clone()),
         }
     }
 
     /// Why the open transaction cannot be committed.
     fn failure(&self) -> Option<TransactionError> {
-        let failure = self.members().failure.clone();
+        let failure = self.open().failure.clone();
         failure.or_else(|| self.producer.failure().map(TransactionError::of_record))
     }
 
@@ -323,21 +327,21 @@ impl TransactionalProducer {
             TransactionError::Unanswered(error) => TransactionError::Abortable(error),
             error => error,
         };
-        self.members().failure.get_or_insert_with(|| error.clone());
+        self.open().failure.get_or_insert_with(|| error.clone());
         self.has_failed.store(true, Ordering::Relaxed);
         error
     }
 
     /// Marks the producer as permanently failed if `error` is fatal or a fencing error.
-    fn over(&mut self, error: TransactionError) -> TransactionError {
+    fn fail_if_fatal(&mut self, error: TransactionError) -> TransactionError {
         if error.is_final() {
-            self.phase = Phase::Over(error.clone());
+            self.phase = Phase::Failed(error.clone());
         }
         error
     }
 
-    fn members(&self) -> MutexGuard<'_, Members> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    fn open(&self) -> MutexGuard<'_, OpenTransaction> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -24,9 +24,9 @@ pub struct EventLayer {
 
 /// The recorded fields of a span or event.
 #[derive(Default)]
-struct Members(Map<String, Value>);
+struct Fields(Map<String, Value>);
 
-impl Visit for Members {
+impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.0.insert(field.name().to_owned(), format!("{value:?}").into());
     }
@@ -66,33 +66,33 @@ fn now_ns() -> u64 {
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for EventLayer {
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
-        let mut members = Members::default();
-        attributes.record(&mut members);
+        let mut fields = Fields::default();
+        attributes.record(&mut fields);
         if let Some(span) = context.span(id) {
-            span.extensions_mut().replace(members);
+            span.extensions_mut().replace(fields);
         }
     }
 
     fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, S>) {
         if let Some(span) = context.span(id)
-            && let Some(members) = span.extensions_mut().get_mut::<Members>()
+            && let Some(fields) = span.extensions_mut().get_mut::<Fields>()
         {
-            values.record(members);
+            values.record(fields);
         }
     }
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let mut attrs = Map::new();
         for span in context.event_scope(event).into_iter().flat_map(|scope| scope.from_root()) {
-            if let Some(Members(members)) = span.extensions().get::<Members>() {
-                attrs.extend(members.clone());
+            if let Some(Fields(fields)) = span.extensions().get::<Fields>() {
+                attrs.extend(fields.clone());
             }
         }
-        let mut own = Members::default();
+        let mut own = Fields::default();
         event.record(&mut own);
         let msg = own.0.remove("message").unwrap_or_default();
         attrs.extend(own.0);
-        let mut told = json!({
+        let mut json_event = json!({
             "ts": now_ns(),
             "level": event.metadata().level().as_str(),
             "logger": event.metadata().target(),
@@ -101,10 +101,10 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for EventLayer {
         });
         for name in ["trace_id", "span_id"] {
             if let Some(id) = attrs.remove(name) {
-                told[name] = id;
+                json_event[name] = id;
             }
         }
-        told["attrs"] = attrs.into();
-        self.queue.put(told.to_string(), *event.metadata().level() <= Level::WARN);
+        json_event["attrs"] = attrs.into();
+        self.queue.put(json_event.to_string(), *event.metadata().level() <= Level::WARN);
     }
 }

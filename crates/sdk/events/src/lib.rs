@@ -25,7 +25,7 @@ use std::time::Duration;
 
 pub use layer::EventLayer;
 use queue::Queue;
-use sender::Place;
+use sender::PipeEndpoint;
 
 /// A handle to the event buffer and its sender thread.
 #[derive(Clone, Debug)]
@@ -39,9 +39,9 @@ impl Events {
     ///
     /// Fails if `url` is not of the form `http://host[:port][/path]` or the thread cannot start.
     pub fn to(url: &str, service: &str) -> Result<Self, String> {
-        let place = Place::parse(url)?;
+        let endpoint = PipeEndpoint::parse(url)?;
         let queue = Arc::new(Queue::default());
-        sender::start(place, Arc::clone(&queue)).map_err(|error| error.to_string())?;
+        sender::start(endpoint, Arc::clone(&queue)).map_err(|error| error.to_string())?;
         Ok(Self { queue, service: service.into() })
     }
 
@@ -55,9 +55,9 @@ impl Events {
         self.queue.lost()
     }
 
-    /// Waits up to `patience` until the pipe has responded to all buffered events. Returns `false`
+    /// Waits up to `timeout` until the pipe has responded to all buffered events. Returns `false`
     /// on timeout.
-    pub fn close(&self, patience: Duration) -> bool {
-        self.queue.drained(patience)
+    pub fn close(&self, timeout: Duration) -> bool {
+        self.queue.drained(timeout)
     }
 }

@@ -24,7 +24,7 @@ struct State {
     is_sending: bool,
     lost: u64,
     /// How many of the lost events have been reported to the pipe.
-    told: u64,
+    reported: u64,
 }
 
 impl Queue {
@@ -62,15 +62,15 @@ impl Queue {
             count += 1;
         }
         state.is_sending = true;
-        (lines, count, state.lost - state.told)
+        (lines, count, state.lost - state.reported)
     }
 
-    /// Completes the batch in flight, which reported `told` losses and had `refused` events
+    /// Completes the batch in flight, which reported `reported` losses and had `refused` events
     /// rejected.
-    pub(crate) fn done(&self, told: u64, refused: u64) {
+    pub(crate) fn done(&self, reported: u64, refused: u64) {
         let mut state = self.lock();
         state.is_sending = false;
-        state.told += told;
+        state.reported += reported;
         state.lost += refused;
         drop(state);
         self.changed.notify_all();
@@ -81,9 +81,9 @@ impl Queue {
     }
 
     /// Waits until the buffer is empty and nothing is in flight. Returns `false` on timeout.
-    pub(crate) fn drained(&self, patience: Duration) -> bool {
+    pub(crate) fn drained(&self, timeout: Duration) -> bool {
         let is_left = |state: &mut State| state.is_sending || !state.events.is_empty();
-        let waited = self.changed.wait_timeout_while(self.lock(), patience, is_left);
+        let waited = self.changed.wait_timeout_while(self.lock(), timeout, is_left);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 }
@@ -100,10 +100,10 @@ mod tests {
         (0..10).for_each(|_| queue.put(event.clone(), true));
         assert_eq!(queue.lost(), 10);
         assert!(!queue.drained(Duration::ZERO));
-        for place in 0..10 {
+        for endpoint in 0..10 {
             let (lines, count, lost) = queue.take();
             assert_eq!((lines.len(), count), (event.len() + 1, 1));
-            assert_eq!(lost, if place == 0 { 10 } else { 0 });
+            assert_eq!(lost, if endpoint == 0 { 10 } else { 0 });
             queue.done(lost, 0);
         }
         assert!(queue.drained(Duration::ZERO));

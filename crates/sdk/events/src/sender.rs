@@ -10,19 +10,19 @@ use serde_json::json;
 use crate::queue::Queue;
 
 /// The connect, read and write timeout. A pipe responds within half of it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The initial and the maximum retry backoff.
-const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
 /// The address and path of a pipe's HTTP endpoint.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct PipeEndpoint {
     authority: String,
     path: String,
 }
 
-impl Place {
+impl PipeEndpoint {
     pub(crate) fn parse(url: &str) -> Result<Self, String> {
         let rest = url.strip_prefix("http://").ok_or_else(|| {
             format!("{url}: write http://host:port of a pipe, which may run on this machine")
@@ -44,15 +44,15 @@ impl Place {
     fn post(&self, body: &str) -> io::Result<u16> {
         let mut error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.authority.to_socket_addrs()? {
-            let mut stream = match TcpStream::connect_timeout(&address, PATIENCE) {
+            let mut stream = match TcpStream::connect_timeout(&address, REQUEST_TIMEOUT) {
                 Ok(stream) => stream,
                 Err(refused) => {
                     error = refused;
                     continue;
                 }
             };
-            stream.set_read_timeout(Some(PATIENCE))?;
-            stream.set_write_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+            stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
             let head = format!(
                 "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/x-ndjson\r\n\
                  Content-Length: {}\r\nConnection: close\r\n\r\n",
@@ -72,17 +72,17 @@ impl Place {
 
 /// Starts the sender thread, which runs until the process exits.
 #[allow(clippy::disallowed_methods, reason = "programs of others have no `env`")]
-pub(crate) fn start(place: Place, queue: Arc<Queue>) -> io::Result<()> {
+pub(crate) fn start(endpoint: PipeEndpoint, queue: Arc<Queue>) -> io::Result<()> {
     let run = move || {
         loop {
             let (mut lines, count, lost) = queue.take();
             if lost > 0 {
-                let told = json!({ "level": "warn", "logger": "keld_events", "msg": "events were lost", "lost": lost });
-                lines.push_str(&told.to_string());
+                let json_event = json!({ "level": "warn", "logger": "keld_events", "msg": "events were lost", "lost": lost });
+                lines.push_str(&json_event.to_string());
             }
-            let [mut pause, longest] = PAUSES;
+            let [mut pause, longest] = BACKOFF_RANGE;
             let refused = loop {
-                match place.post(&lines) {
+                match endpoint.post(&lines) {
                     Ok(200..300) => break 0,
                     // A retry cannot fix these errors.
                     Ok(400 | 413 | 422) => break count,

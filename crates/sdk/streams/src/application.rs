@@ -5,17 +5,17 @@
 //! several times per second. Processes with the same application ID share the tasks and take over
 //! from failed ones.
 
+mod changelog_reader;
 mod global;
+mod http;
 mod layout;
-mod logs;
 mod process;
-mod questions;
+mod queries;
 mod restore;
 mod settings;
-mod site;
 mod worker;
 
-pub use questions::QuestionError;
+pub use queries::QueryError;
 pub use settings::{GroupProtocol, Settings, Updates};
 
 use crate::data::Data;
@@ -26,7 +26,7 @@ use keld_client::{Client, ClientError, TransactionError};
 use keld_env::os::OsRuntime;
 use layout::Layout;
 use process::Process;
-use questions::Asker;
+use queries::QueryRouter;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -98,7 +98,7 @@ impl From<StateError> for ApplicationError {
 /// session timeout. Use [`stop`](Self::stop) for a clean shutdown.
 #[derive(Debug)]
 pub struct Application {
-    asker: Asker,
+    router: QueryRouter,
     ended: Mutex<mpsc::Receiver<Result<(), ApplicationError>>>,
     threads: usize,
     runtime: OsRuntime,
@@ -123,10 +123,10 @@ impl Application {
         };
         let (client, layout) = runtime.block_on(prepare).ok_or(ApplicationError::Panic)??;
         let process = Arc::new(Process::new(env.clone(), settings, layout, description)?);
-        let asker = Asker { process: Arc::clone(&process), client: client.clone() };
+        let router = QueryRouter { process: Arc::clone(&process), client: client.clone() };
         if let Some(at) = process.settings.serve_at.clone() {
-            let opening = asker.clone();
-            let opened = runtime.block_on(async move { site::open(opening, &at).await });
+            let opening = router.clone();
+            let opened = runtime.block_on(async move { http::open(opening, &at).await });
             // This is the only place that sets the endpoint.
             process.endpoint.set(opened.ok_or(ApplicationError::Panic)??).ok();
         }
@@ -150,7 +150,7 @@ impl Application {
             };
             env.spawn.spawn_on(thread, "streams", Box::pin(task));
         }
-        Ok(Self { asker, ended: Mutex::new(ended), threads, runtime })
+        Ok(Self { router, ended: Mutex::new(ended), threads, runtime })
     }
 
     /// Blocks until the application ends, which happens only on a fatal error or
@@ -160,7 +160,7 @@ impl Application {
         for _ in 0..self.threads {
             // A closed channel means that the worker task is gone.
             let end = ended.recv().unwrap_or(Err(ApplicationError::Panic));
-            self.asker.process.stop();
+            self.router.process.stop();
             end?;
         }
         Ok(())
@@ -168,7 +168,7 @@ impl Application {
 
     /// Commits the work done so far and leaves the group, so that other instances can take over.
     pub fn stop(self) -> Result<(), ApplicationError> {
-        self.asker.process.stop();
+        self.router.process.stop();
         let ended = self.wait();
         drop(self.runtime);
         ended
@@ -176,20 +176,20 @@ impl Application {
 
     /// Returns this process's counts of read, late and dead-lettered records.
     pub fn counts(&self) -> Counts {
-        self.asker.process.counts()
+        self.router.process.counts()
     }
 
     /// Returns the address of the HTTP query server, if [`Settings::serve_at`] is set.
     pub fn address(&self) -> Option<String> {
-        self.asker.process.endpoint.get().cloned()
+        self.router.process.endpoint.get().cloned()
     }
 
     /// Returns the last committed value of `key` in the state store `name`.
     ///
     /// If another instance owns the key, the query is forwarded to it. That instance must have
     /// [`Settings::serve_at`] set.
-    pub fn get<K: Data, V: Data>(&self, name: &str, key: &K) -> Result<Option<V>, QuestionError> {
-        self.ask(self.asker.clone().get_as(name.to_owned(), key.clone()))
+    pub fn get<K: Data, V: Data>(&self, name: &str, key: &K) -> Result<Option<V>, QueryError> {
+        self.ask(self.router.clone().get_as(name.to_owned(), key.clone()))
     }
 
     /// Returns `(window start, value)` for each window of `key` in the windowed store `name`.
@@ -198,8 +198,8 @@ impl Application {
         &self,
         name: &str,
         key: &K,
-    ) -> Result<Vec<(i64, V)>, QuestionError> {
-        self.ask(self.asker.clone().windows_as(name.to_owned(), key.clone()))
+    ) -> Result<Vec<(i64, V)>, QueryError> {
+        self.ask(self.router.clone().windows_as(name.to_owned(), key.clone()))
     }
 
     /// Returns up to `count_max` entries of store `name` with keys in `from..=to`, ordered by their
@@ -209,16 +209,16 @@ impl Application {
         name: &str,
         (from, to): (&K, &K),
         count_max: usize,
-    ) -> Result<Vec<(K, V)>, QuestionError> {
+    ) -> Result<Vec<(K, V)>, QueryError> {
         let keys = (from.clone(), to.clone());
-        self.ask(self.asker.clone().range_as(name.to_owned(), keys, count_max))
+        self.ask(self.router.clone().range_as(name.to_owned(), keys, count_max))
     }
 
     fn ask<T: Send + 'static>(
         &self,
-        question: impl Future<Output = Result<T, QuestionError>> + Send + 'static,
-    ) -> Result<T, QuestionError> {
-        let gone = || QuestionError::NotNow("a thread of the application panicked".to_owned());
+        question: impl Future<Output = Result<T, QueryError>> + Send + 'static,
+    ) -> Result<T, QueryError> {
+        let gone = || QueryError::NotNow("a thread of the application panicked".to_owned());
         self.runtime.block_on(question).unwrap_or_else(|| Err(gone()))
     }
 }

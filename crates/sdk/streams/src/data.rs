@@ -22,22 +22,22 @@ pub use schemas::Registered;
 #[error("{reason}")]
 pub struct BadData {
     reason: String,
-    is_passing: bool,
+    is_transient: bool,
 }
 
 impl BadData {
     /// Creates an error with a human-readable reason.
     pub fn new(reason: impl Display) -> Self {
-        Self { reason: reason.to_string(), is_passing: false }
+        Self { reason: reason.to_string(), is_transient: false }
     }
 
     /// Creates a transient error that the data did not cause, such as an unreachable registry.
-    pub(crate) fn passing(reason: impl Display) -> Self {
-        Self { is_passing: true, ..Self::new(reason) }
+    pub(crate) fn transient(reason: impl Display) -> Self {
+        Self { is_transient: true, ..Self::new(reason) }
     }
 
-    pub(crate) fn is_passing(&self) -> bool {
-        self.is_passing
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_transient
     }
 
     /// Prefixes the reason with context.
@@ -56,12 +56,12 @@ pub trait Data: Clone + Send + Sync + 'static {
 
     /// Converts the value to JSON for HTTP state queries. The default is its bytes as a hex string.
     fn to_json(&self) -> Result<Value, BadData> {
-        encode(self).map(|bytes| Value::String(digits(&bytes)))
+        encode(self).map(|bytes| Value::String(to_hex(&bytes)))
     }
 
     /// The inverse of [`to_json`](Self::to_json).
     fn of_json(json: &Value) -> Result<Self, BadData> {
-        let bytes = json.as_str().and_then(undigits);
+        let bytes = json.as_str().and_then(from_hex);
         let bytes = bytes.ok_or_else(|| BadData::new("it is no text of hexadecimal digits"))?;
         Self::read(&bytes)
     }
@@ -109,13 +109,13 @@ pub(crate) fn encode(data: &impl Data) -> Result<Vec<u8>, BadData> {
 }
 
 /// Encodes bytes as lowercase hex.
-pub(crate) fn digits(bytes: &[u8]) -> String {
+pub(crate) fn to_hex(bytes: &[u8]) -> String {
     let digit = |half: u8| char::from_digit(u32::from(half), 16).unwrap_or('0');
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 /// Decodes a hex string.
-pub(crate) fn undigits(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
     let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
     digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).ok()).collect()
@@ -351,10 +351,10 @@ mod tests {
     #[test]
     fn bytes_pass_through_addresses() {
         for bytes in [&b""[..], b"a", b"\x00\xff/?&"] {
-            assert_eq!(undigits(&digits(bytes)).as_deref(), Some(bytes));
+            assert_eq!(from_hex(&to_hex(bytes)).as_deref(), Some(bytes));
         }
         for bad in ["a", "zz", "é0"] {
-            assert_eq!(undigits(bad), None, "{bad}");
+            assert_eq!(from_hex(bad), None, "{bad}");
         }
     }
 

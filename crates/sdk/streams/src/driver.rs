@@ -3,7 +3,9 @@
 use crate::data::{BadData, Data, Field};
 use crate::dsl::{Topology, TopologyError};
 use crate::plan::{Plan, Topic};
-use crate::state::{Counts, GlobalId, Globals, Manners, Source, StateError, StoreId, Written};
+use crate::state::{
+    Counts, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
+};
 use crate::task::Task;
 use crate::window::millis;
 use keld_types::TopicName;
@@ -35,7 +37,7 @@ pub struct TestDriver {
     /// The next offset of each topic.
     offsets: BTreeMap<Topic, i64>,
     /// Output records that the test has not read yet. The `None` key holds dead letters.
-    written: BTreeMap<Option<Topic>, VecDeque<Written>>,
+    written: BTreeMap<Option<Topic>, VecDeque<OutputRecord>>,
 }
 
 impl TestDriver {
@@ -43,7 +45,7 @@ impl TestDriver {
     pub fn new(topology: Topology) -> Result<Self, TopologyError> {
         let plan = Arc::new(topology.into_plan()?);
         let globals = Globals::new(plan.globals.len());
-        let mut task = Task::new(&plan, &globals, Manners::default());
+        let mut task = Task::new(&plan, &globals, TaskConfig::default());
         task.punctuate(0).unwrap_or_else(|error| unreadable(&error));
         let (offsets, written) = (BTreeMap::new(), BTreeMap::new());
         Ok(Self { task, plan, globals, wall_ms: 0, offsets, written })
@@ -55,7 +57,7 @@ impl TestDriver {
     ///
     /// If the topology has no such topic.
     pub fn topic<K: Field, V: Field>(&mut self, name: &str) -> TestTopic<'_, K, V> {
-        let topic = Topic::Outside(name.to_owned());
+        let topic = Topic::External(name.to_owned());
         let is_known = self.plan.readers.iter().any(|reader| reader.topic == topic)
             || self.plan.sinks.iter().any(|(sink, _)| *sink == topic)
             || self.plan.globals.iter().any(|global| global.topic == name);
@@ -65,7 +67,7 @@ impl TestDriver {
 
     /// Whether the topology reads a topic.
     pub fn reads(&self, topic: &str) -> bool {
-        self.plan.readers.iter().any(|reader| reader.topic == Topic::Outside(topic.to_owned()))
+        self.plan.readers.iter().any(|reader| reader.topic == Topic::External(topic.to_owned()))
             || self.plan.globals.iter().any(|global| global.topic == topic)
     }
 
@@ -94,7 +96,7 @@ impl TestDriver {
     /// Returns the error message of each record that was dead-lettered since the last call.
     pub fn dead_letters(&mut self) -> Vec<String> {
         let dead = self.written.remove(&None).unwrap_or_default();
-        let reason = |record: Written| {
+        let reason = |record: OutputRecord| {
             let headers = record.headers.iter();
             let mut reasons = headers.filter(|header| *header.key == *b"__streams.errors.message");
             let value = reasons.next_back().and_then(|header| header.value.as_deref());
@@ -113,7 +115,7 @@ impl TestDriver {
         source.offset = *offset;
         *offset += 1;
         let globals = self.plan.globals.iter().enumerate();
-        for (place, global) in globals.filter(|(_, it)| Topic::Outside(it.topic.clone()) == *topic)
+        for (place, global) in globals.filter(|(_, it)| Topic::External(it.topic.clone()) == *topic)
         {
             let Some(key) = &source.key else { continue };
             let value = source.value.as_ref();
@@ -203,7 +205,7 @@ impl<K: Field, V: Field> TestTopic<'_, K, V> {
     /// If the records are not of these types.
     pub fn read(&mut self) -> Vec<(K, V, i64)> {
         let found = self.driver.written.remove(&Some(self.topic.clone())).unwrap_or_default();
-        let read = |record: Written| {
+        let read = |record: OutputRecord| {
             let key = fitting(K::of_field(record.key.as_deref()), &self.topic);
             (key, fitting(V::of_field(record.value.as_deref()), &self.topic), record.timestamp)
         };

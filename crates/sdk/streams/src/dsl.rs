@@ -4,7 +4,7 @@
 //! internal topic take a name, which identifies their state across topology changes.
 
 mod describe;
-mod foreign;
+mod foreign_key;
 mod global;
 mod group;
 mod join;
@@ -22,10 +22,10 @@ pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::data::{BadData, Data, Field};
-use crate::flow::{Outlet, Record, Step};
-use crate::plan::{Log, NodeId, Plan, Reader, StorePlan, Tell, Topic, Types};
+use crate::forwarding::{Downstream, Record, Step};
+use crate::plan::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::state::{SinkId, StoreId};
-use crate::store::Shape;
+use crate::store::StoreOptions;
 use crate::window::millis;
 use std::cell::{RefCell, RefMut};
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl Topology {
 
     /// Reads a topic as a stream. Records that fail to deserialize go to the dead-letter topic.
     pub fn stream<K: Field, V: Field>(&self, topic: &str) -> Stream<'_, K, V> {
-        self.read(Topic::Outside(topic.to_owned()))
+        self.read(Topic::External(topic.to_owned()))
     }
 
     /// Reads a topic as a table of the latest value per key. A null value deletes the key.
@@ -97,7 +97,7 @@ impl Topology {
 
     fn read<K: Field, V: Field>(&self, topic: Topic) -> Stream<'_, K, V> {
         let node = self.plan().node(topic.to_string(), Vec::new());
-        let outlet: Arc<Outlet<Step<K, V>>> = Outlet::of(node.0);
+        let outlet: Arc<Downstream<Step<K, V>>> = Downstream::of(node.0);
         let next = Arc::clone(&outlet);
         self.plan().readers.push(Reader {
             topic,
@@ -123,13 +123,13 @@ impl Topology {
         self.plan().node(name.to_owned(), inputs.to_vec())
     }
 
-    fn store<K: Data, V: Data>(&self, name: &str, shape: Shape, node: NodeId) -> StoreId {
+    fn store<K: Data, V: Data>(&self, name: &str, shape: StoreOptions, node: NodeId) -> StoreId {
         self.plan().store(StorePlan::new(name, shape, Types::of::<K, V>(), node))
     }
 
     /// Registers the callback that emits a store's changes at commit time, for `Updates::Last`.
-    fn tell(&self, store: StoreId, tell: Arc<Tell>) {
-        self.plan().stores[store.0].tell = Some(tell);
+    fn emit(&self, store: StoreId, emit: Arc<EmitChange>) {
+        self.plan().stores[store.0].emit = Some(emit);
     }
 
     fn sink(&self, topic: Topic, input: NodeId) -> SinkId {

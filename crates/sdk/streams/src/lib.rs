@@ -14,7 +14,7 @@ mod application;
 mod data;
 mod driver;
 mod dsl;
-mod flow;
+mod forwarding;
 mod plan;
 mod state;
 mod store;
@@ -22,7 +22,7 @@ mod task;
 mod window;
 
 pub use application::{
-    Application, ApplicationError, GroupProtocol, QuestionError, Settings, UnreadableState, Updates,
+    Application, ApplicationError, GroupProtocol, QueryError, Settings, UnreadableState, Updates,
 };
 pub use data::{BadData, Data, Field, Json, Registered};
 pub use driver::{TestDriver, TestTopic};
@@ -30,7 +30,11 @@ pub use dsl::{
     Cogrouped, CogroupedSessions, CogroupedWindows, Context, GlobalTable, Grouped, GroupedSessions,
     GroupedTable, GroupedWindows, ProcessError, Processor, Stream, Table, Topology, TopologyError,
 };
-pub use flow::Record;
+pub use forwarding::Record;
 pub use plan::Every;
 pub use state::Counts;
 pub use window::{JoinWindows, Sessions, Window, Windowed, Windows};
+
+/// The former name of [`QueryError`].
+#[deprecated(note = "renamed to `QueryError`")]
+pub type QuestionError = QueryError;

@@ -4,9 +4,9 @@
 //! has one task per input partition. A repartition topic separates two subtopologies.
 
 use crate::data::{BadData, Data, encode};
-use crate::flow::Done;
+use crate::forwarding::Done;
 use crate::state::{GlobalId, SinkId, State, StoreId};
-use crate::store::{Changed, Kind, Shape, session_of, window_of};
+use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,7 +21,7 @@ pub(crate) struct NodeId(pub(crate) usize);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Topic {
     /// A user topic.
-    Outside(String),
+    External(String),
     /// An internal topic that moves records to the partitions of their new keys.
     Repartition(String),
 }
@@ -30,7 +30,7 @@ impl Topic {
     /// The topic's name in the cluster, following the Kafka Streams convention.
     pub(crate) fn name(&self, application: &str) -> String {
         match self {
-            Self::Outside(name) => name.clone(),
+            Self::External(name) => name.clone(),
             Self::Repartition(name) => format!("{application}-{name}-repartition"),
         }
     }
@@ -39,7 +39,7 @@ impl Topic {
 impl fmt::Display for Topic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Outside(name) => write!(f, "topic {name}"),
+            Self::External(name) => write!(f, "topic {name}"),
             Self::Repartition(name) => write!(f, "topic <application>-{name}-repartition"),
         }
     }
@@ -87,7 +87,7 @@ impl Types {
     pub(crate) fn of<K: Data, V: Data>() -> Self {
         Self {
             fit: |key, value| match K::read(key).and_then(|_| V::read(value)) {
-                Err(bad) if bad.is_passing() => Err(bad),
+                Err(bad) if bad.is_transient() => Err(bad),
                 read => Ok(read.is_ok()),
             },
             key: |bytes| K::read(bytes)?.to_json(),
@@ -120,24 +120,24 @@ fn no_window() -> BadData {
 }
 
 /// Emits a store change to the downstream operators.
-pub(crate) type Tell = dyn Fn(&mut State, Changed) -> Done + Send + Sync;
+pub(crate) type EmitChange = dyn Fn(&mut State, Changed) -> Done + Send + Sync;
 
 /// The definition of a state store and the operator that owns it.
 #[derive(Clone)]
 pub(crate) struct StorePlan {
     pub(crate) name: String,
-    pub(crate) shape: Shape,
+    pub(crate) shape: StoreOptions,
     pub(crate) log: Log,
     pub(crate) node: NodeId,
     pub(crate) types: Types,
     /// Used with `Updates::Last`, which emits changes only at commits.
-    pub(crate) tell: Option<Arc<Tell>>,
+    pub(crate) emit: Option<Arc<EmitChange>>,
 }
 
 impl StorePlan {
-    pub(crate) fn new(name: &str, shape: Shape, types: Types, node: NodeId) -> Self {
+    pub(crate) fn new(name: &str, shape: StoreOptions, types: Types, node: NodeId) -> Self {
         let (name, log) = (name.to_owned(), Log::Changelog);
-        Self { name, shape, log, node, types, tell: None }
+        Self { name, shape, log, node, types, emit: None }
     }
 }
 
@@ -158,7 +158,7 @@ pub enum Every {
 }
 
 /// A scheduled punctuation.
-pub(crate) struct Tick {
+pub(crate) struct Punctuation {
     pub(crate) every: Every,
     pub(crate) run: Arc<Punctuate>,
 }
@@ -174,7 +174,7 @@ pub(crate) struct Plan {
     pub(crate) sinks: Vec<(Topic, NodeId)>,
     pub(crate) stores: Vec<StorePlan>,
     pub(crate) globals: Vec<GlobalPlan>,
-    pub(crate) ticks: Vec<Tick>,
+    pub(crate) punctuations: Vec<Punctuation>,
     /// Key TTLs in milliseconds, by store name.
     pub(crate) lifetimes: BTreeMap<String, i64>,
     /// Validation errors, reported in `TopologyError`.
@@ -189,7 +189,7 @@ impl fmt::Debug for Plan {
 
 /// A subtopology: the operators, input topics and stores of one task.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Part {
+pub(crate) struct Subtopology {
     pub(crate) nodes: Vec<NodeId>,
     pub(crate) topics: BTreeSet<Topic>,
     pub(crate) stores: Vec<StoreId>,
@@ -257,7 +257,7 @@ impl Plan {
         let read = self.readers.iter().map(|reader| &reader.topic);
         let read: BTreeSet<&Topic> = read.collect();
         for global in &self.globals {
-            if read.contains(&Topic::Outside(global.topic.clone())) {
+            if read.contains(&Topic::External(global.topic.clone())) {
                 self.problems.push(format!(
                     "topic {0} is a global table and is read by its partitions, too: choose one",
                     global.topic
@@ -273,7 +273,7 @@ impl Plan {
     }
 
     /// Splits the graph into subtopologies, ordered by their first operator.
-    pub(crate) fn parts(&self) -> Vec<Part> {
+    pub(crate) fn parts(&self) -> Vec<Subtopology> {
         let mut leaders: Vec<usize> = (0..self.nodes.len()).collect();
         let mut join = |one: usize, other: usize| {
             let [one, other] = [one, other].map(|node| leader(&leaders, node));
@@ -287,7 +287,7 @@ impl Plan {
             let first = *read.entry(&reader.topic).or_insert(reader.node.0);
             join(first, reader.node.0);
         }
-        let mut parts: BTreeMap<usize, Part> = BTreeMap::new();
+        let mut parts: BTreeMap<usize, Subtopology> = BTreeMap::new();
         for place in 0..self.nodes.len() {
             let part = parts.entry(leader(&leaders, place)).or_default();
             part.nodes.push(NodeId(place));

@@ -3,7 +3,7 @@
 //! Operators are shared by all tasks and hold no state themselves.
 
 use crate::data::{BadData, Data};
-use crate::store::{DiskError, Entry, Kind, Raw, Shape, Store};
+use crate::store::{DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
 use keld_record::Header;
 use keld_types::TopicName;
@@ -32,7 +32,7 @@ pub(crate) enum Failure {
 
 impl From<BadData> for Failure {
     fn from(bad: BadData) -> Self {
-        match bad.is_passing() {
+        match bad.is_transient() {
             true => Self::State(StateError::Elsewhere(bad)),
             false => Self::Record(bad.to_string()),
         }
@@ -64,7 +64,7 @@ pub(crate) enum StateError {
 impl StateError {
     /// Classifies a deserialization error of a stored value.
     pub(crate) fn unreadable(store: &str, reason: BadData) -> Self {
-        match reason.is_passing() {
+        match reason.is_transient() {
             true => Self::Elsewhere(reason),
             false => Self::Type { store: store.to_owned(), reason },
         }
@@ -85,7 +85,7 @@ pub(crate) struct Source {
 
 /// A serialized output record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Written {
+pub(crate) struct OutputRecord {
     /// `None` for the dead-letter topic.
     pub(crate) sink: Option<SinkId>,
     pub(crate) key: Option<Bytes>,
@@ -112,7 +112,7 @@ pub(crate) struct Globals(Vec<Mutex<Store>>);
 
 impl Globals {
     pub(crate) fn new(count: usize) -> Arc<Self> {
-        let store = || Store::new(Shape::new(Kind::Keys { kept: None }));
+        let store = || Store::new(StoreOptions::new(Kind::Keys { kept: None }));
         Arc::new(Self((0..count).map(|_| Mutex::new(store())).collect()))
     }
 
@@ -123,9 +123,9 @@ impl Globals {
 
 /// The application settings that affect a task's behaviour.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Manners {
+pub(crate) struct TaskConfig {
     /// Whether tables emit only the last change per key, at each commit.
-    pub(crate) is_patient: bool,
+    pub(crate) emits_on_commit: bool,
     /// Whether late records go to the dead-letter topic.
     pub(crate) keeps_late: bool,
 }
@@ -136,10 +136,10 @@ pub(crate) struct State {
     names: Arc<[String]>,
     pub(crate) stores: Vec<Store>,
     pub(crate) globals: Arc<Globals>,
-    pub(crate) manners: Manners,
+    pub(crate) config: TaskConfig,
     /// The current input record. `None` during punctuation.
     pub(crate) source: Option<Source>,
-    pub(crate) written: Vec<Written>,
+    pub(crate) written: Vec<OutputRecord>,
     /// The largest record timestamp seen so far.
     pub(crate) stream_time: i64,
     /// The wall-clock time in Unix milliseconds.
@@ -155,9 +155,9 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn new(
-        stores: impl IntoIterator<Item = (String, Shape)>,
+        stores: impl IntoIterator<Item = (String, StoreOptions)>,
         globals: Arc<Globals>,
-        manners: Manners,
+        config: TaskConfig,
     ) -> Self {
         let (names, stores): (Vec<String>, Vec<Store>) =
             stores.into_iter().map(|(name, shape)| (name, Store::new(shape))).unzip();
@@ -165,7 +165,7 @@ impl State {
             names: names.into(),
             stores,
             globals,
-            manners,
+            config,
             source: None,
             written: Vec::new(),
             stream_time: -1,
@@ -265,31 +265,31 @@ impl State {
         timestamp: i64,
     ) {
         let headers = self.source.as_ref().map(|source| source.headers.clone()).unwrap_or_default();
-        self.written.push(Written { sink: Some(sink), key, value, timestamp, headers });
+        self.written.push(OutputRecord { sink: Some(sink), key, value, timestamp, headers });
     }
 
     /// Counts the current record as late, and dead-letters it once if configured.
-    pub(crate) fn leave_out(&mut self) {
+    pub(crate) fn drop_late(&mut self) {
         self.counts.late += 1;
-        if self.manners.keeps_late && !std::mem::replace(&mut self.is_late, true) {
-            self.letter("it came after its window had closed");
+        if self.config.keeps_late && !std::mem::replace(&mut self.is_late, true) {
+            self.write_dead_letter("it came after its window had closed");
         }
     }
 
     /// Counts and logs a failure and sends the current record to the dead-letter topic.
-    pub(crate) fn bury(&mut self, reason: &str) {
+    pub(crate) fn dead_letter(&mut self, reason: &str) {
         self.counts.dead += 1;
         match &self.source {
             Some(Source { topic, partition, offset, .. }) => {
                 tracing::warn!(%topic, partition, offset, reason, "a record becomes a dead letter");
-                self.letter(reason);
+                self.write_dead_letter(reason);
             }
             None => tracing::warn!(reason, "a step failed while time passed"),
         }
     }
 
     /// Queues the current record for the dead-letter topic, with Kafka Streams' error headers.
-    fn letter(&mut self, reason: &str) {
+    fn write_dead_letter(&mut self, reason: &str) {
         let Some(source) = &self.source else { return };
         let Source { topic, partition, offset, .. } = source;
         let mut headers = source.headers.clone();
@@ -303,7 +303,7 @@ impl State {
         }
         // Brokers reject timestamps far in the future, which may be why this record failed.
         let timestamp = source.timestamp.clamp(0, self.wall_ms.max(0));
-        self.written.push(Written {
+        self.written.push(OutputRecord {
             sink: None,
             key: source.key.clone(),
             value: source.value.clone(),

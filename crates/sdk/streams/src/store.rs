@@ -3,21 +3,21 @@
 //! Changes since the last commit can be rolled back. Expired entries are dropped at commit without
 //! a changelog record, because a restore can derive the expiry from the timestamps.
 //!
-//! A store lives in memory while there is room. If it has a [`Drawer`], committed entries are
+//! A store lives in memory while there is room. If it has a [`Keyspace`], committed entries are
 //! written there periodically, and those not recently used can be evicted from memory.
 
+mod compaction;
 mod entry;
 mod keys;
-mod merges;
-mod run;
-mod shelf;
+mod restore_buffer;
 mod slots;
+mod state_db;
 
-pub(crate) use entry::{Entry, Kind, Shape};
+pub(crate) use entry::{Entry, Kind, StoreOptions};
 pub(crate) use keys::{Raw, session_key, session_of, window_key, window_of};
-pub(crate) use shelf::{DiskError, Drawer, OpenError, Shelf, Snapshot};
+pub(crate) use state_db::{DiskError, Keyspace, OpenError, Snapshot, StateDb};
 
-use run::Run;
+use restore_buffer::RestoreBuffer;
 use slots::{Before, Slot, Slots};
 use std::collections::BTreeMap;
 
@@ -33,14 +33,14 @@ pub(crate) enum Changes {
     /// Sorted by key. `None` is a deletion.
     Sorted(Vec<(Raw, Option<Entry>)>),
     /// In the order in which they were restored.
-    Run(Run),
+    RestoreBuffer(RestoreBuffer),
 }
 
 impl Changes {
     fn is_empty(&self) -> bool {
         match self {
             Self::Sorted(changes) => changes.is_empty(),
-            Self::Run(run) => run.is_empty(),
+            Self::RestoreBuffer(run) => run.is_empty(),
         }
     }
 }
@@ -56,7 +56,7 @@ pub(crate) struct Changed {
 
 /// Whether entries stay in memory after they are written to disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Afterwards {
+pub(crate) enum AfterSave {
     InMemoryToo,
     /// Avoids a copy, but the store must not be read until the write completes.
     OnDiskOnly,
@@ -76,7 +76,7 @@ struct Counters {
 /// A key-value store with commit and rollback, held in memory and optionally spilled to disk.
 #[derive(Debug)]
 pub(crate) struct Store {
-    shape: Shape,
+    shape: StoreOptions,
     slots: Slots,
     /// Keys changed since the last commit, in order of first change.
     changed: Vec<Raw>,
@@ -86,15 +86,15 @@ pub(crate) struct Store {
     counters_before: Counters,
     /// The approximate memory use, in bytes.
     bytes: usize,
-    drawer: Option<Drawer>,
+    keyspace: Option<Keyspace>,
     /// Whether some entries are on disk only.
     is_partly_out: bool,
     /// Changelog records restored while all entries were on disk.
-    run: Run,
+    run: RestoreBuffer,
 }
 
 impl Store {
-    pub(crate) fn new(shape: Shape) -> Self {
+    pub(crate) fn new(shape: StoreOptions) -> Self {
         let counters = Counters { latest: -1, seen: -1, number: 0 };
         Self {
             shape,
@@ -104,23 +104,23 @@ impl Store {
             counters,
             counters_before: counters,
             bytes: 0,
-            drawer: None,
+            keyspace: None,
             is_partly_out: false,
-            run: Run::default(),
+            run: RestoreBuffer::default(),
         }
     }
 
     /// The on-disk keyspace, if some entries exist only there.
-    fn out(&self) -> Option<&Drawer> {
-        self.drawer.as_ref().filter(|_| self.is_partly_out)
+    fn out(&self) -> Option<&Keyspace> {
+        self.keyspace.as_ref().filter(|_| self.is_partly_out)
     }
 
     /// Loads `key` into memory if it is only on disk.
     fn fetch(&mut self, key: &[u8]) -> Result<(), DiskError> {
-        if let Some(drawer) = self.out()
+        if let Some(keyspace) = self.out()
             && self.slots.get(key).is_none()
         {
-            let entry = drawer.get(key)?;
+            let entry = keyspace.get(key)?;
             self.bytes += size(key, entry.as_ref());
             let slot = Slot { entry, before: None, is_saved: true, is_used: true };
             self.slots.insert(Raw::from_slice(key), slot);
@@ -153,7 +153,7 @@ impl Store {
     fn entry_before(&self, before: &Before, key: &[u8]) -> Result<Option<Entry>, DiskError> {
         match before {
             Before::Known(entry) => Ok(entry.clone()),
-            Before::Stored => self.drawer.as_ref().map_or(Ok(None), |drawer| drawer.get(key)),
+            Before::Stored => self.keyspace.as_ref().map_or(Ok(None), |keyspace| keyspace.get(key)),
         }
     }
 
@@ -165,14 +165,14 @@ impl Store {
         count_max: usize,
     ) -> Result<Vec<(Raw, Entry)>, DiskError> {
         let here = self.slots.range(from, to);
-        let Some(drawer) = self.out() else {
+        let Some(keyspace) = self.out() else {
             let there =
                 here.into_iter().filter_map(|(key, slot)| Some((key.clone(), slot.entry.clone()?)));
             return Ok(there.take(count_max).collect());
         };
         let mut found = Vec::new();
         let mut here = here.into_iter().peekable();
-        let mut stored = drawer.range(from, to).peekable();
+        let mut stored = keyspace.range(from, to).peekable();
         while found.len() < count_max {
             let next_stored = match stored.peek() {
                 Some(Ok((key, _))) => Some(key),
@@ -349,7 +349,7 @@ impl Store {
     }
 
     /// Returns the entries with timestamps in `from..=to`, ordered by timestamp and then key.
-    /// Requires `Shape::is_timed`.
+    /// Requires `StoreOptions::is_timed`.
     pub(crate) fn between(&mut self, from: i64, to: i64) -> Vec<(Raw, Entry)> {
         debug_assert!(self.shape.is_timed, "it may have left entries to the disk");
         let mut found = Vec::new();
@@ -399,7 +399,7 @@ impl Store {
             slot.before = None;
             slot.is_saved = false;
             // With a keyspace, the tombstone must stay until it is written to disk.
-            if slot.entry.is_none() && self.drawer.is_none() {
+            if slot.entry.is_none() && self.keyspace.is_none() {
                 self.forget(&key);
             }
         }
@@ -423,8 +423,8 @@ impl Store {
                 }
             }
         }
-        if let Some(drawer) = &self.drawer {
-            drawer.set_horizon(horizon);
+        if let Some(keyspace) = &self.keyspace {
+            keyspace.set_horizon(horizon);
         }
     }
 
@@ -445,7 +445,7 @@ impl Store {
                     if let Some(slot) = self.slots.get_mut(&key) {
                         slot.is_saved = is_saved;
                     }
-                    if is_gone && self.drawer.is_none() {
+                    if is_gone && self.keyspace.is_none() {
                         self.forget(&key);
                     }
                 }
@@ -465,14 +465,14 @@ impl Store {
     /// memory.
     pub(crate) fn open(
         &mut self,
-        drawer: Drawer,
+        keyspace: Keyspace,
         snapshot: Option<&Snapshot>,
         bytes_max: usize,
     ) -> Result<(), DiskError> {
         if let Some(snapshot) = snapshot {
             let [latest, seen, number] = snapshot.counters;
             let number = u32::try_from(number).unwrap_or_default();
-            for found in drawer.range(&[], KEYS_END) {
+            for found in keyspace.range(&[], KEYS_END) {
                 let (key, entry) = found?;
                 let is_too_much = self.bytes > bytes_max && !self.shape.is_timed;
                 if is_too_much {
@@ -487,7 +487,7 @@ impl Store {
             self.counters = Counters { latest, seen, number };
             self.counters_before = self.counters;
         }
-        self.drawer = Some(drawer);
+        self.keyspace = Some(keyspace);
         Ok(())
     }
 
@@ -495,16 +495,20 @@ impl Store {
     /// commit.
     pub(crate) fn unsaved(
         &mut self,
-        afterwards: Afterwards,
-    ) -> Option<(Drawer, Changes, [i64; 3])> {
-        let drawer = self.drawer.clone()?;
+        afterwards: AfterSave,
+    ) -> Option<(Keyspace, Changes, [i64; 3])> {
+        let keyspace = self.keyspace.clone()?;
         debug_assert!(self.changed.is_empty(), "only what is committed goes to the disk");
         let Counters { latest, seen, number } = self.counters;
         let counters = [latest, seen, i64::from(number)];
         if !self.run.is_empty() {
-            return Some((drawer, Changes::Run(std::mem::take(&mut self.run)), counters));
+            return Some((
+                keyspace,
+                Changes::RestoreBuffer(std::mem::take(&mut self.run)),
+                counters,
+            ));
         }
-        let is_left = afterwards == Afterwards::OnDiskOnly && !self.shape.is_timed;
+        let is_left = afterwards == AfterSave::OnDiskOnly && !self.shape.is_timed;
         let mut changes = Vec::new();
         self.slots.for_each(|key, slot| {
             self.is_partly_out |= is_left && slot.entry.is_some();
@@ -517,16 +521,16 @@ impl Store {
             self.slots = Slots::new(self.shape.is_sorted);
             self.by_time.clear();
             self.bytes = 0;
-        } else if afterwards == Afterwards::OnDiskOnly {
+        } else if afterwards == AfterSave::OnDiskOnly {
             self.shrink();
         }
         changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        Some((drawer, Changes::Sorted(changes), counters))
+        Some((keyspace, Changes::Sorted(changes), counters))
     }
 
     /// Evicts saved entries that have not been used since the last call.
     pub(crate) fn shrink(&mut self) {
-        if self.drawer.is_none() {
+        if self.keyspace.is_none() {
             return;
         }
         let (may_go, mut bytes, mut is_out) = (!self.shape.is_timed, 0, false);

@@ -3,9 +3,9 @@
 //! A task does no network I/O and reads no clock. Its caller supplies records and the time, and
 //! takes the output records and state changes. Everything since the last commit can be rolled back.
 
-use crate::plan::{Every, Plan, Tick};
+use crate::plan::{Every, Plan, Punctuation};
 use crate::state::{
-    Counts, Failure, Globals, Manners, Source, State, StateError, StoreId, Written,
+    Counts, Failure, Globals, OutputRecord, Source, State, StateError, StoreId, TaskConfig,
 };
 use crate::store::{Changed, Store};
 use crate::window::millis;
@@ -35,10 +35,10 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    pub(crate) fn new(plan: &Arc<Plan>, globals: &Arc<Globals>, manners: Manners) -> Self {
-        let due: Vec<Option<i64>> = plan.ticks.iter().map(|_| None).collect();
+    pub(crate) fn new(plan: &Arc<Plan>, globals: &Arc<Globals>, config: TaskConfig) -> Self {
+        let due: Vec<Option<i64>> = plan.punctuations.iter().map(|_| None).collect();
         let stores = plan.stores.iter().map(|store| (store.name.clone(), store.shape));
-        let mut state = State::new(stores, Arc::clone(globals), manners);
+        let mut state = State::new(stores, Arc::clone(globals), config);
         state.steps = vec![0; plan.nodes.len()];
         Self {
             state,
@@ -55,7 +55,7 @@ impl Task {
     }
 
     /// Returns the reason to dead-letter a record with this timestamp, if there is one.
-    pub(crate) fn fault_of_time(&self, timestamp: i64, wall_ms: i64) -> Option<String> {
+    pub(crate) fn timestamp_error(&self, timestamp: i64, wall_ms: i64) -> Option<String> {
         if !(0..=TIMESTAMP_MAX).contains(&timestamp) {
             return Some(format!("its timestamp is {timestamp}, which is no time since 1970"));
         }
@@ -71,12 +71,12 @@ impl Task {
         wall_ms: i64,
     ) -> Result<(), StateError> {
         let timestamp = source.timestamp;
-        let fault = self.fault_of_time(timestamp, wall_ms);
+        let fault = self.timestamp_error(timestamp, wall_ms);
         let Self { plan, state, .. } = self;
         state.wall_ms = wall_ms;
         state.take(source);
         if let Some(reason) = fault {
-            state.bury(&reason);
+            state.dead_letter(&reason);
             return Ok(());
         }
         state.stream_time = state.stream_time.max(timestamp);
@@ -91,7 +91,7 @@ impl Task {
     pub(crate) fn punctuate(&mut self, wall_ms: i64) -> Result<(), StateError> {
         let Self { plan, state, due, .. } = self;
         state.wall_ms = wall_ms;
-        for (Tick { every, run, .. }, due) in plan.ticks.iter().zip(due) {
+        for (Punctuation { every, run, .. }, due) in plan.punctuations.iter().zip(due) {
             let (now, interval, first) = match every {
                 Every::StreamTime(interval) => (state.stream_time, interval, 0),
                 Every::WallClock(interval) => (wall_ms, interval, wall_ms + millis(*interval)),
@@ -111,17 +111,17 @@ impl Task {
 
     /// With `Updates::Last`, emits the table changes since the last commit. Stores are in operator
     /// order, so an emitted change affects only later stores.
-    pub(crate) fn tell(&mut self) -> Result<(), StateError> {
-        if !self.state.manners.is_patient {
+    pub(crate) fn emit(&mut self) -> Result<(), StateError> {
+        if !self.state.config.emits_on_commit {
             return Ok(());
         }
         let Self { plan, state, .. } = self;
         state.source = None;
         for (place, store) in plan.stores.iter().enumerate() {
-            let Some(tell) = &store.tell else { continue };
+            let Some(emit) = &store.emit else { continue };
             let changes = state.checked(StoreId(place), state.stores[place].changes())?;
             for changed in changes {
-                let done = tell(state, changed);
+                let done = emit(state, changed);
                 settle(state, done)?;
             }
         }
@@ -129,7 +129,7 @@ impl Task {
     }
 
     /// The pending output records, for the caller to drain.
-    pub(crate) fn written(&mut self) -> &mut Vec<Written> {
+    pub(crate) fn written(&mut self) -> &mut Vec<OutputRecord> {
         &mut self.state.written
     }
 
@@ -181,7 +181,7 @@ fn settle(state: &mut State, done: Result<(), Failure>) -> Result<(), StateError
     match done {
         Ok(()) => Ok(()),
         Err(Failure::Record(reason)) => {
-            state.bury(&reason);
+            state.dead_letter(&reason);
             Ok(())
         }
         Err(Failure::State(error)) => Err(error),

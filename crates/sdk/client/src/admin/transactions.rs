@@ -1,7 +1,7 @@
 //! Admin calls for listing, describing and aborting transactions and fencing producers.
 
 use super::{Admin, ApiResult, by_topic, check};
-use crate::client::Coordinated;
+use crate::client::CoordinatorKey;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use futures_util::future::join_all;
@@ -19,7 +19,7 @@ use keld_wire::{Message, Str};
 use std::collections::BTreeMap;
 
 /// The maximum number of partitions per DescribeProducers request.
-const PARTITIONS_ASKED_MAX: usize = 500;
+const DESCRIBE_PRODUCERS_PARTITIONS_MAX: usize = 500;
 
 /// A filter for [`Admin::list_transactions`]. The default matches all transactional IDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -178,7 +178,7 @@ impl Admin {
             let found = response.transaction_states.into_iter().next().unwrap_or_default();
             if found.error_code.is_retriable() {
                 self.client.check_coordinator(id, found.error_code);
-                check(&format!("describing {}", Coordinated::from(id)), found.error_code, None)?;
+                check(&format!("describing {}", CoordinatorKey::from(id)), found.error_code, None)?;
             }
             Ok(ApiError::check(found.error_code, None).map(|()| TransactionDescription {
                 coordinator,
@@ -206,7 +206,7 @@ impl Admin {
         broker: Option<BrokerId>,
     ) -> Result<BTreeMap<TopicPartition, ApiResult<Vec<ActiveProducer>>>, ClientError> {
         let mut found = BTreeMap::new();
-        for part in partitions.chunks(PARTITIONS_ASKED_MAX) {
+        for part in partitions.chunks(DESCRIBE_PRODUCERS_PARTITIONS_MAX) {
             let part: BTreeMap<TopicPartition, ()> =
                 part.iter().map(|partition| (partition.clone(), ())).collect();
             found.extend(match broker {
@@ -321,7 +321,7 @@ impl Admin {
                 self.client.call_coordinator(id, request.clone(), version, timeout).await?;
             if response.error_code.is_retriable() {
                 self.client.check_coordinator(id, response.error_code);
-                check(&format!("fencing {}", Coordinated::from(id)), response.error_code, None)?;
+                check(&format!("fencing {}", CoordinatorKey::from(id)), response.error_code, None)?;
             }
             Ok(ApiError::check(response.error_code, None))
         };

@@ -174,7 +174,7 @@ fn partitions_of_one_number_stay_together_and_move_little() {
             let new = || subscription(&["a", "b", "c"]);
             group.entry((*id).to_owned()).or_insert_with(new);
         }
-        let assignment = balance::colocated(&group, &counts);
+        let assignment = algorithms::colocated(&group, &counts);
         for (id, partitions) in &assignment {
             let owned = partitions.iter().cloned().collect();
             let before = &group[id];
@@ -194,7 +194,7 @@ proptest! {
     #[test]
     fn every_partition_goes_to_one_member_that_reads_it(group in groups()) {
         let (members, counts) = group;
-        let all = [balance::range, balance::round_robin, balance::sticky, balance::colocated];
+        let all = [algorithms::range, algorithms::round_robin, algorithms::sticky, algorithms::colocated];
         for assign in all {
             let assignment = assign(&members, &counts);
             let mut given = BTreeSet::new();
@@ -213,7 +213,7 @@ proptest! {
     #[test]
     fn sticky_is_balanced_and_stays_when_nothing_changes(group in groups()) {
         let (mut members, counts) = group;
-        let first = balance::sticky(&members, &counts);
+        let first = algorithms::sticky(&members, &counts);
         for (from, partitions) in &first {
             for (to, others) in &first {
                 let helps = partitions.len() >= others.len() + 2;
@@ -225,6 +225,6 @@ proptest! {
             subscription.owned = first[member].iter().cloned().collect();
             subscription.generation = 9;
         }
-        prop_assert_eq!(balance::sticky(&members, &counts), first);
+        prop_assert_eq!(algorithms::sticky(&members, &counts), first);
     }
 }

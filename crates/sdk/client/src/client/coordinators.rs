@@ -13,12 +13,12 @@ const ONE_KEY_VERSION: i16 = 3;
 
 /// A coordinator lookup key: a group ID or a transactional ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Coordinated {
+pub(crate) enum CoordinatorKey {
     Group(GroupId),
     Transactions(TransactionalId),
 }
 
-impl Coordinated {
+impl CoordinatorKey {
     fn key(&self) -> Str {
         match self {
             Self::Group(group) => Str::from(group.as_str()),
@@ -35,7 +35,7 @@ impl Coordinated {
     }
 }
 
-impl fmt::Display for Coordinated {
+impl fmt::Display for CoordinatorKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Group(group) => write!(f, "group {group}"),
@@ -44,13 +44,13 @@ impl fmt::Display for Coordinated {
     }
 }
 
-impl From<&GroupId> for Coordinated {
+impl From<&GroupId> for CoordinatorKey {
     fn from(group: &GroupId) -> Self {
         Self::Group(group.clone())
     }
 }
 
-impl From<&TransactionalId> for Coordinated {
+impl From<&TransactionalId> for CoordinatorKey {
     fn from(id: &TransactionalId) -> Self {
         Self::Transactions(id.clone())
     }
@@ -60,7 +60,7 @@ impl Client {
     /// Finds the coordinator, from the cache if it is there.
     pub(crate) async fn coordinator(
         &self,
-        of: impl Into<Coordinated>,
+        of: impl Into<CoordinatorKey>,
     ) -> Result<BrokerId, ClientError> {
         let of = of.into();
         if let Some(broker) = self.state().coordinators.get(&of) {
@@ -101,7 +101,7 @@ impl Client {
     /// The versions of `api` that both the client and the coordinator support.
     pub(crate) async fn coordinator_versions(
         &self,
-        of: impl Into<Coordinated>,
+        of: impl Into<CoordinatorKey>,
         api: ApiKey,
     ) -> Result<VersionRange, ClientError> {
         let broker = self.coordinator(of).await?;
@@ -111,7 +111,7 @@ impl Client {
     /// Sends a request to the coordinator without retries. A failure evicts the cached coordinator.
     pub(crate) async fn call_coordinator<R: Rpc>(
         &self,
-        of: impl Into<Coordinated>,
+        of: impl Into<CoordinatorKey>,
         request: R,
         version_max: i16,
         timeout: Duration,
@@ -126,7 +126,7 @@ impl Client {
     }
 
     /// Evicts the cached coordinator if `code` says that it has moved or is unavailable.
-    pub(crate) fn check_coordinator(&self, of: impl Into<Coordinated>, code: ErrorCode) {
+    pub(crate) fn check_coordinator(&self, of: impl Into<CoordinatorKey>, code: ErrorCode) {
         if matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE) {
             self.state().coordinators.remove(&of.into());
         }

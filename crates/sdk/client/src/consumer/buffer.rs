@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// An aborted transaction listed in a Fetch response.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Aborted {
+pub(crate) struct AbortedRange {
     /// The first field, so that the derived `Ord` sorts by it.
     pub(crate) first_offset: Offset,
     pub(crate) producer_id: ProducerId,
@@ -27,7 +27,7 @@ pub(crate) struct Buffer {
     isolation: IsolationLevel,
     batches: Batches,
     current: Option<(RecordBatch, RecordIterator)>,
-    aborted: VecDeque<Aborted>,
+    aborted: VecDeque<AbortedRange>,
     aborting: BTreeSet<ProducerId>,
     /// The next offset to return. The first batch can start before the fetch offset.
     position: Offset,
@@ -44,7 +44,7 @@ impl Buffer {
         position: Offset,
         records: Bytes,
         isolation: IsolationLevel,
-        mut aborted: Vec<Aborted>,
+        mut aborted: Vec<AbortedRange>,
     ) -> Self {
         aborted.sort_unstable();
         let whole = stored_batches(records.clone()).map_while(Result::ok).last();

@@ -133,8 +133,14 @@ pub struct GroupMetadata {
 impl GroupMetadata {
     /// Creates the metadata of a consumer with manually assigned partitions. The coordinator does
     /// not fence such consumers.
-    pub fn of_nobody(group: GroupId) -> Self {
+    pub fn standalone(group: GroupId) -> Self {
         Self { group, generation: -1, member_id: String::new(), instance_id: None }
+    }
+
+    /// The former name of [`standalone`](Self::standalone).
+    #[deprecated(note = "renamed to `standalone`")]
+    pub fn of_nobody(group: GroupId) -> Self {
+        Self::standalone(group)
     }
 }
 

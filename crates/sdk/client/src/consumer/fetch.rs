@@ -6,7 +6,7 @@
 //! would stall. For the same reason, a partition that the in-flight fetch does not cover (after a
 //! seek, resume or assignment) is fetched on a second connection once its buffer is empty.
 
-use super::buffer::{Aborted, Buffer};
+use super::buffer::{AbortedRange, Buffer};
 use super::{Consumer, ConsumerRecord};
 use crate::client::Client;
 use crate::config::in_ms;
@@ -30,7 +30,7 @@ const FETCH_BY_NAME_VERSION: i16 = 12;
 
 /// A broker connection, which carries at most one fetch at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Place {
+struct FetchSlot {
     broker: BrokerId,
     lane: Lane,
 }
@@ -38,93 +38,93 @@ struct Place {
 /// Selects one of the two fetch connections to a broker. Each connection responds in order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Lane {
-    Usual,
+    Primary,
     /// For fetches that cannot wait for the response on the primary connection.
-    Second,
+    Secondary,
 }
 
 /// The fetch offset of each partition in a request.
-type Asked = BTreeMap<TopicPartition, Offset>;
+type FetchOffsets = BTreeMap<TopicPartition, Offset>;
 
 /// The outcome of one fetch.
 #[derive(Debug)]
-pub(super) struct Fetched {
-    place: Place,
+pub(super) struct CompletedFetch {
+    slot: FetchSlot,
     answer: Result<FetchResponse, ClientError>,
 }
 
 /// The consumer's in-flight fetches.
 #[derive(Debug)]
 pub(super) struct Fetches {
-    usual: Client,
-    second: Client,
+    primary: Client,
+    secondary: Client,
     /// The mutex is never locked. It only makes the consumer `Sync`, which boxed futures are not.
-    under_way: Mutex<FuturesUnordered<BoxFuture<Fetched>>>,
+    in_flight: Mutex<FuturesUnordered<BoxFuture<CompletedFetch>>>,
     /// The offsets requested by each in-flight fetch.
-    asked: BTreeMap<Place, Asked>,
+    asked: BTreeMap<FetchSlot, FetchOffsets>,
     /// Fetches that completed while another was being started.
-    returned: VecDeque<Fetched>,
+    returned: VecDeque<CompletedFetch>,
 }
 
 impl Fetches {
     pub(super) fn new(client: &Client) -> Self {
         Self {
-            usual: client.separate(),
-            second: client.separate(),
-            under_way: Mutex::new(FuturesUnordered::new()),
+            primary: client.separate(),
+            secondary: client.separate(),
+            in_flight: Mutex::new(FuturesUnordered::new()),
             asked: BTreeMap::new(),
             returned: VecDeque::new(),
         }
     }
 
     /// Waits for the next fetch to complete. Returns `None` if none is in flight.
-    pub(super) async fn next(&mut self) -> Option<Fetched> {
+    pub(super) async fn next(&mut self) -> Option<CompletedFetch> {
         match self.returned.pop_front() {
             Some(fetched) => Some(fetched),
-            None => under_way(&mut self.under_way).next().await,
+            None => in_flight(&mut self.in_flight).next().await,
         }
     }
 
     /// Whether an in-flight fetch to `broker` covers `partition` at `offset`.
-    fn has_asked(&self, broker: BrokerId, partition: &TopicPartition, offset: Offset) -> bool {
-        [Lane::Usual, Lane::Second].into_iter().any(|lane| {
-            let asked = self.asked.get(&Place { broker, lane });
+    fn is_requested(&self, broker: BrokerId, partition: &TopicPartition, offset: Offset) -> bool {
+        [Lane::Primary, Lane::Secondary].into_iter().any(|lane| {
+            let asked = self.asked.get(&FetchSlot { broker, lane });
             asked.is_some_and(|asked| asked.get(partition) == Some(&offset))
         })
     }
 
     /// Returns a free connection to `broker`. Only urgent fetches may use the secondary one.
-    fn place(&self, broker: BrokerId, is_urgent: bool) -> Option<Place> {
-        let is_free = |place: &Place| !self.asked.contains_key(place);
-        let usual = Some(Place { broker, lane: Lane::Usual }).filter(is_free);
-        let second = Some(Place { broker, lane: Lane::Second }).filter(is_free);
-        usual.or(second.filter(|_| is_urgent))
+    fn slot(&self, broker: BrokerId, is_urgent: bool) -> Option<FetchSlot> {
+        let is_free = |slot: &FetchSlot| !self.asked.contains_key(slot);
+        let primary = Some(FetchSlot { broker, lane: Lane::Primary }).filter(is_free);
+        let secondary = Some(FetchSlot { broker, lane: Lane::Secondary }).filter(is_free);
+        primary.or(secondary.filter(|_| is_urgent))
     }
 
-    fn start(&mut self, place: Place, asked: Asked, request: FetchRequest) {
-        let client = match place.lane {
-            Lane::Usual => self.usual.clone(),
-            Lane::Second => self.second.clone(),
+    fn start(&mut self, slot: FetchSlot, asked: FetchOffsets, request: FetchRequest) {
+        let client = match slot.lane {
+            Lane::Primary => self.primary.clone(),
+            Lane::Secondary => self.secondary.clone(),
         };
-        self.asked.insert(place, asked);
-        let under_way = under_way(&mut self.under_way);
-        under_way.push(Box::pin(async move {
+        self.asked.insert(slot, asked);
+        let in_flight = in_flight(&mut self.in_flight);
+        in_flight.push(Box::pin(async move {
             let timeout = client.config().request_timeout;
             let version_max = FETCH_BY_NAME_VERSION;
-            let answer = client.call_broker(place.broker, request, version_max, timeout).await;
-            Fetched { place, answer }
+            let answer = client.call_broker(slot.broker, request, version_max, timeout).await;
+            CompletedFetch { slot, answer }
         }));
         // Poll once now, so that the request is sent while the application processes earlier
         // records.
-        while let Some(Some(fetched)) = under_way.next().now_or_never() {
+        while let Some(Some(fetched)) = in_flight.next().now_or_never() {
             self.returned.push_back(fetched);
         }
     }
 }
 
-fn under_way(
-    lock: &mut Mutex<FuturesUnordered<BoxFuture<Fetched>>>,
-) -> &mut FuturesUnordered<BoxFuture<Fetched>> {
+fn in_flight(
+    lock: &mut Mutex<FuturesUnordered<BoxFuture<CompletedFetch>>>,
+) -> &mut FuturesUnordered<BoxFuture<CompletedFetch>> {
     lock.get_mut().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -135,27 +135,29 @@ impl Consumer {
         let mut by_leader: BTreeMap<BrokerId, Vec<(u64, TopicPartition, Offset)>> = BTreeMap::new();
         let mut urgent: BTreeSet<BrokerId> = BTreeSet::new();
         let mut is_leaderless = false;
-        for (partition, reading) in self.reading.iter().filter(|(_, reading)| !reading.is_paused) {
-            let Some(position) = reading.position else { continue };
-            let offset = reading.buffer.as_ref().map_or(position, Buffer::end);
+        for (partition, assigned) in
+            self.assigned.iter().filter(|(_, assigned)| !assigned.is_paused)
+        {
+            let Some(position) = assigned.position else { continue };
+            let offset = assigned.buffer.as_ref().map_or(position, Buffer::end);
             let known = metadata.partition(&partition.topic, partition.partition);
             let Some(leader) = known.and_then(|known| known.leader) else {
                 is_leaderless = true;
                 continue;
             };
-            if self.fetches.has_asked(leader, partition, offset) {
+            if self.fetches.is_requested(leader, partition, offset) {
                 continue;
             }
-            if reading.buffer.is_none() {
+            if assigned.buffer.is_none() {
                 urgent.insert(leader);
             }
-            by_leader.entry(leader).or_default().push((reading.turn, partition.clone(), offset));
+            by_leader.entry(leader).or_default().push((assigned.turn, partition.clone(), offset));
         }
         if is_leaderless {
-            self.forget_metadata();
+            self.schedule_metadata_refresh();
         }
         for (leader, mut partitions) in by_leader {
-            let Some(place) = self.fetches.place(leader, urgent.contains(&leader)) else {
+            let Some(slot) = self.fetches.slot(leader, urgent.contains(&leader)) else {
                 continue;
             };
             // Least recently served partitions go first, because a full response omits the last
@@ -164,7 +166,7 @@ impl Consumer {
             let request = self.fetch_request(&partitions);
             let asked =
                 partitions.into_iter().map(|(_, partition, offset)| (partition, offset)).collect();
-            self.fetches.start(place, asked, request);
+            self.fetches.start(slot, asked, request);
         }
     }
 
@@ -177,8 +179,8 @@ impl Consumer {
                 partition_max_bytes: self.config.partition_fetch_bytes_max,
                 ..FetchPartition::default()
             };
-            let place = topics.iter().position(|t| t.topic.as_str() == partition.topic.as_str());
-            match place.and_then(|place| topics.get_mut(place)) {
+            let slot = topics.iter().position(|t| t.topic.as_str() == partition.topic.as_str());
+            match slot.and_then(|slot| topics.get_mut(slot)) {
                 Some(topic) => topic.partitions.push(entry),
                 None => topics.push(FetchTopic {
                     topic: Str::from(partition.topic.as_str()),
@@ -204,14 +206,14 @@ impl Consumer {
     }
 
     /// Buffers a fetch response for the partitions whose position still matches the fetch offset.
-    pub(super) fn take_in(&mut self, fetched: Fetched) -> Result<(), ClientError> {
-        let broker = fetched.place.broker;
-        let all_asked = self.fetches.asked.remove(&fetched.place).unwrap_or_default();
+    pub(super) fn handle_response(&mut self, fetched: CompletedFetch) -> Result<(), ClientError> {
+        let broker = fetched.slot.broker;
+        let all_asked = self.fetches.asked.remove(&fetched.slot).unwrap_or_default();
         let response = match fetched.answer {
             Ok(response) => response,
             Err(error) if error.is_retriable() => {
                 tracing::debug!(%broker, %error, "fetch failed");
-                self.forget_metadata();
+                self.schedule_metadata_refresh();
                 return Ok(());
             }
             Err(error) => return Err(error),
@@ -223,18 +225,18 @@ impl Consumer {
                 let index = PartitionIndex::new(data.partition_index);
                 let partition = TopicPartition::new(name.clone(), index);
                 let asked = all_asked.get(&partition).copied();
-                let is_current = self.reading.get(&partition).is_some_and(|reading| {
-                    asked.is_some() && reading.position == asked && reading.buffer.is_none()
+                let is_current = self.assigned.get(&partition).is_some_and(|assigned| {
+                    asked.is_some() && assigned.position == asked && assigned.buffer.is_none()
                 });
                 if is_current {
-                    self.take_in_partition(partition, data)?;
+                    self.handle_partition(partition, data)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn take_in_partition(
+    fn handle_partition(
         &mut self,
         partition: TopicPartition,
         data: PartitionData,
@@ -247,7 +249,7 @@ impl Consumer {
             }
             code if code.is_retriable() => {
                 tracing::debug!(%partition, %code, "fetch refused");
-                self.forget_metadata();
+                self.schedule_metadata_refresh();
                 return Ok(());
             }
             code => {
@@ -258,62 +260,62 @@ impl Consumer {
         self.turn += 1;
         let turn = self.turn;
         let isolation = self.config.isolation;
-        let Some(reading) = self.reading.get_mut(&partition) else { return Ok(()) };
-        reading.high_watermark = Some(Offset::new(data.high_watermark));
+        let Some(assigned) = self.assigned.get_mut(&partition) else { return Ok(()) };
+        assigned.high_watermark = Some(Offset::new(data.high_watermark));
         let records = data.records.as_ref().and_then(keld_wire::Records::to_bytes);
         let Some(records) = records.filter(|records| !records.is_empty()) else { return Ok(()) };
-        let Some(position) = reading.position else { return Ok(()) };
-        reading.turn = turn;
+        let Some(position) = assigned.position else { return Ok(()) };
+        assigned.turn = turn;
         let aborted = data
             .aborted_transactions
             .unwrap_or_default()
             .iter()
-            .map(|aborted| Aborted {
+            .map(|aborted| AbortedRange {
                 first_offset: Offset::new(aborted.first_offset),
                 producer_id: ProducerId::new(aborted.producer_id),
             })
             .collect();
-        reading.buffer = Some(Buffer::new(partition, position, records, isolation, aborted));
+        assigned.buffer = Some(Buffer::new(partition, position, records, isolation, aborted));
         Ok(())
     }
 
     /// Schedules a metadata refresh after a backoff.
-    fn forget_metadata(&mut self) {
+    fn schedule_metadata_refresh(&mut self) {
         self.client.make_stale();
-        self.wait_a_moment();
+        self.schedule_retry();
     }
 
     /// Returns up to `poll_records_max` buffered records, one partition after another.
-    pub(super) fn hand_out(&mut self) -> Result<Vec<ConsumerRecord>, ClientError> {
+    pub(super) fn drain_records(&mut self) -> Result<Vec<ConsumerRecord>, ClientError> {
         let mut records = Vec::new();
         let mut order: Vec<(u64, TopicPartition)> = self
-            .reading
+            .assigned
             .iter()
-            .filter(|(_, reading)| reading.buffer.is_some() && !reading.is_paused)
-            .map(|(partition, reading)| (reading.turn, partition.clone()))
+            .filter(|(_, assigned)| assigned.buffer.is_some() && !assigned.is_paused)
+            .map(|(partition, assigned)| (assigned.turn, partition.clone()))
             .collect();
         order.sort();
         for (_, partition) in order {
-            let Some(reading) = self.reading.get_mut(&partition) else { continue };
-            let Some(buffer) = &mut reading.buffer else { continue };
+            let Some(assigned) = self.assigned.get_mut(&partition) else { continue };
+            let Some(buffer) = &mut assigned.buffer else { continue };
             while records.len() < self.config.poll_records_max {
                 let next = match buffer.next() {
                     Ok(next) => next,
                     // Return the records before the corruption. The next poll reports the error.
                     Err(_) if !records.is_empty() => return Ok(records),
                     Err(error) => {
-                        reading.buffer = None;
+                        assigned.buffer = None;
                         return Err(error);
                     }
                 };
-                reading.position = Some(buffer.position());
+                assigned.position = Some(buffer.position());
                 match next {
                     Some(record) => {
-                        reading.leader_epoch = Some(record.leader_epoch);
+                        assigned.leader_epoch = Some(record.leader_epoch);
                         records.push(record);
                     }
                     None => {
-                        reading.buffer = None;
+                        assigned.buffer = None;
                         break;
                     }
                 }

@@ -36,7 +36,7 @@ use tokio::sync::{Notify, oneshot};
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// Separates the assignor name from the compatibility tag (`ConsumerConfig::kin`).
-const KIN: char = ':';
+const TAG_SEPARATOR: char = ':';
 /// Added to the rebalance timeout to get the JoinGroup request timeout.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
@@ -94,7 +94,7 @@ pub(super) enum Committer {
     /// A group member, committing its assigned partitions.
     Member,
     /// A consumer with manually assigned partitions. Allowed only while the group has no members.
-    Nobody,
+    Standalone,
 }
 
 impl Membership {
@@ -129,7 +129,7 @@ impl Shared {
     }
 
     /// Marks the member as evicted. Other members may now own its partitions.
-    fn throw_out(&self, forget_member: bool) {
+    fn evict(&self, forget_member: bool) {
         let mut membership = self.membership();
         if forget_member {
             membership.member_id.clear();
@@ -142,7 +142,7 @@ impl Shared {
         self.changed.notify_one();
     }
 
-    fn ask_rejoin(&self) {
+    fn request_rejoin(&self) {
         self.membership().needs_join = true;
         self.changed.notify_one();
     }
@@ -230,7 +230,7 @@ impl Group {
 
     /// Requests a rejoin at the next poll.
     pub(super) fn rejoin(&self) {
-        self.shared.ask_rejoin();
+        self.shared.request_rejoin();
     }
 
     pub(super) fn needs_join(&self) -> bool {
@@ -317,7 +317,7 @@ impl Group {
                             ..commit_request(&shared.id, offsets)
                         }
                     }
-                    Committer::Nobody => OffsetCommitRequest {
+                    Committer::Standalone => OffsetCommitRequest {
                         generation_id_or_member_epoch: -1,
                         ..commit_request(&shared.id, offsets)
                     },
@@ -333,9 +333,9 @@ impl Group {
                     let code = partition.error_code;
                     shared.client.check_coordinator(&shared.id, code);
                     match code {
-                        ErrorCode::REBALANCE_IN_PROGRESS => shared.ask_rejoin(),
-                        ErrorCode::UNKNOWN_MEMBER_ID => shared.throw_out(true),
-                        ErrorCode::ILLEGAL_GENERATION => shared.throw_out(false),
+                        ErrorCode::REBALANCE_IN_PROGRESS => shared.request_rejoin(),
+                        ErrorCode::UNKNOWN_MEMBER_ID => shared.evict(true),
+                        ErrorCode::ILLEGAL_GENERATION => shared.evict(false),
                         _ => {}
                     }
                     let what = || {
@@ -454,7 +454,7 @@ async fn join_once(
             .iter()
             .map(|assignor| JoinGroupRequestProtocol {
                 name: match &shared.kin {
-                    Some(kin) => Str::from(format!("{}{KIN}{kin}", assignor.name())),
+                    Some(kin) => Str::from(format!("{}{TAG_SEPARATOR}{kin}", assignor.name())),
                     None => Str::from_static(assignor.name()),
                 },
                 metadata: write_subscription(&subscription, assignor.is_cooperative()),
@@ -509,7 +509,7 @@ async fn lead(
     response: &JoinGroupResponse,
 ) -> Result<(Vec<SyncGroupRequestAssignment>, BTreeMap<TopicName, usize>), ClientError> {
     let name = response.protocol_name.as_deref().unwrap_or_default();
-    let strategy = name.split(KIN).next().unwrap_or_default();
+    let strategy = name.split(TAG_SEPARATOR).next().unwrap_or_default();
     let assignor = Assignor::from_name(strategy).ok_or_else(|| ClientError::Api {
         what: "leading the group".to_owned(),
         error: ApiError {
@@ -578,7 +578,7 @@ async fn heartbeats(shared: Arc<Shared>) {
             if let Err(error) = leave(&shared, "not polled for max.poll.interval.ms").await {
                 tracing::debug!(%error, "leaving failed");
             }
-            shared.throw_out(true);
+            shared.evict(true);
             continue;
         }
         let generation = request.generation_id;
@@ -598,10 +598,10 @@ async fn heartbeats(shared: Arc<Shared>) {
             Ok(ErrorCode::NONE) => last_answer = now,
             Ok(ErrorCode::REBALANCE_IN_PROGRESS) => {
                 last_answer = now;
-                shared.ask_rejoin();
+                shared.request_rejoin();
             }
-            Ok(ErrorCode::UNKNOWN_MEMBER_ID) => shared.throw_out(true),
-            Ok(ErrorCode::ILLEGAL_GENERATION) => shared.throw_out(false),
+            Ok(ErrorCode::UNKNOWN_MEMBER_ID) => shared.evict(true),
+            Ok(ErrorCode::ILLEGAL_GENERATION) => shared.evict(false),
             Ok(code) if is_coordinator_error(code) => {
                 shared.client.check_coordinator(&shared.id, code);
                 pause = shared.client.config().retry_backoff;
@@ -617,7 +617,7 @@ async fn heartbeats(shared: Arc<Shared>) {
                 pause = shared.client.config().retry_backoff;
                 if now.saturating_sub(last_answer) > shared.session_timeout {
                     last_answer = now;
-                    shared.ask_rejoin();
+                    shared.request_rejoin();
                 }
             }
         }

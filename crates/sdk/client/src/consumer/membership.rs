@@ -1,7 +1,7 @@
 //! The consumer's subscription handling: metadata refresh, rejoining and assignment changes.
 
 use super::group::{Group, Joined};
-use super::{Consumer, Reading, RebalanceEvent, Subscription};
+use super::{Consumer, PartitionState, RebalanceEvent, Subscription};
 use crate::error::ClientError;
 use crate::metadata::ClusterMetadata;
 use keld_types::{ErrorCode, TopicName, TopicPartition};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 impl Consumer {
     /// Refreshes the metadata if it is stale or lacks a subscribed topic.
-    pub(super) async fn keep_metadata(&mut self) -> Result<(), ClientError> {
+    pub(super) async fn maintain_metadata(&mut self) -> Result<(), ClientError> {
         let is_stale = self.client.is_stale();
         match &self.subscription {
             Subscription::Matching(filter) => {
@@ -24,7 +24,7 @@ impl Consumer {
                         .map(|topic| topic.name.clone())
                         .collect();
                     if matched.is_empty() {
-                        self.wait_a_moment();
+                        self.schedule_retry();
                     }
                     if matched != self.matched {
                         self.matched = matched;
@@ -41,21 +41,21 @@ impl Consumer {
                     let known = self.client.refresh_topics(topics.iter().cloned(), create).await?;
                     self.check_refused(&known)?;
                     if topics.iter().any(|topic| !known.topics.contains_key(topic)) {
-                        self.wait_a_moment();
+                        self.schedule_retry();
                     }
                 }
             }
             Subscription::Manual | Subscription::None => {
                 let known = self.client.metadata();
-                let mut topics = self.reading.keys().map(|partition| &partition.topic);
+                let mut topics = self.assigned.keys().map(|partition| &partition.topic);
                 let is_missing = topics.any(|topic| !known.topics.contains_key(topic));
                 if is_stale || is_missing {
                     let topics: BTreeSet<TopicName> =
-                        self.reading.keys().map(|partition| partition.topic.clone()).collect();
+                        self.assigned.keys().map(|partition| partition.topic.clone()).collect();
                     let known = self.client.refresh_topics(topics, false).await?;
                     self.check_refused(&known)?;
                     if is_missing {
-                        self.wait_a_moment();
+                        self.schedule_retry();
                     }
                 }
             }
@@ -84,7 +84,7 @@ impl Consumer {
         for (topic, error) in &metadata.refused {
             let is_ours = match &self.subscription {
                 Subscription::Topics(topics) => topics.contains(topic),
-                Subscription::Manual => self.reading.keys().any(|p| p.topic == *topic),
+                Subscription::Manual => self.assigned.keys().any(|p| p.topic == *topic),
                 Subscription::Matching(_) | Subscription::None => false,
             };
             if is_ours && is_final(error.code) {
@@ -96,7 +96,7 @@ impl Consumer {
     }
 
     /// Makes the poll loop wake up after `retry_backoff`.
-    pub(super) fn wait_a_moment(&mut self) {
+    pub(super) fn schedule_retry(&mut self) {
         let at = self.client.env().clock.monotonic() + self.client.config().retry_backoff;
         self.retry_at = Some(self.retry_at.map_or(at, |known| known.min(at)));
     }
@@ -108,13 +108,13 @@ impl Consumer {
     }
 
     /// Starts a join if one is needed, after revoking partitions as the protocol requires.
-    pub(super) async fn keep_membership(&mut self) -> Result<(), ClientError> {
+    pub(super) async fn maintain_membership(&mut self) -> Result<(), ClientError> {
         if !self.is_subscribed() {
             return Ok(());
         }
         let Some(group) = &self.group else { return Ok(()) };
         group.check_fatal()?;
-        self.give_up_lost();
+        self.drop_lost_partitions();
         let Some(group) = self.group.as_ref().filter(|group| group.needs_join()) else {
             return Ok(());
         };
@@ -133,21 +133,21 @@ impl Consumer {
             return Ok(());
         }
         if self.config.auto_commit {
-            self.commit_quietly(|_| true).await;
+            self.commit_best_effort(|_| true).await;
         }
         let is_cooperative = self.config.assignors.iter().all(|a| a.is_cooperative());
         if !is_cooperative {
             let revoked = self.assignment();
-            self.reading.clear();
+            self.assigned.clear();
             self.note(RebalanceEvent::Revoked, revoked);
         } else {
             // Revoke only the partitions of topics that are no longer subscribed.
             let revoked: Vec<TopicPartition> =
-                self.reading.keys().filter(|p| !topics.contains(&p.topic)).cloned().collect();
-            self.reading.retain(|partition, _| topics.contains(&partition.topic));
+                self.assigned.keys().filter(|p| !topics.contains(&p.topic)).cloned().collect();
+            self.assigned.retain(|partition, _| topics.contains(&partition.topic));
             self.note(RebalanceEvent::Revoked, revoked);
         }
-        let owned = self.reading.keys().cloned().collect();
+        let owned = self.assigned.keys().cloned().collect();
         if let Some(group) = &mut self.group {
             group.start_join(topics, owned);
         }
@@ -155,10 +155,10 @@ impl Consumer {
     }
 
     /// Drops all partitions if the member was evicted since the last check.
-    fn give_up_lost(&mut self) {
+    fn drop_lost_partitions(&mut self) {
         if self.group.as_ref().is_some_and(Group::take_lost) {
             let lost = self.assignment();
-            self.reading.clear();
+            self.assigned.clear();
             self.note(RebalanceEvent::Lost, lost);
         }
     }
@@ -174,7 +174,7 @@ impl Consumer {
     }
 
     /// Applies the assignment from a completed join.
-    pub(super) async fn take_join(
+    pub(super) async fn apply_assignment(
         &mut self,
         joined: Result<Joined, ClientError>,
     ) -> Result<(), ClientError> {
@@ -182,36 +182,36 @@ impl Consumer {
             Ok(joined) => joined,
             Err(error) if error.is_retriable() => {
                 tracing::debug!(%error, "joining the group failed");
-                self.wait_a_moment();
+                self.schedule_retry();
                 return Ok(());
             }
             Err(error) => return Err(error),
         };
         // If the member was evicted during the join, only the new assignment counts.
-        self.give_up_lost();
+        self.drop_lost_partitions();
         self.snapshot = joined.snapshot;
         let assigned: BTreeSet<TopicPartition> = joined.assignment.into_iter().collect();
         let revoked: Vec<TopicPartition> = self
-            .reading
+            .assigned
             .keys()
             .filter(|partition| !assigned.contains(*partition))
             .cloned()
             .collect();
         if !revoked.is_empty() {
             if self.config.auto_commit {
-                self.commit_quietly(|partition| !assigned.contains(partition)).await;
+                self.commit_best_effort(|partition| !assigned.contains(partition)).await;
             }
-            self.reading.retain(|partition, _| assigned.contains(partition));
+            self.assigned.retain(|partition, _| assigned.contains(partition));
             self.note(RebalanceEvent::Revoked, revoked);
             // A second rebalance gives the revoked partitions to their new owners (KIP-429).
             self.rejoin();
         }
         let added: Vec<TopicPartition> = assigned
             .into_iter()
-            .filter(|partition| !self.reading.contains_key(partition))
+            .filter(|partition| !self.assigned.contains_key(partition))
             .collect();
         for partition in &added {
-            self.reading.insert(partition.clone(), Reading::default());
+            self.assigned.insert(partition.clone(), PartitionState::default());
         }
         self.note(RebalanceEvent::Assigned, added);
         Ok(())

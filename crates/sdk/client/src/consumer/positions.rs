@@ -11,14 +11,14 @@ impl Consumer {
     pub(super) async fn commit_if_due(&mut self, now: Monotonic) {
         let is_due = now.saturating_sub(self.committed_at) >= self.config.auto_commit_interval;
         if self.group.is_some() && self.config.auto_commit && is_due {
-            self.commit_quietly(|_| true).await;
+            self.commit_best_effort(|_| true).await;
             self.committed_at = now;
         }
     }
 
     /// Commits positions and only logs a failure, which at worst causes records to be consumed
     /// again.
-    pub(super) async fn commit_quietly(&self, of: impl Fn(&TopicPartition) -> bool) {
+    pub(super) async fn commit_best_effort(&self, of: impl Fn(&TopicPartition) -> bool) {
         let positions = self.positions(of);
         let Some(group) = self.group.as_ref().filter(|_| !positions.is_empty()) else { return };
         if let Err(error) = group.commit(&positions, self.committer()).await {
@@ -30,9 +30,9 @@ impl Consumer {
     /// policy.
     pub(super) async fn find_positions(&mut self) -> Result<(), ClientError> {
         let fresh: Vec<TopicPartition> = self
-            .reading
+            .assigned
             .iter()
-            .filter(|(_, reading)| reading.position.is_none() && reading.reset.is_none())
+            .filter(|(_, assigned)| assigned.position.is_none() && assigned.reset.is_none())
             .map(|(partition, _)| partition.clone())
             .collect();
         if !fresh.is_empty() {
@@ -46,9 +46,9 @@ impl Consumer {
             for partition in fresh {
                 match committed.get(&partition) {
                     Some(Ok(offset)) => {
-                        let reading = self.read_mut(&partition)?;
-                        reading.position = Some(offset.offset);
-                        reading.leader_epoch = Some(offset.leader_epoch);
+                        let assigned = self.assigned_mut(&partition)?;
+                        assigned.position = Some(offset.offset);
+                        assigned.leader_epoch = Some(offset.leader_epoch);
                     }
                     Some(Err(error)) => {
                         let what = format!("the committed offset of {partition}");
@@ -59,9 +59,9 @@ impl Consumer {
             }
         }
         let wanted: BTreeMap<TopicPartition, OffsetSpec> = self
-            .reading
+            .assigned
             .iter()
-            .filter_map(|(partition, reading)| Some((partition.clone(), reading.reset?)))
+            .filter_map(|(partition, assigned)| Some((partition.clone(), assigned.reset?)))
             .collect();
         if wanted.is_empty() {
             return Ok(());
@@ -70,21 +70,21 @@ impl Consumer {
         for (partition, spec) in wanted {
             match found.get(&partition) {
                 Some(Ok(listed)) if listed.offset >= Offset::ZERO => {
-                    let reading = self.read_mut(&partition)?;
-                    reading.position = Some(listed.offset);
-                    reading.leader_epoch = Some(listed.leader_epoch);
-                    reading.reset = None;
+                    let assigned = self.assigned_mut(&partition)?;
+                    assigned.position = Some(listed.offset);
+                    assigned.leader_epoch = Some(listed.leader_epoch);
+                    assigned.reset = None;
                 }
                 // No record is at or after the timestamp, so continue at the end.
                 Some(Ok(_)) if spec != OffsetSpec::Latest => {
-                    self.read_mut(&partition)?.reset = Some(OffsetSpec::Latest);
-                    self.wait_a_moment();
+                    self.assigned_mut(&partition)?.reset = Some(OffsetSpec::Latest);
+                    self.schedule_retry();
                 }
                 Some(Err(error)) if !error.code.is_retriable() => {
                     let what = format!("looking up an offset of {partition}");
                     return Err(ClientError::Api { what, error: error.clone() });
                 }
-                Some(Ok(_) | Err(_)) | None => self.wait_a_moment(),
+                Some(Ok(_) | Err(_)) | None => self.schedule_retry(),
             }
         }
         Ok(())
@@ -99,11 +99,11 @@ impl Consumer {
                 return Err(ClientError::NoOffset { partition: partition.clone() });
             }
         };
-        let reading = self.read_mut(partition)?;
-        reading.position = None;
-        reading.leader_epoch = None;
-        reading.buffer = None;
-        reading.reset = Some(spec);
+        let assigned = self.assigned_mut(partition)?;
+        assigned.position = None;
+        assigned.leader_epoch = None;
+        assigned.buffer = None;
+        assigned.reset = Some(spec);
         Ok(())
     }
 }

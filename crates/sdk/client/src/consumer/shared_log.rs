@@ -5,7 +5,7 @@
 //! and a retry at the same offset cannot duplicate the records.
 
 use super::ConsumerRecord;
-use super::buffer::{Aborted, Buffer};
+use super::buffer::{AbortedRange, Buffer};
 use crate::client::Client;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
@@ -69,7 +69,7 @@ struct Fetched {
     bytes: Bytes,
     high_watermark: Offset,
     last_stable: Offset,
-    aborted: Vec<Aborted>,
+    aborted: Vec<AbortedRange>,
     sifted: Option<Sifted>,
 }
 
@@ -218,7 +218,7 @@ impl SharedLog {
         self.checked(&self.reader, data.error_code)?;
         let sifted = data.sifted();
         let aborted = data.aborted_transactions.unwrap_or_default();
-        let aborted = aborted.iter().map(|aborted| Aborted {
+        let aborted = aborted.iter().map(|aborted| AbortedRange {
             first_offset: Offset::new(aborted.first_offset),
             producer_id: ProducerId::new(aborted.producer_id),
         });

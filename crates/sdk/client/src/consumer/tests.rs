@@ -1,6 +1,6 @@
 //! Tests of the fetch buffer: returned and skipped records, and the resulting position.
 
-use super::buffer::{Aborted, Buffer};
+use super::buffer::{AbortedRange, Buffer};
 use bytes::{Bytes, BytesMut};
 use keld_record::{BatchBuilder, BatchProducer, Compression, EndTxnMarker, Record};
 use keld_types::{
@@ -40,7 +40,7 @@ fn read(
     }
     let aborted = aborted
         .iter()
-        .map(|(producer, first)| Aborted {
+        .map(|(producer, first)| AbortedRange {
             first_offset: Offset::new(*first),
             producer_id: ProducerId::new(*producer),
         })

@@ -12,9 +12,9 @@
 
 mod transaction;
 
-pub(crate) use transaction::Enlistment;
+pub(crate) use transaction::PartitionRegistration;
 
-use super::batch::{Batch, BatchBytes, BatchCore, Identity, Incomplete, OpenBatch};
+use super::batch::{Batch, BatchBytes, BatchCore, Incomplete, OpenBatch, ProducerIdentity};
 use super::delivery::{Delivery, Promise};
 use super::partitioner::partition_for_key;
 use super::{ProducerConfig, ProducerRecord};
@@ -37,11 +37,11 @@ struct Queue {
     closed: VecDeque<Batch>,
     open: Option<OpenBatch>,
     /// The `Batch::order` keys of the in-flight batches.
-    under_way: BTreeSet<(u64, usize)>,
+    in_flight: BTreeSet<(u64, usize)>,
     is_holding: bool,
     retry_at: Option<Monotonic>,
     /// The producer ID and epoch that the sequence numbers belong to. Set at the first send.
-    identity: Option<Identity>,
+    identity: Option<ProducerIdentity>,
     /// The producer ID is no longer usable here: drain, get a new one and restart at sequence 0.
     /// Other partitions keep theirs, because brokers track sequences per partition.
     is_identity_lost: bool,
@@ -71,7 +71,7 @@ pub(super) struct Accumulator {
     next_id: u64,
     flush_until: u64,
     /// The newest producer ID and epoch. Partitions already in use may have an older one.
-    identity: Option<Identity>,
+    identity: Option<ProducerIdentity>,
     /// Set for a transactional producer from its first transaction on.
     transaction: Option<Transaction>,
     last_served: Option<TopicPartition>,
@@ -125,7 +125,7 @@ fn is_sequence_error(code: ErrorCode) -> bool {
 
 /// Whether an outcome requires a metadata refresh.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Advice {
+pub(super) enum MetadataAction {
     Nothing,
     RefreshMetadata,
 }
@@ -328,12 +328,12 @@ impl Accumulator {
     }
 
     /// The producer ID and epoch that the partition's sequence numbers belong to.
-    pub(super) fn identity(&self, partition: &TopicPartition) -> Option<Identity> {
+    pub(super) fn identity(&self, partition: &TopicPartition) -> Option<ProducerIdentity> {
         self.queues.get(partition).and_then(|queue| queue.identity)
     }
 
     /// Installs a new producer ID. Partitions that lost the old one restart at sequence 0.
-    pub(super) fn set_identity(&mut self, identity: Identity) {
+    pub(super) fn set_identity(&mut self, identity: ProducerIdentity) {
         self.identity = Some(identity);
         for (partition, queue) in &mut self.queues {
             if !queue.needs_identity() {
@@ -409,10 +409,10 @@ impl Accumulator {
             if queue.is_identity_lost {
                 continue;
             }
-            if queue.under_way.is_empty() {
+            if queue.in_flight.is_empty() {
                 queue.resume();
             }
-            if queue.is_holding || queue.under_way.len() >= in_flight_max {
+            if queue.is_holding || queue.in_flight.len() >= in_flight_max {
                 continue;
             }
             if queue.retry_at.is_some_and(|at| at > now) {
@@ -469,7 +469,7 @@ impl Accumulator {
     pub(super) fn take(&mut self, partition: &TopicPartition) -> Option<Batch> {
         let queue = self.queues.get_mut(partition)?;
         let mut batch = queue.closed.pop_front()?;
-        queue.under_way.insert(batch.order());
+        queue.in_flight.insert(batch.order());
         queue.retry_at = None;
         batch.attempts += 1;
         if self.idempotence && batch.sequence.is_none() {
@@ -488,22 +488,22 @@ impl Accumulator {
         mut batch: Batch,
         outcome: Outcome,
         retry_at: Monotonic,
-    ) -> Advice {
+    ) -> MetadataAction {
         let queue = self.queues.entry(partition.clone()).or_default();
-        queue.under_way.remove(&batch.order());
+        queue.in_flight.remove(&batch.order());
         batch.may_be_written |= outcome.may_be_written();
         let (error, record_errors) = match outcome {
             Outcome::Written { base_offset, log_append_time } => {
                 self.incomplete.remove(batch.core.id);
                 batch.succeed(partition, base_offset, log_append_time);
-                return Advice::Nothing;
+                return MetadataAction::Nothing;
             }
             Outcome::Refused { error, .. }
                 if error.code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER =>
             {
                 self.incomplete.remove(batch.core.id);
                 batch.succeed(partition, Offset::NONE, None);
-                return Advice::Nothing;
+                return MetadataAction::Nothing;
             }
             Outcome::Refused { error, record_errors } => {
                 let what = format!("producing to {partition}");
@@ -520,7 +520,7 @@ impl Accumulator {
                     self.incomplete.insert(second.core.id);
                     queue.put_back(batch);
                     queue.put_back(second);
-                    queue.is_holding = !queue.under_way.is_empty();
+                    queue.is_holding = !queue.in_flight.is_empty();
                 }
                 Err(error) => {
                     self.incomplete.remove(batch.core.id);
@@ -530,13 +530,13 @@ impl Accumulator {
                     batch.fail(partition, &error);
                 }
             }
-            return Advice::Nothing;
+            return MetadataAction::Nothing;
         }
         if code.is_some_and(is_sequence_error) && self.idempotence {
             // The error is expected if an earlier batch is in flight, awaits a retry or was
             // rejected.
             let is_explained = !queue.gaps.is_empty()
-                || queue.under_way.first().is_some_and(|first| *first < batch.order())
+                || queue.in_flight.first().is_some_and(|first| *first < batch.order())
                 || queue
                     .closed
                     .iter()
@@ -546,11 +546,11 @@ impl Accumulator {
                 transaction.fail(&error);
             }
             queue.retry(batch, &error, retry_at);
-            return Advice::Nothing;
+            return MetadataAction::Nothing;
         }
         if error.is_retriable() {
             queue.retry(batch, &error, retry_at);
-            return Advice::RefreshMetadata;
+            return MetadataAction::RefreshMetadata;
         }
         if let Some(sequence) = batch.sequence {
             if batch.may_be_written {
@@ -560,21 +560,21 @@ impl Accumulator {
             } else {
                 queue.gaps.push((sequence, batch.count()));
             }
-            queue.is_holding = !queue.under_way.is_empty();
+            queue.is_holding = !queue.in_flight.is_empty();
         }
         if let Some(transaction) = &mut self.transaction {
             transaction.fail(&error);
         }
         self.incomplete.remove(batch.core.id);
         batch.fail_records(partition, &error, record_errors);
-        Advice::Nothing
+        MetadataAction::Nothing
     }
 }
 
 impl Queue {
     /// Whether the queue has lost its producer ID and has drained.
     fn needs_identity(&self) -> bool {
-        self.is_identity_lost && self.under_way.is_empty()
+        self.is_identity_lost && self.in_flight.is_empty()
     }
 
     fn close_open(&mut self) {
@@ -595,7 +595,7 @@ impl Queue {
         batch.last_error = Some(error.to_string());
         self.put_back(batch);
         self.retry_at = Some(self.retry_at.map_or(retry_at, |at| at.max(retry_at)));
-        self.is_holding = !self.under_way.is_empty();
+        self.is_holding = !self.in_flight.is_empty();
     }
 
     /// Inserts a batch at its position in send order.

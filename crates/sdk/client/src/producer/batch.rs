@@ -1,6 +1,6 @@
 //! Producer batches: building, encoding, splitting and completion.
 
-use super::delivery::{Fate, Promise};
+use super::delivery::{DeliveryResult, Promise};
 use crate::error::ClientError;
 use bytes::Bytes;
 use keld_env::Monotonic;
@@ -83,13 +83,13 @@ pub(super) enum BatchBytes {
 
 /// A producer ID and epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct ProducerIdentity {
     pub(crate) id: ProducerId,
     pub(crate) epoch: ProducerEpoch,
 }
 
 /// Returns `header` with the producer ID, epoch and base sequence set.
-fn under(header: &BatchHeader, identity: Identity, sequence: i32) -> BatchHeader {
+fn with_producer(header: &BatchHeader, identity: ProducerIdentity, sequence: i32) -> BatchHeader {
     BatchHeader {
         producer_id: identity.id,
         producer_epoch: identity.epoch,
@@ -118,11 +118,14 @@ impl Batch {
     }
 
     /// Returns the bytes to send. The records are compressed on the first call.
-    pub(super) fn encode(&mut self, identity: Option<Identity>) -> Result<Records, ClientError> {
+    pub(super) fn encode(
+        &mut self,
+        identity: Option<ProducerIdentity>,
+    ) -> Result<Records, ClientError> {
         if let BatchBytes::Stored(header, payload) = &self.bytes {
             let identity = identity.zip(self.sequence);
             let mut header = match identity {
-                Some((identity, sequence)) => under(header, identity, sequence),
+                Some((identity, sequence)) => with_producer(header, identity, sequence),
                 None => *header,
             };
             header.crc = header.compute_crc(payload);
@@ -136,7 +139,7 @@ impl Batch {
             );
             // Setting the producer fields now avoids copying the batch to patch its header.
             let builder = match identity.zip(self.sequence) {
-                Some((Identity { id, epoch }, base_sequence)) => {
+                Some((ProducerIdentity { id, epoch }, base_sequence)) => {
                     builder.producer(BatchProducer { id, epoch, base_sequence })
                 }
                 None => builder,
@@ -159,7 +162,7 @@ impl Batch {
         if is_same {
             return Ok(batch.bytes().clone().into());
         }
-        let mut header = under(header, identity, sequence);
+        let mut header = with_producer(header, identity, sequence);
         let payload = &batch.bytes()[HEADER_LENGTH..];
         header.crc = header.compute_crc(payload);
         let mut bytes = Vec::with_capacity(batch.bytes().len());
@@ -179,12 +182,12 @@ impl Batch {
         log_append_time: Option<i64>,
     ) {
         let partition = partition.clone();
-        self.core.promise.keep(Fate::Written { partition, base_offset, log_append_time });
+        self.core.promise.keep(DeliveryResult::Written { partition, base_offset, log_append_time });
     }
 
     /// The error for the batch's records. It reports an unknown outcome if the batch may be
     /// written.
-    fn verdict(&self, partition: &TopicPartition, error: &ClientError) -> ClientError {
+    fn final_error(&self, partition: &TopicPartition, error: &ClientError) -> ClientError {
         if self.may_be_written {
             ClientError::may_be_written(partition, error.to_string())
         } else {
@@ -193,14 +196,14 @@ impl Batch {
     }
 
     pub(super) fn fail(self, partition: &TopicPartition, error: &ClientError) {
-        let error = self.verdict(partition, error);
+        let error = self.final_error(partition, error);
         self.fail_with(&error);
     }
 
     /// Fails the records with `error` unchanged.
     pub(super) fn fail_with(self, error: &ClientError) {
         let (error, record_errors) = (error.clone(), BTreeMap::new());
-        self.core.promise.keep(Fate::Failed { error, record_errors });
+        self.core.promise.keep(DeliveryResult::Failed { error, record_errors });
     }
 
     /// Fails the records, using the broker's per-record messages where it sent any.
@@ -210,8 +213,8 @@ impl Batch {
         error: &ClientError,
         record_errors: BTreeMap<usize, String>,
     ) {
-        let error = self.verdict(partition, error);
-        self.core.promise.keep(Fate::Failed { error, record_errors });
+        let error = self.final_error(partition, error);
+        self.core.promise.keep(DeliveryResult::Failed { error, record_errors });
     }
 
     /// Splits a batch that the broker found too large: keeps the first half and returns the second.

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 /// Dropping it does not cancel the send.
 #[derive(Debug)]
 pub struct Delivery {
-    answers: Arc<Answers>,
+    results: Arc<BatchResults>,
     /// The record's index in its batch.
     place: usize,
     timestamp: i64,
@@ -30,17 +30,17 @@ impl Future for Delivery {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        let mut answers = this.answers.lock();
-        let mut settled = answers.settled.iter();
-        if let Some((range, fate)) = settled.find(|(range, _)| range.contains(&this.place)) {
-            return Poll::Ready(fate.of(this.place - range.start, this.timestamp));
+        let mut results = this.results.lock();
+        let mut settled = results.settled.iter();
+        if let Some((range, result)) = settled.find(|(range, _)| range.contains(&this.place)) {
+            return Poll::Ready(result.of(this.place - range.start, this.timestamp));
         }
-        let round = answers.settled.len();
+        let round = results.settled.len();
         match this.waits {
-            Some((known, at)) if known == round => answers.waiting[at].clone_from(context.waker()),
+            Some((known, at)) if known == round => results.waiting[at].clone_from(context.waker()),
             _ => {
-                this.waits = Some((round, answers.waiting.len()));
-                answers.waiting.push(context.waker().clone());
+                this.waits = Some((round, results.waiting.len()));
+                results.waiting.push(context.waker().clone());
             }
         }
         Poll::Pending
@@ -49,14 +49,14 @@ impl Future for Delivery {
 
 /// The result for a range of records.
 #[derive(Debug)]
-pub(super) enum Fate {
+pub(super) enum DeliveryResult {
     /// Written from `base_offset`, with the broker's timestamp if it set one.
     Written { partition: TopicPartition, base_offset: Offset, log_append_time: Option<i64> },
     /// Failed, with any per-record messages from the broker, by record index.
     Failed { error: ClientError, record_errors: BTreeMap<usize, String> },
 }
 
-impl Fate {
+impl DeliveryResult {
     fn of(&self, place: usize, timestamp: i64) -> Result<RecordMetadata, ClientError> {
         match self {
             Self::Written { partition, base_offset, log_append_time } => Ok(RecordMetadata {
@@ -85,16 +85,16 @@ impl Fate {
 
 /// The results for a batch's records. A split batch completes in several ranges.
 #[derive(Debug, Default)]
-struct Answers(Mutex<State>);
+struct BatchResults(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    settled: Vec<(Range<usize>, Fate)>,
+    settled: Vec<(Range<usize>, DeliveryResult)>,
     /// Wakers of the pending `Delivery` futures.
     waiting: Vec<Waker>,
 }
 
-impl Answers {
+impl BatchResults {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -103,7 +103,7 @@ impl Answers {
 /// Completes the `Delivery` futures of a range of records. If dropped, fails them with `Closed`.
 #[derive(Debug, Default)]
 pub(super) struct Promise {
-    answers: Arc<Answers>,
+    results: Arc<BatchResults>,
     records: Range<usize>,
 }
 
@@ -112,7 +112,7 @@ impl Promise {
     pub(super) fn add(&mut self, timestamp: i64) -> Delivery {
         let place = self.records.end;
         self.records.end += 1;
-        Delivery { answers: Arc::clone(&self.answers), place, timestamp, waits: None }
+        Delivery { results: Arc::clone(&self.results), place, timestamp, waits: None }
     }
 
     /// The number of records covered.
@@ -130,23 +130,23 @@ impl Promise {
         let middle = self.records.end.min(self.records.start + count);
         let rest = middle..self.records.end;
         self.records.end = middle;
-        Self { answers: Arc::clone(&self.answers), records: rest }
+        Self { results: Arc::clone(&self.results), records: rest }
     }
 
     /// Resolves the records' futures.
-    pub(super) fn keep(mut self, fate: Fate) {
-        self.settle(fate);
+    pub(super) fn keep(mut self, result: DeliveryResult) {
+        self.settle(result);
     }
 
-    fn settle(&mut self, fate: Fate) {
+    fn settle(&mut self, result: DeliveryResult) {
         let records = std::mem::take(&mut self.records);
-        if records.is_empty() || Arc::strong_count(&self.answers) == 1 {
+        if records.is_empty() || Arc::strong_count(&self.results) == 1 {
             return;
         }
         let waiting = {
-            let mut answers = self.answers.lock();
-            answers.settled.push((records, fate));
-            std::mem::take(&mut answers.waiting)
+            let mut results = self.results.lock();
+            results.settled.push((records, result));
+            std::mem::take(&mut results.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
     }
@@ -155,6 +155,6 @@ impl Promise {
 impl Drop for Promise {
     fn drop(&mut self) {
         let record_errors = BTreeMap::new();
-        self.settle(Fate::Failed { error: ClientError::Closed, record_errors });
+        self.settle(DeliveryResult::Failed { error: ClientError::Closed, record_errors });
     }
 }

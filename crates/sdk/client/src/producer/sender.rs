@@ -1,8 +1,8 @@
 //! The sender task: sends batches to partition leaders and reports outcomes to the accumulator.
 
 use super::Shared;
-use super::accumulator::{Advice, Enlistment, Outcome};
-use super::batch::{Batch, Identity};
+use super::accumulator::{MetadataAction, Outcome, PartitionRegistration};
+use super::batch::{Batch, ProducerIdentity};
 use crate::client::Topics;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
@@ -25,12 +25,12 @@ use std::sync::Arc;
 const PRODUCE_BY_NAME_VERSION: i16 = 12;
 
 /// The last version of Produce that does not add partitions to a transaction.
-const PRODUCE_TO_ANNOUNCED_VERSION: i16 = 11;
+const PRODUCE_EXPLICIT_VERSION: i16 = 11;
 
 type Batches = Vec<(TopicPartition, Batch)>;
 
 /// A completed Produce request and its batches.
-struct Returned {
+struct CompletedRequest {
     broker: BrokerId,
     batches: Batches,
     answer: Result<Option<ProduceResponse>, ClientError>,
@@ -40,7 +40,7 @@ struct Returned {
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut sender = Sender {
         shared,
-        under_way: FuturesUnordered::new(),
+        in_flight: FuturesUnordered::new(),
         requests: BTreeMap::new(),
         refresh_at: None,
     };
@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 struct Sender {
     shared: Arc<Shared>,
-    under_way: FuturesUnordered<BoxFuture<Returned>>,
+    in_flight: FuturesUnordered<BoxFuture<CompletedRequest>>,
     /// The number of in-flight requests per broker.
     requests: BTreeMap<BrokerId, usize>,
     /// The time of the next metadata refresh, if one is pending.
@@ -60,7 +60,7 @@ struct Sender {
 
 impl Sender {
     fn is_finished(&self) -> bool {
-        self.shared.accumulator().is_finished() && self.under_way.is_empty()
+        self.shared.accumulator().is_finished() && self.in_flight.is_empty()
     }
 
     async fn step(&mut self) {
@@ -83,7 +83,7 @@ impl Sender {
         // `biased` keeps simulation runs deterministic.
         tokio::select! {
             biased;
-            Some(returned) = self.under_way.next() => self.take_back(returned),
+            Some(returned) = self.in_flight.next() => self.handle_response(returned),
             () = shared.wake.notified() => {}
             () = async {
                 match deadline {
@@ -93,9 +93,9 @@ impl Sender {
             } => {}
         }
         while let Some(Some(returned)) =
-            futures_util::FutureExt::now_or_never(self.under_way.next())
+            futures_util::FutureExt::now_or_never(self.in_flight.next())
         {
-            self.take_back(returned);
+            self.handle_response(returned);
         }
         self.shared.progress.notify_waiters();
     }
@@ -131,7 +131,7 @@ impl Sender {
                     ClientError::check(|| "InitProducerId".to_owned(), response.error_code, None);
                 match checked {
                     Ok(()) => {
-                        self.shared.accumulator().set_identity(Identity {
+                        self.shared.accumulator().set_identity(ProducerIdentity {
                             id: ProducerId::new(response.producer_id),
                             epoch: ProducerEpoch::new(response.producer_epoch),
                         });
@@ -218,9 +218,9 @@ impl Sender {
         let client = self.shared.client.clone();
         let timeout = client.config().request_timeout;
         let acks = self.shared.config.acks;
-        let version_max = match self.shared.accumulator().enlistment() {
-            Some(Enlistment::Announced) => PRODUCE_TO_ANNOUNCED_VERSION,
-            Some(Enlistment::Written) | None => PRODUCE_BY_NAME_VERSION,
+        let version_max = match self.shared.accumulator().registration() {
+            Some(PartitionRegistration::Explicit) => PRODUCE_EXPLICIT_VERSION,
+            Some(PartitionRegistration::Implicit) | None => PRODUCE_BY_NAME_VERSION,
         };
         let transactional_id = self.shared.transactional_id.as_ref();
         let request = ProduceRequest {
@@ -238,7 +238,7 @@ impl Sender {
             ..ProduceRequest::default()
         };
         *self.requests.entry(broker).or_default() += 1;
-        self.under_way.push(Box::pin(async move {
+        self.in_flight.push(Box::pin(async move {
             let answer = match acks {
                 RequiredAcks::None => {
                     client.send_unanswered(broker, request, version_max).await.map(|()| None)
@@ -247,12 +247,12 @@ impl Sender {
                     client.call_broker(broker, request, version_max, timeout).await.map(Some)
                 }
             };
-            Returned { broker, batches, answer }
+            CompletedRequest { broker, batches, answer }
         }));
     }
 
-    fn take_back(&mut self, returned: Returned) {
-        let Returned { broker, batches, answer } = returned;
+    fn handle_response(&mut self, returned: CompletedRequest) {
+        let CompletedRequest { broker, batches, answer } = returned;
         if let Some(count) = self.requests.get_mut(&broker) {
             *count = count.saturating_sub(1);
         }
@@ -277,7 +277,7 @@ impl Sender {
             }
             let retry_at = now + self.shared.client.config().backoff(batch.attempts());
             let advice = self.shared.accumulator().finish(&partition, batch, outcome, retry_at);
-            if advice == Advice::RefreshMetadata {
+            if advice == MetadataAction::RefreshMetadata {
                 self.refresh_at.get_or_insert(now);
             }
         }

@@ -1,7 +1,7 @@
 //! Unit tests of the accumulator: batching, retries and the sticky partitioner.
 
 use super::accumulator::{Accumulator, Outcome};
-use super::batch::Identity;
+use super::batch::ProducerIdentity;
 use super::*;
 use crate::error::ApiError;
 use crate::metadata::{PartitionMetadata, TopicMetadata};
@@ -116,7 +116,7 @@ fn a_batch_that_overtook_another_keeps_its_sequence() {
     }
     accumulator.flush();
     let (id, epoch) = (ProducerId::new(1), ProducerEpoch::new(0));
-    accumulator.set_identity(Identity { id, epoch });
+    accumulator.set_identity(ProducerIdentity { id, epoch });
     let mut take = || {
         assert_eq!(accumulator.ready(ms(1)), [tp(0)]);
         accumulator.take(&tp(0)).expect("ready")

@@ -1,7 +1,7 @@
 //! The `Producer` methods that a transactional producer uses to begin and abandon transactions.
 
-use super::accumulator::Enlistment;
-use super::batch::Identity;
+use super::accumulator::PartitionRegistration;
+use super::batch::ProducerIdentity;
 use super::{Producer, ProducerConfig, ProducerRecord, known};
 use crate::client::Client;
 use crate::error::ClientError;
@@ -24,8 +24,8 @@ impl Producer {
     }
 
     /// Begins a transaction; the one before must have ended.
-    pub(crate) fn begin(&self, identity: Identity, enlistment: Enlistment) {
-        self.handle.shared.accumulator().begin(identity, enlistment);
+    pub(crate) fn begin(&self, identity: ProducerIdentity, registration: PartitionRegistration) {
+        self.handle.shared.accumulator().begin(identity, registration);
     }
 
     /// The delivery failure that prevents the transaction from committing, if any.
@@ -34,8 +34,8 @@ impl Producer {
     }
 
     /// Fails the unsent records and waits until nothing is in flight.
-    pub(crate) async fn give_up(&self) {
-        self.handle.shared.accumulator().give_up();
+    pub(crate) async fn abandon(&self) {
+        self.handle.shared.accumulator().abandon();
         self.flush().await;
     }
 

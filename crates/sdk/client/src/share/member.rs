@@ -4,7 +4,7 @@
 use super::ShareConsumerConfig;
 use crate::client::Client;
 use crate::error::{ApiError, ClientError};
-use crate::heartbeats::Pace;
+use crate::heartbeats::HeartbeatSchedule;
 use keld_types::{ErrorCode, GroupId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 use keld_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use keld_wire::{Message as _, Str};
@@ -30,7 +30,7 @@ struct Shared {
     rack: Option<Str>,
     state: Mutex<State>,
     /// Notified to send a heartbeat immediately.
-    news: Notify,
+    send_now: Notify,
     /// Notifies the consumer of a new assignment or a failure.
     changed: Notify,
 }
@@ -40,7 +40,7 @@ struct State {
     epoch: i32,
     topics: BTreeSet<TopicName>,
     /// The subscription that the coordinator has acknowledged.
-    told: Option<BTreeSet<TopicName>>,
+    sent_topics: Option<BTreeSet<TopicName>>,
     assignment: BTreeSet<TopicIdPartition>,
     failure: Option<ClientError>,
     is_running: bool,
@@ -50,7 +50,7 @@ struct State {
 impl Drop for Member {
     fn drop(&mut self) {
         self.0.state().is_closed = true;
-        self.0.news.notify_one();
+        self.0.send_now.notify_one();
     }
 }
 
@@ -62,7 +62,7 @@ impl Member {
             id: Str::from(client.env().random.uuid().to_string().as_str()),
             rack: config.rack.as_ref().map(Str::from),
             state: Mutex::default(),
-            news: Notify::new(),
+            send_now: Notify::new(),
             changed: Notify::new(),
         };
         Self(Arc::new(shared))
@@ -79,7 +79,7 @@ impl Member {
         let is_running = std::mem::replace(&mut state.is_running, true);
         drop(state);
         if is_running {
-            self.0.news.notify_one();
+            self.0.send_now.notify_one();
         } else {
             let task = Arc::clone(&self.0).run();
             self.0.client.env().spawn.spawn("share group heartbeats", Box::pin(task));
@@ -104,7 +104,7 @@ impl Member {
             state.is_closed = true;
             state.epoch > JOIN
         };
-        self.0.news.notify_one();
+        self.0.send_now.notify_one();
         if !is_member {
             return Ok(());
         }
@@ -152,19 +152,20 @@ impl Shared {
 
     /// Sends heartbeats until the consumer closes or a non-retriable error occurs.
     async fn run(self: Arc<Self>) {
-        let mut pace = Pace::default();
+        let mut schedule = HeartbeatSchedule::default();
         loop {
             let (epoch, topics) = {
                 let state = self.state();
                 if state.is_closed {
                     return;
                 }
-                let is_told = state.epoch != JOIN && state.told.as_ref() == Some(&state.topics);
+                let is_told =
+                    state.epoch != JOIN && state.sent_topics.as_ref() == Some(&state.topics);
                 (state.epoch, (!is_told).then(|| state.topics.clone()))
             };
             let answer = self.call(self.request(epoch, topics.as_ref())).await;
             let answered = answer.and_then(|answer| self.take(answer, topics));
-            let waited = pace.wait((&self.client, &self.group), answered, &self.news).await;
+            let waited = schedule.wait((&self.client, &self.group), answered, &self.send_now).await;
             if let Err(error) = waited {
                 self.state().failure = Some(error);
                 self.changed.notify_one();
@@ -177,7 +178,7 @@ impl Shared {
     fn take(
         &self,
         answer: ShareGroupHeartbeatResponse,
-        told: Option<BTreeSet<TopicName>>,
+        sent_topics: Option<BTreeSet<TopicName>>,
     ) -> Result<Duration, ClientError> {
         self.client.check_coordinator(&self.group, answer.error_code);
         let mut state = self.state();
@@ -197,8 +198,8 @@ impl Shared {
             }
         }
         state.epoch = answer.member_epoch;
-        if told.is_some() {
-            state.told = told;
+        if sent_topics.is_some() {
+            state.sent_topics = sent_topics;
         }
         if let Some(assignment) = answer.assignment {
             let partitions = assignment.topic_partitions.iter().flat_map(|topic| {

@@ -11,17 +11,17 @@ use keld_wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The session epoch that opens a session.
-const FIRST: i32 = 0;
+const INITIAL_EPOCH: i32 = 0;
 /// The session epoch that closes a session.
-const LAST: i32 = -1;
+const FINAL_EPOCH: i32 = -1;
 /// The acknowledge type for an offset that has no record.
 const GAP: i8 = 0;
 
 /// Acknowledge type codes by partition and offset.
-type Said = BTreeMap<TopicIdPartition, BTreeMap<Offset, i8>>;
+type PendingAcks = BTreeMap<TopicIdPartition, BTreeMap<Offset, i8>>;
 
 /// Consecutive offsets with the same acknowledge type: first offset, last offset, type.
-type Run = (i64, i64, i8);
+type AckRange = (i64, i64, i8);
 
 /// A share session with one broker. At most one request is in flight.
 #[derive(Debug, Default)]
@@ -33,35 +33,40 @@ pub(super) struct Session {
     /// The partitions that the session should contain.
     pub(super) wanted: BTreeSet<TopicIdPartition>,
     /// The partitions that the broker has in the session.
-    told: BTreeSet<TopicIdPartition>,
-    said: Said,
+    registered: BTreeSet<TopicIdPartition>,
+    pending_acks: PendingAcks,
     /// The partitions with acknowledgements in the in-flight request.
     sent: Vec<TopicIdPartition>,
 }
 
 impl Session {
     /// Queues an acknowledgement, replacing any pending one for the same offset.
-    pub(super) fn say(&mut self, place: TopicIdPartition, offset: Offset, kind: AcknowledgeType) {
-        self.said.entry(place).or_default().insert(offset, kind.id());
+    pub(super) fn queue_ack(
+        &mut self,
+        place: TopicIdPartition,
+        offset: Offset,
+        kind: AcknowledgeType,
+    ) {
+        self.pending_acks.entry(place).or_default().insert(offset, kind.id());
     }
 
     /// Queues a gap acknowledgement for an offset that has no record.
-    pub(super) fn say_gap(&mut self, place: TopicIdPartition, offset: Offset) {
-        self.said.entry(place).or_default().insert(offset, GAP);
+    pub(super) fn queue_gap(&mut self, place: TopicIdPartition, offset: Offset) {
+        self.pending_acks.entry(place).or_default().insert(offset, GAP);
     }
 
-    pub(super) fn has_news(&self) -> bool {
-        !self.said.is_empty()
+    pub(super) fn has_pending_acks(&self) -> bool {
+        !self.pending_acks.is_empty()
     }
 
     /// Whether the in-flight request carries acknowledgements.
-    pub(super) fn is_telling(&self) -> bool {
+    pub(super) fn has_acks_in_flight(&self) -> bool {
         !self.sent.is_empty()
     }
 
     /// Whether a lock renewal is pending. Renewals need a separate ShareAcknowledge request.
     pub(super) fn renews(&self) -> bool {
-        self.said
+        self.pending_acks
             .values()
             .flat_map(BTreeMap::values)
             .any(|kind| *kind == AcknowledgeType::Renew.id())
@@ -69,16 +74,16 @@ impl Session {
 
     /// Whether the session is open on the broker.
     pub(super) fn has_begun(&self) -> bool {
-        self.epoch != FIRST
+        self.epoch != INITIAL_EPOCH
     }
 
     /// Resets a lost session, whose records the broker has released. Returns the partitions whose
     /// acknowledgements were lost.
     pub(super) fn reset(&mut self) -> Vec<TopicIdPartition> {
-        self.epoch = FIRST;
-        self.told.clear();
+        self.epoch = INITIAL_EPOCH;
+        self.registered.clear();
         let mut lost = std::mem::take(&mut self.sent);
-        lost.extend(std::mem::take(&mut self.said).into_keys());
+        lost.extend(std::mem::take(&mut self.pending_acks).into_keys());
         lost
     }
 
@@ -87,16 +92,16 @@ impl Session {
         std::mem::take(&mut self.sent)
     }
 
-    fn take_runs(&mut self) -> BTreeMap<TopicIdPartition, Vec<Run>> {
-        let said = std::mem::take(&mut self.said);
-        self.sent = said.keys().copied().collect();
-        said.into_iter().map(|(place, said)| (place, runs(said))).collect()
+    fn take_runs(&mut self) -> BTreeMap<TopicIdPartition, Vec<AckRange>> {
+        let pending_acks = std::mem::take(&mut self.pending_acks);
+        self.sent = pending_acks.keys().copied().collect();
+        pending_acks.into_iter().map(|(place, pending_acks)| (place, runs(pending_acks))).collect()
     }
 
     fn next_epoch(&mut self) -> i32 {
         self.is_busy = true;
         let epoch = self.epoch;
-        self.epoch = if epoch == i32::MAX { FIRST + 1 } else { epoch + 1 };
+        self.epoch = if epoch == i32::MAX { INITIAL_EPOCH + 1 } else { epoch + 1 };
         epoch
     }
 
@@ -107,7 +112,7 @@ impl Session {
         config: &ShareConsumerConfig,
     ) -> ShareFetchRequest {
         let mut named = self.take_runs();
-        for added in self.wanted.difference(&self.told) {
+        for added in self.wanted.difference(&self.registered) {
             named.entry(*added).or_default();
         }
         let mut topics: Vec<fetching::FetchTopic> = Vec::new();
@@ -135,13 +140,14 @@ impl Session {
                 }),
             }
         }
-        let forgotten = self.told.difference(&self.wanted).map(|place| fetching::ForgottenTopic {
-            topic_id: place.topic_id.uuid(),
-            partitions: vec![place.partition.get()],
-            ..fetching::ForgottenTopic::default()
-        });
+        let forgotten =
+            self.registered.difference(&self.wanted).map(|place| fetching::ForgottenTopic {
+                topic_id: place.topic_id.uuid(),
+                partitions: vec![place.partition.get()],
+                ..fetching::ForgottenTopic::default()
+            });
         let forgotten_topics_data = forgotten.collect();
-        self.told.clone_from(&self.wanted);
+        self.registered.clone_from(&self.wanted);
         ShareFetchRequest {
             group_id: Some(config.group.as_str().into()),
             member_id: Some(member.clone()),
@@ -193,13 +199,13 @@ impl Session {
         }
         let epoch = self.next_epoch();
         if is_last {
-            self.epoch = FIRST;
-            self.told.clear();
+            self.epoch = INITIAL_EPOCH;
+            self.registered.clear();
         }
         ShareAcknowledgeRequest {
             group_id: Some(config.group.as_str().into()),
             member_id: Some(member.clone()),
-            share_session_epoch: if is_last { LAST } else { epoch },
+            share_session_epoch: if is_last { FINAL_EPOCH } else { epoch },
             is_renew_ack,
             topics,
             ..ShareAcknowledgeRequest::default()
@@ -207,9 +213,9 @@ impl Session {
     }
 }
 
-fn runs(said: BTreeMap<Offset, i8>) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
-    for (offset, kind) in said {
+fn runs(pending_acks: BTreeMap<Offset, i8>) -> Vec<AckRange> {
+    let mut runs: Vec<AckRange> = Vec::new();
+    for (offset, kind) in pending_acks {
         let offset = offset.get();
         match runs.last_mut() {
             Some((_, last, before)) if *last + 1 == offset && *before == kind => *last = offset,
@@ -239,22 +245,22 @@ mod tests {
 
         session.wanted.remove(&place(1));
         for (offset, kind) in [(4, AcknowledgeType::Accept), (5, AcknowledgeType::Accept)] {
-            session.say(place(0), Offset::new(offset), kind);
+            session.queue_ack(place(0), Offset::new(offset), kind);
         }
-        session.say_gap(place(0), Offset::new(6));
+        session.queue_gap(place(0), Offset::new(6));
         let second = session.fetch(&member, &config);
         assert_eq!((second.share_session_epoch, second.topics.len()), (1, 1));
         let batches = second.topics[0].partitions[0].acknowledgement_batches.iter();
-        let said: Vec<_> = batches
+        let pending_acks: Vec<_> = batches
             .map(|batch| (batch.first_offset, batch.last_offset, batch.acknowledge_types.clone()))
             .collect();
-        assert_eq!(said, [(4, 5, vec![1]), (6, 6, vec![0])]);
+        assert_eq!(pending_acks, [(4, 5, vec![1]), (6, 6, vec![0])]);
         assert_eq!(second.forgotten_topics_data[0].partitions, [1]);
 
-        session.say(place(0), Offset::new(7), AcknowledgeType::Renew);
+        session.queue_ack(place(0), Offset::new(7), AcknowledgeType::Renew);
         let third = session.acknowledge(&member, &config, false);
         assert!(third.is_renew_ack && third.share_session_epoch == 2);
         assert_eq!(session.reset(), [place(0)]);
-        assert!(!session.has_begun() && !session.has_news());
+        assert!(!session.has_begun() && !session.has_pending_acks());
     }
 }

@@ -4,11 +4,11 @@
 
 use super::Ending;
 use super::error::TransactionError;
-use crate::client::{Client, Coordinated};
+use crate::client::{Client, CoordinatorKey};
 use crate::config::in_ms;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
-use crate::producer::{Enlistment, Identity};
+use crate::producer::{PartitionRegistration, ProducerIdentity};
 use keld_transport::timer;
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use keld_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -24,21 +24,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The first `transaction.version` in which a write adds its partition implicitly (KIP-890).
-const WRITTEN_FROM: i16 = 2;
+const IMPLICIT_REGISTRATION_LEVEL: i16 = 2;
 
 /// The last version of AddPartitionsToTxn for producers; later ones are for brokers.
 const ADD_PARTITIONS_VERSION: i16 = 3;
 
 /// The last API versions in which partitions are added explicitly.
-const END_ANNOUNCED_VERSION: i16 = 4;
-const OFFSETS_ANNOUNCED_VERSION: i16 = 4;
+const END_EXPLICIT_VERSION: i16 = 4;
+const OFFSETS_EXPLICIT_VERSION: i16 = 4;
 
 /// The last version of TxnOffsetCommit that uses topic names instead of IDs.
 const OFFSETS_BY_NAME_VERSION: i16 = 5;
 
 /// The initial backoff after `CONCURRENT_TRANSACTIONS`. Writing the previous transaction's markers
 /// takes only milliseconds. The backoff doubles up to `retry.backoff.max.ms`.
-const MARKERS_PAUSE: Duration = Duration::from_millis(20);
+const CONCURRENT_TRANSACTIONS_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Sends the coordinator requests of one transactional ID.
 #[derive(Debug)]
@@ -54,21 +54,22 @@ impl Coordinator {
     }
 
     /// How partitions are added to the next transaction.
-    pub(super) fn enlistment(&self) -> Enlistment {
-        if self.client.transaction_version() >= WRITTEN_FROM {
-            Enlistment::Written
+    pub(super) fn registration(&self) -> PartitionRegistration {
+        if self.client.transaction_version() >= IMPLICIT_REGISTRATION_LEVEL {
+            PartitionRegistration::Implicit
         } else {
-            Enlistment::Announced
+            PartitionRegistration::Explicit
         }
     }
 
     /// Sends InitProducerId. Without `known`, this fences other producers with the transactional
     /// ID. With it, the current producer gets the next epoch (KIP-360).
-    pub(super) async fn introduce(
+    pub(super) async fn init_producer_id(
         &self,
-        known: Option<Identity>,
-    ) -> Result<Identity, TransactionError> {
-        let known = known.unwrap_or(Identity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE });
+        known: Option<ProducerIdentity>,
+    ) -> Result<ProducerIdentity, TransactionError> {
+        let known =
+            known.unwrap_or(ProducerIdentity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE });
         let request = InitProducerIdRequest {
             transactional_id: Some(self.name()),
             transaction_timeout_ms: in_ms(self.transaction_timeout),
@@ -77,9 +78,9 @@ impl Coordinator {
             ..InitProducerIdRequest::default()
         };
         let version_max = InitProducerIdRequest::LATEST_STABLE_VERSION;
-        let at = Coordinated::from(&self.id);
+        let at = CoordinatorKey::from(&self.id);
         let response = self.ask(at, request, version_max, |response| response.error_code).await?;
-        Ok(Identity {
+        Ok(ProducerIdentity {
             id: ProducerId::new(response.producer_id),
             epoch: ProducerEpoch::new(response.producer_epoch),
         })
@@ -88,7 +89,7 @@ impl Coordinator {
     /// Adds a partition to the transaction.
     pub(super) async fn add_partition(
         &self,
-        identity: Identity,
+        identity: ProducerIdentity,
         partition: &TopicPartition,
     ) -> Result<(), TransactionError> {
         let request = AddPartitionsToTxnRequest {
@@ -102,7 +103,7 @@ impl Coordinator {
             }],
             ..AddPartitionsToTxnRequest::default()
         };
-        let at = Coordinated::from(&self.id);
+        let at = CoordinatorKey::from(&self.id);
         let answer = self.ask(at, request, ADD_PARTITIONS_VERSION, |response| {
             let topics = response.results_by_topic_v3_and_below.iter();
             let partitions = topics.flat_map(|topic| &topic.results_by_partition);
@@ -114,14 +115,14 @@ impl Coordinator {
     /// Commits a group's offsets as part of the transaction.
     pub(super) async fn commit_offsets(
         &self,
-        (identity, enlistment): (Identity, Enlistment),
+        (identity, registration): (ProducerIdentity, PartitionRegistration),
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
         group: &GroupMetadata,
     ) -> Result<(), TransactionError> {
         let group_id = Str::from(group.group.as_str());
-        let version_max = match enlistment {
-            Enlistment::Written => OFFSETS_BY_NAME_VERSION,
-            Enlistment::Announced => {
+        let version_max = match registration {
+            PartitionRegistration::Implicit => OFFSETS_BY_NAME_VERSION,
+            PartitionRegistration::Explicit => {
                 let request = AddOffsetsToTxnRequest {
                     transactional_id: self.name(),
                     producer_id: identity.id.get(),
@@ -130,9 +131,9 @@ impl Coordinator {
                     ..AddOffsetsToTxnRequest::default()
                 };
                 let version_max = AddOffsetsToTxnRequest::LATEST_STABLE_VERSION;
-                let at = Coordinated::from(&self.id);
+                let at = CoordinatorKey::from(&self.id);
                 self.ask(at, request, version_max, |response| response.error_code).await?;
-                OFFSETS_ANNOUNCED_VERSION
+                OFFSETS_EXPLICIT_VERSION
             }
         };
         let request = TxnOffsetCommitRequest {
@@ -146,7 +147,7 @@ impl Coordinator {
             topics: by_topic(offsets),
             ..TxnOffsetCommitRequest::default()
         };
-        let at = Coordinated::from(&group.group);
+        let at = CoordinatorKey::from(&group.group);
         let answer = self.ask(at, request, version_max, |response| {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             worst(partitions.map(|partition| partition.error_code))
@@ -158,9 +159,9 @@ impl Coordinator {
     /// has them.
     pub(super) async fn end(
         &self,
-        (identity, enlistment): (Identity, Enlistment),
+        (identity, registration): (ProducerIdentity, PartitionRegistration),
         how: Ending,
-    ) -> Result<Option<Identity>, TransactionError> {
+    ) -> Result<Option<ProducerIdentity>, TransactionError> {
         let request = EndTxnRequest {
             transactional_id: self.name(),
             producer_id: identity.id.get(),
@@ -168,13 +169,13 @@ impl Coordinator {
             committed: how == Ending::Commit,
             ..EndTxnRequest::default()
         };
-        let version_max = match enlistment {
-            Enlistment::Announced => END_ANNOUNCED_VERSION,
-            Enlistment::Written => EndTxnRequest::LATEST_STABLE_VERSION,
+        let version_max = match registration {
+            PartitionRegistration::Explicit => END_EXPLICIT_VERSION,
+            PartitionRegistration::Implicit => EndTxnRequest::LATEST_STABLE_VERSION,
         };
-        let at = Coordinated::from(&self.id);
+        let at = CoordinatorKey::from(&self.id);
         let response = self.ask(at, request, version_max, |response| response.error_code).await?;
-        let next = Identity {
+        let next = ProducerIdentity {
             id: ProducerId::new(response.producer_id),
             epoch: ProducerEpoch::new(response.producer_epoch),
         };
@@ -187,7 +188,7 @@ impl Coordinator {
 
     async fn ask<R: Rpc + Clone>(
         &self,
-        at: Coordinated,
+        at: CoordinatorKey,
         request: R,
         version_max: i16,
         code: impl Fn(&R::Response) -> ErrorCode,
@@ -196,7 +197,7 @@ impl Coordinator {
         let timeout = client.config().request_timeout;
         let api = R::API_KEY.name();
         let answer = client.retrying(api, || async {
-            let mut pause = MARKERS_PAUSE;
+            let mut pause = CONCURRENT_TRANSACTIONS_BACKOFF;
             loop {
                 let call =
                     client.call_coordinator(at.clone(), request.clone(), version_max, timeout);

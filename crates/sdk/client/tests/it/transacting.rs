@@ -86,7 +86,7 @@ async fn write(producer: &TransactionalProducer, number: usize) -> Result<(), Tr
         metadata: String::new(),
     };
     let input = TopicPartition::new(TopicName::new("input"), PartitionIndex::new(0));
-    let group = GroupMetadata::of_nobody(GroupId::new("g"));
+    let group = GroupMetadata::standalone(GroupId::new("g"));
     producer.send_offsets(&BTreeMap::from([(input, offset)]), &group).await
 }
 

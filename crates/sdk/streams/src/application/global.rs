@@ -1,7 +1,7 @@
 //! Keeps a process's global tables up to date by reading all partitions of their topics.
 
 use super::process::Process;
-use super::{ApplicationError, logs};
+use super::{ApplicationError, changelog_reader};
 use crate::data::BadData;
 use crate::state::GlobalId;
 use keld_client::{Client, ConsumerRecord};
@@ -26,15 +26,15 @@ pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), 
         partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
     }
     let all = partitions.iter().cloned();
-    let mut ends = logs::ends(&client, all, IsolationLevel::ReadCommitted).await?;
-    let mut consumer = logs::reader(&client)?;
+    let mut ends = changelog_reader::ends(&client, all, IsolationLevel::ReadCommitted).await?;
+    let mut consumer = changelog_reader::reader(&client)?;
     consumer.assign(partitions)?;
     while !process.is_stopping() {
         if !ends.is_empty() {
-            logs::keep_unread(&mut ends, &consumer);
+            changelog_reader::keep_unread(&mut ends, &consumer);
         }
         if ends.is_empty() {
-            process.are_globals_there.send_if_modified(|there| !std::mem::replace(there, true));
+            process.are_globals_loaded.send_if_modified(|there| !std::mem::replace(there, true));
         }
         match consumer.poll(POLL).await {
             Ok(records) => {

@@ -1,9 +1,9 @@
 //! Maps a topology onto a cluster: topic names, internal topics and task counts.
 
 use super::{ApplicationError, Settings};
-use crate::plan::{Log, Part, Plan, Topic};
+use crate::plan::{Log, Plan, Subtopology, Topic};
 use crate::state::StoreId;
-use keld_client::{Admin, Client, ClusterMetadata, NewTopic, StreamsPart};
+use keld_client::{Admin, Client, ClusterMetadata, NewTopic, SubtopologySpec};
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -24,15 +24,15 @@ pub(super) struct TaskId {
 
 /// A subtopology with its topics resolved against the cluster.
 #[derive(Debug)]
-pub(super) struct Place {
-    pub(super) part: Part,
+pub(super) struct SubtopologyLayout {
+    pub(super) part: Subtopology,
     /// The number of tasks, one per partition.
     pub(super) partitions: i32,
     /// The input topics, with their cluster names and partition counts.
     pub(super) topics: Vec<(Topic, TopicName, i32)>,
 }
 
-impl Place {
+impl SubtopologyLayout {
     /// The input partitions of task `number`.
     pub(super) fn inputs(&self, number: i32) -> impl Iterator<Item = (Topic, TopicPartition)> {
         let topics = self.topics.iter().filter(move |(_, _, partitions)| number < *partitions);
@@ -46,7 +46,7 @@ impl Place {
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) plan: Arc<Plan>,
-    pub(super) places: Vec<Place>,
+    pub(super) subtopologies: Vec<SubtopologyLayout>,
     /// The topic of each sink.
     pub(super) sinks: Vec<TopicName>,
     /// The changelog or source topic of each store.
@@ -69,7 +69,7 @@ impl Layout {
         let read = plan.readers.iter().map(|reader| &reader.topic);
         let written = plan.sinks.iter().map(|(topic, _)| topic);
         let global: Vec<Topic> =
-            plan.globals.iter().map(|global| Topic::Outside(global.topic.clone())).collect();
+            plan.globals.iter().map(|global| Topic::External(global.topic.clone())).collect();
         let all: BTreeSet<&Topic> = read.chain(written).chain(&global).collect();
         let known = client.refresh_topics(all.iter().map(|topic| name(topic)), false).await?;
         let partitions = |topic: &Topic| partitions(&known, &name(topic));
@@ -79,10 +79,10 @@ impl Layout {
         let missing: BTreeSet<&str> = all
             .iter()
             .filter_map(|topic| match topic {
-                Topic::Outside(name) if is_read(topic) && partitions(topic).is_none() => {
+                Topic::External(name) if is_read(topic) && partitions(topic).is_none() => {
                     Some(&**name)
                 }
-                Topic::Outside(_) | Topic::Repartition(_) => None,
+                Topic::External(_) | Topic::Repartition(_) => None,
             })
             .collect();
         if !missing.is_empty() {
@@ -93,14 +93,15 @@ impl Layout {
         }
         let parts = plan.parts();
         let counts = divide(&plan, &parts, partitions).map_err(ApplicationError::Topics)?;
-        let place = |(part, count): (Part, i32)| {
+        let place = |(part, count): (Subtopology, i32)| {
             let topics = part.topics.iter().map(|topic| {
                 let own = matches!(topic, Topic::Repartition(_)).then_some(count);
                 (topic.clone(), name(topic), own.or_else(|| partitions(topic)).unwrap_or(count))
             });
-            Place { topics: topics.collect(), partitions: count, part }
+            SubtopologyLayout { topics: topics.collect(), partitions: count, part }
         };
-        let places: Vec<Place> = parts.into_iter().zip(counts).map(place).collect();
+        let subtopologies: Vec<SubtopologyLayout> =
+            parts.into_iter().zip(counts).map(place).collect();
         let logs = plan.stores.iter().map(|store| match store.log {
             Log::Changelog => TopicName::new(format!("{application}-{}-changelog", store.name)),
             Log::Source => TopicName::new(&*store.name),
@@ -109,14 +110,22 @@ impl Layout {
         let dead_letters = dead_letters.unwrap_or_else(|| format!("{application}-dead-letters"));
         let dead_letters = TopicName::new(dead_letters);
         let (logs, own) = (logs.collect(), Vec::new());
-        let mut layout = Self { logs, sinks, dead_letters, places, plan, own };
-        layout.own = layout.places.iter().map(|place| layout.own_topics(place, settings)).collect();
-        layout.make_topics(client, settings).await?;
+        let mut layout = Self { logs, sinks, dead_letters, subtopologies, plan, own };
+        layout.own = layout
+            .subtopologies
+            .iter()
+            .map(|place| layout.internal_topics(place, settings))
+            .collect();
+        layout.create_topics(client, settings).await?;
         Ok(layout)
     }
 
     /// A subtopology's repartition topics and changelog topics.
-    fn own_topics(&self, place: &Place, settings: &Settings) -> (Vec<NewTopic>, Vec<NewTopic>) {
+    fn internal_topics(
+        &self,
+        place: &SubtopologyLayout,
+        settings: &Settings,
+    ) -> (Vec<NewTopic>, Vec<NewTopic>) {
         let new = |name: &TopicName| {
             let mut topic = NewTopic::new(name.clone()).with_partitions(place.partitions);
             topic.replication_factor = settings.replication_factor;
@@ -148,7 +157,7 @@ impl Layout {
         let read = self.plan.readers.iter().map(|reader| &reader.topic);
         let topics = read.chain(self.plan.sinks.iter().map(|(topic, _)| topic));
         let named = topics.filter_map(|topic| match topic {
-            Topic::Outside(name) => Some(TopicName::new(&**name)),
+            Topic::External(name) => Some(TopicName::new(&**name)),
             Topic::Repartition(_) => None,
         });
         named.chain(self.plan.globals.iter().map(|global| TopicName::new(&*global.topic)))
@@ -160,20 +169,20 @@ impl Layout {
     }
 
     /// The index of the subtopology that owns `store`.
-    pub(super) fn place_of(&self, store: StoreId) -> Option<usize> {
-        self.places.iter().position(|place| place.part.stores.contains(&store))
+    pub(super) fn subtopology_of(&self, store: StoreId) -> Option<usize> {
+        self.subtopologies.iter().position(|place| place.part.stores.contains(&store))
     }
 
     /// The number of tasks that have a state store.
     pub(super) fn stateful_tasks(&self) -> usize {
-        let stateful = self.places.iter().filter(|place| !place.part.stores.is_empty());
+        let stateful = self.subtopologies.iter().filter(|place| !place.part.stores.is_empty());
         stateful.map(|place| usize::try_from(place.partitions).unwrap_or(0)).sum()
     }
 
     /// A hash of the input and changelog topics. Instances must have the same one to share a group.
     pub(super) fn fingerprint(&self) -> String {
         let mut text = String::new();
-        for place in &self.places {
+        for place in &self.subtopologies {
             for (_, name, _) in &place.topics {
                 // Writing to a `String` cannot fail.
                 let _ = write!(text, "{name} ");
@@ -187,17 +196,17 @@ impl Layout {
     }
 
     /// The topology in the form that the streams group protocol uses.
-    pub(super) fn for_broker(&self) -> Vec<StreamsPart> {
-        let places = self.places.iter().zip(&self.own).enumerate();
-        let parts = places.map(|(number, (place, (repartitions, changelogs)))| {
-            let outside = place.topics.iter().filter(|(it, ..)| matches!(it, Topic::Outside(_)));
+    pub(super) fn for_broker(&self) -> Vec<SubtopologySpec> {
+        let subtopologies = self.subtopologies.iter().zip(&self.own).enumerate();
+        let parts = subtopologies.map(|(number, (place, (repartitions, changelogs)))| {
+            let outside = place.topics.iter().filter(|(it, ..)| matches!(it, Topic::External(_)));
             let written = self.plan.sinks.iter().zip(&self.sinks).filter(|((topic, node), _)| {
                 matches!(topic, Topic::Repartition(_)) && place.part.nodes.contains(node)
             });
             let mut changelogs = changelogs.clone();
             // The broker derives the partition count from the number of tasks.
             changelogs.iter_mut().for_each(|topic| topic.partitions = None);
-            StreamsPart {
+            SubtopologySpec {
                 id: number.to_string(),
                 sources: outside.map(|(_, name, _)| name.clone()).collect(),
                 repartitions: repartitions.clone(),
@@ -209,13 +218,13 @@ impl Layout {
     }
 
     /// Creates the missing output, dead-letter and internal topics.
-    async fn make_topics(
+    async fn create_topics(
         &self,
         client: Client,
         settings: &Settings,
     ) -> Result<(), ApplicationError> {
         let written = self.plan.sinks.iter().zip(&self.sinks);
-        let written = written.filter(|((topic, _), _)| matches!(topic, Topic::Outside(_)));
+        let written = written.filter(|((topic, _), _)| matches!(topic, Topic::External(_)));
         let written: BTreeSet<&TopicName> = written.map(|(_, name)| name).collect();
         // Output topics get the cluster's default partition count.
         let mut wanted: Vec<NewTopic> =
@@ -268,14 +277,14 @@ fn partitions(known: &ClusterMetadata, name: &TopicName) -> Option<i32> {
 /// only repartition topics, the largest task count of their writers.
 fn divide(
     plan: &Plan,
-    parts: &[Part],
+    parts: &[Subtopology],
     partitions: impl Fn(&Topic) -> Option<i32>,
 ) -> Result<Vec<i32>, String> {
     let mut counts: Vec<Option<i32>> = vec![None; parts.len()];
     // Subtopologies form a DAG, so each round resolves at least one.
     for _ in parts {
         for (place, part) in parts.iter().enumerate() {
-            let outside = part.topics.iter().filter(|topic| matches!(topic, Topic::Outside(_)));
+            let outside = part.topics.iter().filter(|topic| matches!(topic, Topic::External(_)));
             let outside: Vec<(&Topic, i32)> =
                 outside.filter_map(|topic| Some((topic, partitions(topic)?))).collect();
             if let Some((first, count)) = outside.first() {

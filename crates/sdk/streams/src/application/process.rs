@@ -2,8 +2,8 @@
 
 use super::layout::{Layout, TaskId};
 use super::{ApplicationError, Settings};
-use crate::state::{Counts, Globals, Manners, StoreId};
-use crate::store::{Afterwards, DiskError, OpenError, Raw, Shelf, Snapshot, Store};
+use crate::state::{Counts, Globals, StoreId, TaskConfig};
+use crate::store::{AfterSave, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
 use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -16,17 +16,17 @@ const PROCESSES_MAX: usize = 1_000;
 
 /// An interactive query on one task's store.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct StateQuery {
     pub(super) task: TaskId,
     pub(super) store: StoreId,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: KeySelection,
     /// Receives `None` if the task is not assigned here or is still restoring.
-    pub(super) answer: oneshot::Sender<Option<Vec<Found>>>,
+    pub(super) answer: oneshot::Sender<Option<Vec<QueryRow>>>,
 }
 
 /// The keys that a query selects.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Wanted {
+pub(super) enum KeySelection {
     Key(Vec<u8>),
     /// Both bounds are inclusive.
     Range {
@@ -36,9 +36,9 @@ pub(super) enum Wanted {
     },
 }
 
-impl Wanted {
+impl KeySelection {
     /// Runs the query against the store's last committed state.
-    pub(super) fn find_in(&self, store: &mut Store) -> Result<Vec<Found>, DiskError> {
+    pub(super) fn find_in(&self, store: &mut Store) -> Result<Vec<QueryRow>, DiskError> {
         let found = match self {
             Self::Key(key) => {
                 let entry = store.committed(key)?;
@@ -46,36 +46,36 @@ impl Wanted {
             }
             Self::Range { from, to, count_max } => store.committed_range(from, to, *count_max)?,
         };
-        Ok(found.into_iter().map(|(key, entry)| Found { key, value: entry.value }).collect())
+        Ok(found.into_iter().map(|(key, entry)| QueryRow { key, value: entry.value }).collect())
     }
 }
 
 /// A serialized key and value returned by a query.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Found {
+pub(super) struct QueryRow {
     pub(super) key: Raw,
     pub(super) value: Raw,
 }
 
 /// A worker thread's queue of pending queries, with its wakeup.
 #[derive(Debug, Default)]
-struct Desk {
-    bell: Notify,
-    questions: Mutex<Vec<Question>>,
+struct QueryInbox {
+    wakeup: Notify,
+    questions: Mutex<Vec<StateQuery>>,
 }
 
 /// An exclusive permit to restore a task. With two concurrent restores, the slower could overwrite
 /// new values with old ones.
-pub(super) type Claim = Arc<OwnedSemaphorePermit>;
+pub(super) type RestorePermit = Arc<OwnedSemaphorePermit>;
 
 /// A background write of store changes. It completes even if this handle is dropped.
 #[derive(Debug)]
-pub(super) struct Saving {
+pub(super) struct PendingSave {
     freed: oneshot::Receiver<()>,
     done: oneshot::Receiver<Result<(), DiskError>>,
 }
 
-impl Saving {
+impl PendingSave {
     /// Waits until the changes no longer occupy memory. Call at most once.
     pub(super) async fn freed(&mut self) {
         // A dropped sender also means that the memory is released.
@@ -98,9 +98,9 @@ pub(super) struct Process {
     pub(super) layout: Layout,
     pub(super) globals: Arc<Globals>,
     /// Whether the global tables have caught up.
-    pub(super) are_globals_there: watch::Sender<bool>,
+    pub(super) are_globals_loaded: watch::Sender<bool>,
     /// The on-disk state database, if a state directory is configured.
-    pub(super) shelf: Option<Shelf>,
+    pub(super) state_db: Option<StateDb>,
     /// The address of the HTTP query server.
     pub(super) endpoint: OnceLock<String>,
     /// The human-readable topology description.
@@ -109,18 +109,18 @@ pub(super) struct Process {
     counts: Mutex<Counts>,
     /// Records forwarded per operator.
     steps: Mutex<Vec<u64>>,
-    desks: Vec<Desk>,
+    inboxes: Vec<QueryInbox>,
     /// The thread that owns each task.
-    homes: Mutex<BTreeMap<TaskId, usize>>,
-    /// One [`Claim`] for each task.
+    owners: Mutex<BTreeMap<TaskId, usize>>,
+    /// One [`RestorePermit`] for each task.
     claims: Mutex<BTreeMap<TaskId, Arc<Semaphore>>>,
     /// The latest metrics of each thread.
-    reports: Mutex<BTreeMap<usize, Report>>,
+    reports: Mutex<BTreeMap<usize, ThreadMetrics>>,
 }
 
 /// A thread's consumer lag and state size.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Report {
+pub(super) struct ThreadMetrics {
     pub(super) lags: Vec<(TopicPartition, i64)>,
     pub(super) state_bytes: usize,
 }
@@ -137,21 +137,21 @@ impl Process {
         layout: Layout,
         description: String,
     ) -> Result<Self, ApplicationError> {
-        let shelf = open(&env, &settings)?;
+        let state_db = open(&env, &settings)?;
         let globals = Globals::new(layout.plan.globals.len());
         Ok(Self {
             id: env.random.uuid().to_string(),
-            are_globals_there: watch::Sender::new(layout.plan.globals.is_empty()),
+            are_globals_loaded: watch::Sender::new(layout.plan.globals.is_empty()),
             globals,
-            shelf,
+            state_db,
             endpoint: OnceLock::new(),
             description,
             reports: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             counts: Mutex::default(),
             steps: Mutex::new(vec![0; layout.plan.nodes.len()]),
-            desks: (0..settings.threads.max(1)).map(|_| Desk::default()).collect(),
-            homes: Mutex::default(),
+            inboxes: (0..settings.threads.max(1)).map(|_| QueryInbox::default()).collect(),
+            owners: Mutex::default(),
             claims: Mutex::default(),
             env,
             settings,
@@ -166,7 +166,7 @@ impl Process {
     /// Signals all threads to commit and exit.
     pub(super) fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        self.desks.iter().for_each(|desk| desk.bell.notify_one());
+        self.inboxes.iter().for_each(|inbox| inbox.wakeup.notify_one());
     }
 
     /// Adds the difference between two of a task's counts to the process totals.
@@ -192,7 +192,7 @@ impl Process {
         *lock(&self.counts)
     }
 
-    pub(super) fn report(&self, thread: usize, report: Report) {
+    pub(super) fn report(&self, thread: usize, report: ThreadMetrics) {
         lock(&self.reports).insert(thread, report);
     }
 
@@ -207,69 +207,69 @@ impl Process {
     }
 
     /// The name of the on-disk keyspace of a task's store.
-    pub(super) fn drawer_name(&self, store: StoreId, task: TaskId) -> String {
+    pub(super) fn keyspace_name(&self, store: StoreId, task: TaskId) -> String {
         format!("{}-{}", self.layout.plan.stores[store.0].name, task.partition)
     }
 
     /// Deletes the on-disk state of `tasks`, which must not be running.
     pub(super) fn discard(&self, tasks: &[TaskId]) -> Result<(), ApplicationError> {
-        let Some(shelf) = &self.shelf else { return Ok(()) };
+        let Some(state_db) = &self.state_db else { return Ok(()) };
         for task in tasks {
-            for store in &self.layout.places[task.place].part.stores {
+            for store in &self.layout.subtopologies[task.place].part.stores {
                 let kind = self.layout.plan.stores[store.0].shape.kind;
-                let emptied = shelf.empty_drawer(&self.drawer_name(*store, *task), kind);
+                let emptied = state_db.empty_keyspace(&self.keyspace_name(*store, *task), kind);
                 emptied.map_err(|error| ApplicationError::Directory(error.to_string()))?;
             }
         }
         Ok(())
     }
 
-    pub(super) fn manners(&self) -> Manners {
-        Manners {
-            is_patient: self.settings.updates == super::Updates::Last,
+    pub(super) fn config(&self) -> TaskConfig {
+        TaskConfig {
+            emits_on_commit: self.settings.updates == super::Updates::Last,
             keeps_late: self.settings.keep_late,
         }
     }
 
     /// The state memory budget of one thread, in bytes.
-    pub(super) fn bytes_a_thread(&self) -> usize {
+    pub(super) fn bytes_per_thread(&self) -> usize {
         // A quarter is reserved for the storage engine's caches and for writes in flight.
-        self.settings.memory_bytes / 4 * 3 / self.desks.len()
+        self.settings.memory_bytes / 4 * 3 / self.inboxes.len()
     }
 
     /// The memory budget of one restoring task, assuming that all stateful tasks run in this
     /// process.
-    pub(super) fn bytes_a_task(&self) -> usize {
+    pub(super) fn bytes_per_task(&self) -> usize {
         self.settings.memory_bytes / 4 * 3 / self.layout.stateful_tasks().max(1)
     }
 
     /// Waits until `thread` has a query to serve or must stop.
     pub(super) async fn call(&self, thread: usize) {
-        self.desks[thread].bell.notified().await;
+        self.inboxes[thread].wakeup.notified().await;
     }
 
-    pub(super) fn take_questions(&self, thread: usize) -> Vec<Question> {
-        std::mem::take(&mut *lock(&self.desks[thread].questions))
+    pub(super) fn take_queries(&self, thread: usize) -> Vec<StateQuery> {
+        std::mem::take(&mut *lock(&self.inboxes[thread].questions))
     }
 
     /// Queues a query for the thread that owns its task. Drops it if no thread does.
-    pub(super) fn ask(&self, question: Question) {
-        let home = lock(&self.homes).get(&question.task).copied();
-        if let Some(desk) = home.and_then(|thread| self.desks.get(thread)) {
-            lock(&desk.questions).push(question);
-            desk.bell.notify_one();
+    pub(super) fn ask(&self, question: StateQuery) {
+        let home = lock(&self.owners).get(&question.task).copied();
+        if let Some(inbox) = home.and_then(|thread| self.inboxes.get(thread)) {
+            lock(&inbox.questions).push(question);
+            inbox.wakeup.notify_one();
         }
     }
 
     /// Records which tasks `thread` owns.
-    pub(super) fn set_home(&self, thread: usize, tasks: impl Iterator<Item = TaskId>) {
-        let mut homes = lock(&self.homes);
-        homes.retain(|_, home| *home != thread);
-        homes.extend(tasks.map(|task| (task, thread)));
+    pub(super) fn set_tasks(&self, thread: usize, tasks: impl Iterator<Item = TaskId>) {
+        let mut owners = lock(&self.owners);
+        owners.retain(|_, home| *home != thread);
+        owners.extend(tasks.map(|task| (task, thread)));
     }
 
     /// Waits until no other restore of `task`, or disk write from one, is running in this process.
-    pub(super) async fn claim(&self, task: TaskId) -> Claim {
+    pub(super) async fn claim(&self, task: TaskId) -> RestorePermit {
         let one = || Arc::new(Semaphore::new(1));
         let claims = Arc::clone(lock(&self.claims).entry(task).or_insert_with(one));
         Arc::new(claims.acquire_owned().await.expect("nobody closes it"))
@@ -281,32 +281,32 @@ impl Process {
         &self,
         store: &mut Store,
         (topic, offset): ([u8; 16], Offset),
-        afterwards: Afterwards,
-        claim: Option<Claim>,
-    ) -> Option<Saving> {
-        let (drawer, changes, counters) = store.unsaved(afterwards)?;
+        afterwards: AfterSave,
+        claim: Option<RestorePermit>,
+    ) -> Option<PendingSave> {
+        let (keyspace, changes, counters) = store.unsaved(afterwards)?;
         let (offset, wall_ms) = (offset.get(), self.env.clock.wall_ms());
         let snapshot = Snapshot { topic, offset, wall_ms, counters };
         let ((free, freed), (end, done)) = (oneshot::channel(), oneshot::channel());
         let write = move || {
             // The receivers may have been dropped.
-            let written = drawer.write(changes, &snapshot, || free.send(()).unwrap_or_default());
-            drop((drawer, claim));
+            let written = keyspace.write(changes, &snapshot, || free.send(()).unwrap_or_default());
+            drop((keyspace, claim));
             end.send(written).ok();
         };
         drop(self.env.spawn.blocking("streams save", Box::new(write)));
-        Some(Saving { freed, done })
+        Some(PendingSave { freed, done })
     }
 }
 
 /// Opens the first numbered state directory that no other process has locked.
-fn open(env: &Env, settings: &Settings) -> Result<Option<Shelf>, ApplicationError> {
+fn open(env: &Env, settings: &Settings) -> Result<Option<StateDb>, ApplicationError> {
     let Some(directory) = &settings.directory else { return Ok(None) };
     let directory = directory.join(&settings.application);
     for number in 0..PROCESSES_MAX {
         let path = directory.join(number.to_string());
-        match Shelf::open(&*env.disk, &path, settings.memory_bytes as u64 / 8) {
-            Ok(shelf) => return Ok(Some(shelf)),
+        match StateDb::open(&*env.disk, &path, settings.memory_bytes as u64 / 8) {
+            Ok(state_db) => return Ok(Some(state_db)),
             Err(OpenError::Taken) => {}
             Err(OpenError::Disk(error)) => {
                 return Err(ApplicationError::Directory(format!("{}: {error}", path.display())));

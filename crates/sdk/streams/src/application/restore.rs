@@ -6,11 +6,11 @@
 //! State that exceeds the memory budget is written to disk while reading continues.
 
 use super::layout::TaskId;
-use super::process::{Claim, Process, Saving};
-use super::{ApplicationError, logs};
+use super::process::{PendingSave, Process, RestorePermit};
+use super::{ApplicationError, changelog_reader};
 use crate::plan::Topic;
 use crate::state::StoreId;
-use crate::store::{Afterwards, Shelf, Snapshot, Store};
+use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
 use keld_client::{Client, Consumer, ConsumerRecord};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
@@ -27,15 +27,15 @@ const SNAPSHOT_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 
 /// The restore progress of one store's changelog partition.
 #[derive(Debug)]
-struct Followed {
+struct ChangelogProgress {
     store: StoreId,
     topic: [u8; 16],
     /// The offset at which the restore ends, once known. The consumer may read past it.
     end: Option<Offset>,
-    saving: Option<Saving>,
+    saving: Option<PendingSave>,
 }
 
-impl Followed {
+impl ChangelogProgress {
     /// Waits for the pending disk write, if any.
     async fn saved(&mut self) -> Result<(), ApplicationError> {
         let Some(saving) = self.saving.take() else { return Ok(()) };
@@ -45,14 +45,14 @@ impl Followed {
 
 /// Restores a task's stores, or follows their changelogs as a standby.
 #[derive(Debug)]
-pub(super) struct Copy {
+pub(super) struct Restorer {
     process: Arc<Process>,
     client: Client,
     at: TaskId,
-    claim: Claim,
+    claim: RestorePermit,
     task: Task,
     consumer: Consumer,
-    followed: BTreeMap<TopicPartition, Followed>,
+    followed: BTreeMap<TopicPartition, ChangelogProgress>,
 }
 
 /// A task restored to its last committed state.
@@ -63,7 +63,7 @@ pub(super) struct Restored {
     pub(super) logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
 }
 
-impl Copy {
+impl Restorer {
     /// Loads the local snapshots and starts following the changelogs.
     pub(super) async fn begin(
         process: Arc<Process>,
@@ -71,11 +71,11 @@ impl Copy {
         at: TaskId,
     ) -> Result<Self, ApplicationError> {
         let claim = process.claim(at).await;
-        let mut task = Task::new(&process.layout.plan, &process.globals, process.manners());
+        let mut task = Task::new(&process.layout.plan, &process.globals, process.config());
         task.set_ahead_max(process.settings.ahead_max);
-        let (consumer, followed) = (logs::reader(&client)?, BTreeMap::new());
+        let (consumer, followed) = (changelog_reader::reader(&client)?, BTreeMap::new());
         let mut copy = Self { process, client, at, claim, task, consumer, followed };
-        let stores = copy.process.layout.places[at.place].part.stores.clone();
+        let stores = copy.process.layout.subtopologies[at.place].part.stores.clone();
         let logged = stores.into_iter().filter(|store| !copy.process.layout.is_table(*store));
         let logged: Vec<StoreId> = logged.collect();
         let ends = copy.ends(&logged).await?;
@@ -100,7 +100,8 @@ impl Copy {
         }
         let mut partitions = stores.iter().map(|store| self.log(*store));
         let all = partitions.clone();
-        let ends = logs::ends(&self.client, all, IsolationLevel::ReadUncommitted).await?;
+        let ends =
+            changelog_reader::ends(&self.client, all, IsolationLevel::ReadUncommitted).await?;
         if let Some(partition) = partitions.find(|partition| !ends.contains_key(partition)) {
             let what = format!("{partition} is gone: make it anew, or stop the application");
             return Err(ApplicationError::Topics(what));
@@ -119,7 +120,7 @@ impl Copy {
             let id = known.topics.get(&partition.topic).map(|topic| topic.id);
             let topic = id.map_or([0; 16], |id| *id.uuid().as_bytes());
             let snapshot = self.open(store, topic, end).await?;
-            let followed = Followed { store, topic, end: None, saving: None };
+            let followed = ChangelogProgress { store, topic, end: None, saving: None };
             self.followed.insert(partition.clone(), followed);
             begun.push((partition, snapshot));
         }
@@ -140,9 +141,9 @@ impl Copy {
         topic: [u8; 16],
         end: Offset,
     ) -> Result<Option<Snapshot>, ApplicationError> {
-        let Some(shelf) = &self.process.shelf else { return Ok(None) };
+        let Some(state_db) = &self.process.state_db else { return Ok(None) };
         let plan = &self.process.layout.plan.stores[id.0];
-        let name = self.process.drawer_name(id, self.at);
+        let name = self.process.keyspace_name(id, self.at);
         let now = self.process.env.clock.wall_ms();
         let is_of_use = |snapshot: &Snapshot| {
             let age = now.saturating_sub(snapshot.wall_ms);
@@ -150,13 +151,13 @@ impl Copy {
                 && snapshot.offset <= end.get()
                 && (0..SNAPSHOT_AGE_MAX_MS).contains(&age)
         };
-        let bytes_max = self.process.bytes_a_task();
+        let bytes_max = self.process.bytes_per_task();
         let kind = plan.shape.kind;
         let store = self.task.state_mut().store_mut(id);
-        let found = shelf.drawer(&name, kind).and_then(|drawer| {
-            let snapshot = drawer.snapshot()?.filter(is_of_use);
+        let found = state_db.keyspace(&name, kind).and_then(|keyspace| {
+            let snapshot = keyspace.snapshot()?.filter(is_of_use);
             if let Some(snapshot) = &snapshot {
-                store.open(drawer, Some(snapshot), bytes_max)?;
+                store.open(keyspace, Some(snapshot), bytes_max)?;
             }
             Ok(snapshot)
         });
@@ -166,7 +167,8 @@ impl Copy {
         let snapshot = found.unwrap_or_default();
         if snapshot.is_none() {
             *store = Store::new(plan.shape);
-            let opened = shelf.empty_drawer(&name, kind).and_then(|it| store.open(it, None, 0));
+            let opened =
+                state_db.empty_keyspace(&name, kind).and_then(|it| store.open(it, None, 0));
             let failed = |error| ApplicationError::Directory(format!("{name}: {error}"));
             opened.map_err(failed)?;
         }
@@ -178,13 +180,14 @@ impl Copy {
         let records = self.consumer.poll(POLL).await?;
         let wall_ms = self.process.env.clock.wall_ms();
         for record in records {
-            if let Some(&Followed { store, end, .. }) = self.followed.get(&record.partition)
+            if let Some(&ChangelogProgress { store, end, .. }) =
+                self.followed.get(&record.partition)
                 && end.is_none_or(|end| record.offset < end)
             {
                 self.take(store, &record, wall_ms)?;
             }
         }
-        if self.process.shelf.is_some() && self.task.bytes() > self.process.bytes_a_task() {
+        if self.process.state_db.is_some() && self.task.bytes() > self.process.bytes_per_task() {
             self.save().await?;
         }
         Ok(())
@@ -201,7 +204,7 @@ impl Copy {
             followed.saved().await?;
             let store = self.task.state_mut().store_mut(followed.store);
             let (log, claim) = ((followed.topic, offset), Some(Arc::clone(&self.claim)));
-            followed.saving = self.process.save(store, log, Afterwards::OnDiskOnly, claim);
+            followed.saving = self.process.save(store, log, AfterSave::OnDiskOnly, claim);
             if let Some(saving) = &mut followed.saving {
                 saving.freed().await;
             }
@@ -228,7 +231,8 @@ impl Copy {
         let Some(key) = &record.key else { return Ok(()) };
         let layout = &self.process.layout;
         // A record that was dead-lettered never entered the table.
-        if layout.is_table(store) && self.task.fault_of_time(record.timestamp, wall_ms).is_some() {
+        if layout.is_table(store) && self.task.timestamp_error(record.timestamp, wall_ms).is_some()
+        {
             return Ok(());
         }
         let value = record.value.as_ref();
@@ -270,12 +274,12 @@ impl Copy {
         mut self,
         starts: &BTreeMap<Topic, Offset>,
     ) -> Result<Restored, ApplicationError> {
-        let stores = self.process.layout.places[self.at.place].part.stores.clone();
+        let stores = self.process.layout.subtopologies[self.at.place].part.stores.clone();
         let (tables, logged): (Vec<StoreId>, Vec<StoreId>) =
             stores.into_iter().partition(|store| self.process.layout.is_table(*store));
         let mut ends = self.ends(&logged).await?;
         let tables = tables.into_iter().filter_map(|store| {
-            let topic = Topic::Outside(self.process.layout.plan.stores[store.0].name.clone());
+            let topic = Topic::External(self.process.layout.plan.stores[store.0].name.clone());
             Some((store, *starts.get(&topic)?))
         });
         let tables: Vec<(StoreId, Offset)> = tables.collect();
@@ -288,9 +292,9 @@ impl Copy {
             followed.end = Some(ends[partition]);
             logs.insert(followed.store, (followed.topic, ends[partition]));
         }
-        let _held = self.process.shelf.as_ref().map(Shelf::hold_merges);
+        let _held = self.process.state_db.as_ref().map(StateDb::pause_compaction);
         loop {
-            logs::keep_unread(&mut ends, &self.consumer);
+            changelog_reader::keep_unread(&mut ends, &self.consumer);
             if ends.is_empty() {
                 self.settle().await?;
                 return Ok(Restored { task: self.task, logs });

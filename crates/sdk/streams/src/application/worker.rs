@@ -9,12 +9,12 @@
 
 mod commit;
 mod input;
-mod seat;
+mod membership;
 
 use super::ApplicationError;
 use super::layout::TaskId;
-use super::process::{Process, Question};
-use super::restore::{Copy, Restored};
+use super::process::{Process, StateQuery};
+use super::restore::{Restored, Restorer};
 use crate::plan::Topic;
 use crate::state::{Counts, StateError, StoreId};
 use crate::task::Task;
@@ -27,24 +27,24 @@ use keld_client::{
 use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{ErrorCode, IsolationLevel, Offset, TopicName, TopicPartition, TransactionalId};
-use seat::Seat;
+use membership::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The poll timeout of an idle worker.
-const PATIENCE: Duration = Duration::from_millis(100);
+const IDLE_POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The poll timeout while tasks are restoring or waiting for a slower input.
-const IMPATIENCE: Duration = Duration::from_millis(10);
+const BUSY_POLL_TIMEOUT: Duration = Duration::from_millis(10);
 /// How often consumed records are deleted from repartition topics, as in Kafka Streams.
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often state is snapshotted to disk, which shortens the restore after a restart.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the first thread checks that the application's topics still exist.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of each shutdown step.
-const CLOSE_MAX: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The records processed before yielding to the sender and heartbeat tasks.
 const TURN_RECORDS: usize = 256;
 /// The longest time between yields, checked every `FEW_RECORDS` records.
@@ -55,71 +55,71 @@ const ABORTS_MAX: u32 = 30;
 
 /// A worker failure, classified by how to recover.
 #[derive(Debug)]
-enum Trouble {
+enum WorkerError {
     /// Abort the transaction and reprocess from the last commit.
-    Again(String),
+    Retry(String),
     /// Local state is uncertain: restart the worker as a new member.
-    Anew(String),
+    Restart(String),
     /// The group has members with another topology. Restart until their sessions could have
     /// expired.
     Refused(String),
     /// The on-disk state is corrupt: discard it and restart the worker.
-    Damaged(String),
+    CorruptState(String),
     /// Unrecoverable: stop the application.
-    Over(ApplicationError),
+    Fatal(ApplicationError),
 }
 
-impl Trouble {
+impl WorkerError {
     /// Escalates a retry to a worker restart.
-    fn anew(self) -> Self {
+    fn into_restart(self) -> Self {
         match self {
-            Self::Again(reason) => Self::Anew(reason),
+            Self::Retry(reason) => Self::Restart(reason),
             other => other,
         }
     }
 }
 
-impl From<TransactionError> for Trouble {
+impl From<TransactionError> for WorkerError {
     fn from(error: TransactionError) -> Self {
         match error {
-            TransactionError::Abortable(error) => Self::Again(error.to_string()),
+            TransactionError::Abortable(error) => Self::Retry(error.to_string()),
             TransactionError::Fenced(error) | TransactionError::Unanswered(error) => {
-                Self::Anew(error.to_string())
+                Self::Restart(error.to_string())
             }
             // The coordinator ended the transaction, but failed over before it could respond.
             TransactionError::Fatal(error)
                 if error.code() == Some(ErrorCode::INVALID_TXN_STATE) =>
             {
-                Self::Anew(error.to_string())
+                Self::Restart(error.to_string())
             }
-            error => Self::Over(error.into()),
+            error => Self::Fatal(error.into()),
         }
     }
 }
 
-impl From<ClientError> for Trouble {
+impl From<ClientError> for WorkerError {
     fn from(error: ClientError) -> Self {
         match error.code() {
             Some(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) => Self::Refused(error.to_string()),
-            _ if error.is_retriable() => Self::Anew(error.to_string()),
-            _ => Self::Over(error.into()),
+            _ if error.is_retriable() => Self::Restart(error.to_string()),
+            _ => Self::Fatal(error.into()),
         }
     }
 }
 
-impl From<StateError> for Trouble {
+impl From<StateError> for WorkerError {
     fn from(error: StateError) -> Self {
         match error {
-            StateError::Disk { .. } => Self::Damaged(error.to_string()),
-            StateError::Type { .. } => Self::Over(error.into()),
-            StateError::Elsewhere(_) => Self::Again(error.to_string()),
+            StateError::Disk { .. } => Self::CorruptState(error.to_string()),
+            StateError::Type { .. } => Self::Fatal(error.into()),
+            StateError::Elsewhere(_) => Self::Retry(error.to_string()),
         }
     }
 }
 
 /// An active task assigned to this thread.
 #[derive(Debug)]
-struct Work {
+struct ActiveTask {
     inputs: Inputs,
     phase: Phase,
     /// The changelog topic ID and next offset of each store.
@@ -133,7 +133,7 @@ enum Phase {
     Running(Box<Task>, Counts),
 }
 
-impl Work {
+impl ActiveTask {
     fn is_within(&self, assigned: &BTreeSet<TopicPartition>) -> bool {
         self.inputs.partitions().all(|partition| assigned.contains(partition))
     }
@@ -148,9 +148,9 @@ impl Work {
 
 /// A handle to a running standby task. Dropping it stops the standby.
 #[derive(Debug)]
-struct Copying {
+struct Standby {
     wanted: oneshot::Sender<()>,
-    ended: oneshot::Receiver<Result<Option<Copy>, ApplicationError>>,
+    ended: oneshot::Receiver<Result<Option<Restorer>, ApplicationError>>,
 }
 
 /// A processing thread with its consumer, transactional producer and tasks.
@@ -160,15 +160,15 @@ pub(super) struct Worker {
     client: Client,
     consumer: Consumer,
     transaction: Transaction,
-    seat: Seat,
+    membership: Membership,
     commit_at: Monotonic,
     purge_at: Monotonic,
     save_at: Monotonic,
-    look_at: Monotonic,
+    topic_check_at: Monotonic,
     /// A topic that was missing at the last check.
     missing: Option<TopicName>,
-    works: BTreeMap<TaskId, Work>,
-    copies: BTreeMap<TaskId, Copying>,
+    tasks: BTreeMap<TaskId, ActiveTask>,
+    standbys: BTreeMap<TaskId, Standby>,
     /// Transactions aborted since the last successful commit.
     aborts: u32,
 }
@@ -176,9 +176,9 @@ pub(super) struct Worker {
 impl Worker {
     /// Runs the worker, restarting it after recoverable failures, until shutdown or a fatal error.
     pub(super) async fn run(process: Arc<Process>, thread: usize) -> Result<(), ApplicationError> {
-        let mut are_globals_there = process.are_globals_there.subscribe();
+        let mut are_globals_loaded = process.are_globals_loaded.subscribe();
         // The process owns the sender and outlives this call.
-        are_globals_there.wait_for(|are_there| *are_there).await.ok();
+        are_globals_loaded.wait_for(|are_there| *are_there).await.ok();
         let clock = Arc::clone(&process.env.clock);
         let mut refused_since = None;
         loop {
@@ -186,10 +186,10 @@ impl Worker {
             let trouble = match Self::begin(&process, thread).await {
                 Ok(mut worker) => match worker.work().await {
                     Ok(()) => return worker.leave().await,
-                    Err(Trouble::Over(error)) => return Err(error),
+                    Err(WorkerError::Fatal(error)) => return Err(error),
                     Err(trouble) => {
-                        if let Trouble::Damaged(_) = trouble {
-                            damaged = std::mem::take(&mut worker.works).into_keys().collect();
+                        if let WorkerError::CorruptState(_) = trouble {
+                            damaged = std::mem::take(&mut worker.tasks).into_keys().collect();
                         }
                         // Aborts the open transaction immediately if the coordinator is reachable.
                         worker.leave().await.ok();
@@ -198,15 +198,15 @@ impl Worker {
                 },
                 Err(trouble) => trouble,
             };
-            let is_refused = matches!(trouble, Trouble::Refused(_));
+            let is_refused = matches!(trouble, WorkerError::Refused(_));
             let reason = match trouble {
-                Trouble::Over(error) => return Err(error),
-                Trouble::Again(reason)
-                | Trouble::Anew(reason)
-                | Trouble::Refused(reason)
-                | Trouble::Damaged(reason) => reason,
+                WorkerError::Fatal(error) => return Err(error),
+                WorkerError::Retry(reason)
+                | WorkerError::Restart(reason)
+                | WorkerError::Refused(reason)
+                | WorkerError::CorruptState(reason) => reason,
             };
-            process.set_home(thread, std::iter::empty());
+            process.set_tasks(thread, std::iter::empty());
             if process.is_stopping() {
                 return Ok(());
             }
@@ -214,8 +214,8 @@ impl Worker {
             // yet.
             let now = clock.monotonic();
             refused_since = refused_since.filter(|_| is_refused).or(is_refused.then_some(now));
-            let patience = process.settings.session_timeout + CLOSE_MAX;
-            if refused_since.is_some_and(|since| now.saturating_sub(since) > patience) {
+            let timeout = process.settings.session_timeout + CLOSE_TIMEOUT;
+            if refused_since.is_some_and(|since| now.saturating_sub(since) > timeout) {
                 return Err(ApplicationError::Topics(format!(
                     "another topology runs under this application id: choose another id, or stop those \
                      programs ({reason})"
@@ -227,7 +227,7 @@ impl Worker {
         }
     }
 
-    async fn begin(process: &Arc<Process>, thread: usize) -> Result<Self, Trouble> {
+    async fn begin(process: &Arc<Process>, thread: usize) -> Result<Self, WorkerError> {
         let (env, settings) = (&process.env, &process.settings);
         let client = Client::connect(env.clone(), settings.client.clone()).await?;
         let id = format!("{}-{}", settings.application, env.random.uuid());
@@ -239,7 +239,7 @@ impl Worker {
             ..ProducerConfig::default()
         };
         let producer = TransactionalProducer::init(&client, config, transactions).await?;
-        let (consumer, seat) = seat::take(process, &client, thread)?;
+        let (consumer, membership) = membership::take(process, &client, thread)?;
         let now = env.clock.monotonic();
         Ok(Self {
             process: Arc::clone(process),
@@ -247,40 +247,40 @@ impl Worker {
             client,
             consumer,
             transaction: Transaction::new(producer),
-            seat,
+            membership,
             commit_at: now,
             purge_at: now + PURGE_INTERVAL,
             save_at: now + SAVE_INTERVAL,
-            look_at: now + LOOK_INTERVAL,
+            topic_check_at: now + TOPIC_CHECK_INTERVAL,
             missing: None,
-            works: BTreeMap::new(),
-            copies: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            standbys: BTreeMap::new(),
             aborts: 0,
         })
     }
 
     async fn leave(self) -> Result<(), ApplicationError> {
-        let closed = self.transaction.producer.close(CLOSE_MAX).await;
-        if let Seat::Streams(member) = self.seat {
+        let closed = self.transaction.producer.close(CLOSE_TIMEOUT).await;
+        if let Membership::Streams(member) = self.membership {
             let clock = &*self.process.env.clock;
-            let deadline = clock.monotonic() + CLOSE_MAX;
+            let deadline = clock.monotonic() + CLOSE_TIMEOUT;
             let left = timer::until(clock, deadline, member.leave()).await;
             left.unwrap_or(Ok(()))?;
         }
-        self.consumer.close(CLOSE_MAX).await?;
+        self.consumer.close(CLOSE_TIMEOUT).await?;
         Ok(closed?)
     }
 
-    async fn work(&mut self) -> Result<(), Trouble> {
+    async fn work(&mut self) -> Result<(), WorkerError> {
         loop {
             match self.turn().await {
                 Ok(false) => {}
                 Ok(true) => return Ok(()),
-                Err(Trouble::Again(reason)) => {
+                Err(WorkerError::Retry(reason)) => {
                     tracing::info!(reason, "a transaction is aborted and done again");
                     self.aborts += 1;
                     if self.aborts > ABORTS_MAX {
-                        return Err(Trouble::Over(ApplicationError::Stuck(reason)));
+                        return Err(WorkerError::Fatal(ApplicationError::Stuck(reason)));
                     }
                     self.roll_back().await?;
                     let settings = &self.process.settings.client;
@@ -293,7 +293,7 @@ impl Worker {
     }
 
     /// Runs one iteration of poll, process and commit. Returns `true` on shutdown.
-    async fn turn(&mut self) -> Result<bool, Trouble> {
+    async fn turn(&mut self) -> Result<bool, WorkerError> {
         if self.process.is_stopping() {
             self.commit().await?;
             self.save(|_| true).await?;
@@ -301,39 +301,39 @@ impl Worker {
         }
         let clock = Arc::clone(&self.process.env.clock);
         let now = clock.monotonic();
-        if self.thread == 0 && now >= self.look_at {
-            self.look_at = now + LOOK_INTERVAL;
+        if self.thread == 0 && now >= self.topic_check_at {
+            self.topic_check_at = now + TOPIC_CHECK_INTERVAL;
             self.find_topics().await?;
         }
         let is_idle = self
-            .works
+            .tasks
             .values()
             .all(|work| matches!(work.phase, Phase::Running(..)) && work.inputs.is_empty());
-        let patience = if is_idle { PATIENCE } else { IMPATIENCE };
-        let patience = patience.min(self.commit_at.saturating_sub(now).max(IMPATIENCE));
+        let timeout = if is_idle { IDLE_POLL_TIMEOUT } else { BUSY_POLL_TIMEOUT };
+        let timeout = timeout.min(self.commit_at.saturating_sub(now).max(BUSY_POLL_TIMEOUT));
         let records = tokio::select! {
             biased;
-            records = self.consumer.poll(patience) => records?,
+            records = self.consumer.poll(timeout) => records?,
             () = self.process.call(self.thread) => Vec::new(),
         };
         // First to those who are there already: what is committed is where the consumer is.
-        let records = self.sort_in(records);
-        self.keep_share(&records).await?;
-        self.sort_in(records);
-        self.keep_pace()?;
+        let records = self.enqueue_records(records);
+        self.apply_assignment(&records).await?;
+        self.enqueue_records(records);
+        self.apply_backpressure()?;
         self.take_restored()?;
         self.answer();
         self.process_records().await?;
         if clock.monotonic() >= self.commit_at {
             self.commit().await?;
             self.purge();
-            self.keep_memory().await?;
+            self.enforce_memory_budget().await?;
         }
         Ok(false)
     }
 
     /// Fails the application if one of its topics was deleted, instead of stalling silently.
-    async fn find_topics(&mut self) -> Result<(), Trouble> {
+    async fn find_topics(&mut self) -> Result<(), WorkerError> {
         let layout = &self.process.layout;
         // After a failed refresh, check again at the next interval.
         let Ok(known) = self.client.refresh_topics(layout.outside(), false).await else {
@@ -347,7 +347,7 @@ impl Worker {
         // Require two misses in a row: a broker that has just started may not know all topics.
         if missing.is_some() && missing == self.missing {
             let name = missing.as_ref().map_or("", TopicName::as_str);
-            return Err(Trouble::Over(ApplicationError::Topics(format!(
+            return Err(WorkerError::Fatal(ApplicationError::Topics(format!(
                 "topic {name} is gone, which the application reads or writes: make it again, then start \
                  the application"
             ))));
@@ -357,13 +357,13 @@ impl Worker {
     }
 
     /// Queues records for their tasks and returns those that belong to no task.
-    fn sort_in(&mut self, records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
+    fn enqueue_records(&mut self, records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
         let mut left = Vec::new();
         let mut records = records.into_iter().peekable();
         while let Some(first) = records.next() {
             let partition = first.partition.clone();
-            let mut works = self.works.values_mut();
-            let mut input = works.find_map(|work| work.inputs.get_mut(&partition));
+            let mut tasks = self.tasks.values_mut();
+            let mut input = tasks.find_map(|work| work.inputs.get_mut(&partition));
             let mut next = Some(first);
             while let Some(record) = next {
                 match &mut input {
@@ -377,8 +377,8 @@ impl Worker {
     }
 
     /// Pauses partitions with too many queued records, and resumes those that have drained.
-    fn keep_pace(&mut self) -> Result<(), Trouble> {
-        for work in self.works.values_mut().filter(|work| matches!(work.phase, Phase::Running(..)))
+    fn apply_backpressure(&mut self) -> Result<(), WorkerError> {
+        for work in self.tasks.values_mut().filter(|work| matches!(work.phase, Phase::Running(..)))
         {
             let (paused, resumed) = work.inputs.pauses();
             self.consumer.pause(&paused)?;
@@ -392,7 +392,7 @@ impl Worker {
         at: TaskId,
         partitions: Vec<(Topic, TopicPartition)>,
         records: &[ConsumerRecord],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), WorkerError> {
         let mut starts = BTreeMap::new();
         let mut inputs = Inputs::default();
         for (topic, partition) in partitions {
@@ -421,11 +421,11 @@ impl Worker {
         self.consumer.pause(&partitions)?;
         let (mut done, restored) = oneshot::channel();
         let (client, process) = (self.client.clone(), Arc::clone(&self.process));
-        let copying = self.copies.remove(&at);
+        let copying = self.standbys.remove(&at);
         let restore = async move {
             let copy = match copying {
                 // If the standby has already ended, start a new restore.
-                Some(Copying { wanted, ended }) => match wanted.send(()) {
+                Some(Standby { wanted, ended }) => match wanted.send(()) {
                     Ok(()) => ended.await.ok().transpose()?.flatten(),
                     Err(()) => None,
                 },
@@ -433,7 +433,7 @@ impl Worker {
             };
             let copy = match copy {
                 Some(copy) => copy,
-                None => Copy::begin(process, client, at).await?,
+                None => Restorer::begin(process, client, at).await?,
             };
             copy.finish(&starts).await
         };
@@ -448,16 +448,16 @@ impl Worker {
         };
         self.process.env.spawn.spawn("streams restore", Box::pin(task));
         let phase = Phase::Restoring(restored);
-        self.works.insert(at, Work { inputs, phase, logs: BTreeMap::new() });
+        self.tasks.insert(at, ActiveTask { inputs, phase, logs: BTreeMap::new() });
         Ok(())
     }
 
     /// Starts a standby for a task that is active elsewhere.
-    fn begin_copy(&mut self, at: TaskId) {
+    fn start_standby(&mut self, at: TaskId) {
         let (wanted, is_wanted) = oneshot::channel();
         let (done, ended) = oneshot::channel();
         let (client, process) = (self.client.clone(), Arc::clone(&self.process));
-        let copy = async move { Copy::begin(process, client, at).await?.wait(is_wanted).await };
+        let copy = async move { Restorer::begin(process, client, at).await?.wait(is_wanted).await };
         let task = async move {
             let copied = copy.await;
             if let Err(error) = &copied {
@@ -466,21 +466,23 @@ impl Worker {
             drop(done.send(copied));
         };
         self.process.env.spawn.spawn("streams copy", Box::pin(task));
-        self.copies.insert(at, Copying { wanted, ended });
+        self.standbys.insert(at, Standby { wanted, ended });
     }
 
     /// Starts the tasks whose restore has finished.
-    fn take_restored(&mut self) -> Result<(), Trouble> {
-        for work in self.works.values_mut() {
+    fn take_restored(&mut self) -> Result<(), WorkerError> {
+        for work in self.tasks.values_mut() {
             let Phase::Restoring(restored) = &mut work.phase else { continue };
             let Restored { task, logs } = match restored.try_recv() {
                 Ok(Ok(restored)) => restored,
                 Ok(Err(ApplicationError::Client(error))) => return Err(error.into()),
-                Ok(Err(ApplicationError::Stuck(reason))) => return Err(Trouble::Anew(reason)),
-                Ok(Err(error)) => return Err(Trouble::Over(error)),
+                Ok(Err(ApplicationError::Stuck(reason))) => {
+                    return Err(WorkerError::Restart(reason));
+                }
+                Ok(Err(error)) => return Err(WorkerError::Fatal(error)),
                 Err(oneshot::error::TryRecvError::Empty) => continue,
                 Err(oneshot::error::TryRecvError::Closed) => {
-                    return Err(Trouble::Over(ApplicationError::Panic));
+                    return Err(WorkerError::Fatal(ApplicationError::Panic));
                 }
             };
             let partitions: Vec<TopicPartition> = work.inputs.partitions().cloned().collect();
@@ -492,12 +494,12 @@ impl Worker {
     }
 
     /// Lets each running task process its queued records.
-    async fn process_records(&mut self) -> Result<(), Trouble> {
+    async fn process_records(&mut self) -> Result<(), WorkerError> {
         let wall_ms = self.process.env.clock.wall_ms();
         let positions = self.consumer.next_offsets();
         let clock = Arc::clone(&self.process.env.clock);
         let (mut left, mut until) = (TURN_RECORDS, clock.monotonic() + TURN_MAX);
-        for work in self.works.values_mut() {
+        for work in self.tasks.values_mut() {
             let Phase::Running(task, _) = &mut work.phase else { continue };
             work.inputs.see(|partition| positions.get(partition).map(|it| it.offset));
             loop {
@@ -524,8 +526,8 @@ impl Worker {
 
     /// Serves pending queries from the last committed state.
     fn answer(&mut self) {
-        for Question { task, store, wanted, answer } in self.process.take_questions(self.thread) {
-            let task = self.works.get_mut(&task).and_then(Work::task);
+        for StateQuery { task, store, wanted, answer } in self.process.take_queries(self.thread) {
+            let task = self.tasks.get_mut(&task).and_then(ActiveTask::task);
             let found = task.and_then(|task| {
                 let found = wanted.find_in(task.state_mut().store_mut(store));
                 found.inspect_err(|error| tracing::warn!(%error, "a question is not answered")).ok()

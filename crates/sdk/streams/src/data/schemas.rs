@@ -22,9 +22,9 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// The timeout of a registry request.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum response size. JSON escaping can expand each byte of a schema to several.
-const ANSWER_BYTES_MAX: usize = 4 * keld_schemas::TEXT_BYTES_MAX;
+const RESPONSE_BYTES_MAX: usize = 4 * keld_schemas::TEXT_BYTES_MAX;
 /// The maximum number of direct and transitive references of a schema.
 const REFERENCES_MAX: usize = 1_000;
 
@@ -154,13 +154,14 @@ impl Registered {
     fn register(&self) -> Result<(i32, Arc<Schema>), BadData> {
         let Self { registry, subject, format, text, .. } = self;
         let schema = Schema::parse(*format, text, &[]);
-        let schema = schema
-            .map_err(|error| BadData::passing(format_args!("the schema of {subject}: {error}")))?;
+        let schema = schema.map_err(|error| {
+            BadData::transient(format_args!("the schema of {subject}: {error}"))
+        })?;
         let body = json!({ "schema": text, "schemaType": format.name() });
         let path = format!("/subjects/{}/versions", escaped(subject));
         // A rejected schema is not the record's fault, since no record could be written.
         let refused = |reason| {
-            BadData::passing(format_args!("{registry} refuses the schema of {subject}: {reason}"))
+            BadData::transient(format_args!("{registry} refuses the schema of {subject}: {reason}"))
         };
         let answer = self.ask("POST", &path, &body)?.map_err(refused)?;
         let id = answer["id"].as_i64().and_then(|id| i32::try_from(id).ok());
@@ -208,7 +209,7 @@ impl Registered {
         let url = format!("{}{path}", self.registry);
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let failed = |error: &dyn Display| {
-            BadData::passing(format_args!("{} does not answer: {error}", self.registry))
+            BadData::transient(format_args!("{} does not answer: {error}", self.registry))
         };
         let runtime = RUNTIME.as_ref().map_err(|error| failed(error))?;
         let env = runtime.env();
@@ -229,8 +230,8 @@ impl Registered {
 async fn ask(env: &Env, url: &str, method: &str, body: &[u8]) -> io::Result<Answer> {
     let endpoint = Endpoint::new(env, url, &SslOptions::default()).map_err(io::Error::other)?;
     let head = "Accept: application/json\r\nContent-Type: application/json\r\n";
-    let answer_bytes_max = ANSWER_BYTES_MAX;
-    endpoint.ask(Request { method, head, body, answer_bytes_max, timeout: PATIENCE }).await
+    let answer_bytes_max = RESPONSE_BYTES_MAX;
+    endpoint.ask(Request { method, head, body, answer_bytes_max, timeout: REGISTRY_TIMEOUT }).await
 }
 
 /// Percent-encodes a subject for use in a URL path.
@@ -252,9 +253,9 @@ mod tests {
     fn a_registry_that_does_not_answer_is_no_fault_of_the_record() {
         let nowhere = Registered::avro("http://127.0.0.1:1", "a/b", r#""int""#);
         let error = nowhere.write("1", &mut Vec::new()).expect_err("nobody is there");
-        assert!(error.is_passing() && error.to_string().contains("127.0.0.1:1"), "{error}");
-        assert!(nowhere.read(&[0, 0, 0, 0, 1, 2]).expect_err("nobody is there").is_passing());
-        assert!(!nowhere.read(b"text").expect_err("no id").is_passing());
+        assert!(error.is_transient() && error.to_string().contains("127.0.0.1:1"), "{error}");
+        assert!(nowhere.read(&[0, 0, 0, 0, 1, 2]).expect_err("nobody is there").is_transient());
+        assert!(!nowhere.read(b"text").expect_err("no id").is_transient());
         let broken = Registered::avro("http://127.0.0.1:1", "a/b", "no schema");
         let error = broken.write("1", &mut Vec::new()).expect_err("it is no schema");
         assert!(error.to_string().contains("the schema of a/b"), "{error}");

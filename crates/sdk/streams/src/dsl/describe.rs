@@ -1,7 +1,7 @@
 //! Topology descriptions as text and as Mermaid diagrams.
 
 use super::Topology;
-use crate::plan::{Log, NodeId, Part, Plan};
+use crate::plan::{Log, NodeId, Plan, Subtopology};
 use std::fmt::{self, Write};
 
 impl Topology {
@@ -86,7 +86,7 @@ fn written(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
     text
 }
 
-fn topics(part: &Part) -> String {
+fn topics(part: &Subtopology) -> String {
     let topics: Vec<String> = part.topics.iter().map(ToString::to_string).collect();
     topics.join(", ")
 }

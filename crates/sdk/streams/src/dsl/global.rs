@@ -3,7 +3,7 @@
 use super::Topology;
 use super::stream::Stream;
 use crate::data::Data;
-use crate::flow::Record;
+use crate::forwarding::Record;
 use crate::plan::{GlobalPlan, Types};
 use crate::state::{Failure, GlobalId, State, StateError};
 use std::marker::PhantomData;

@@ -2,13 +2,13 @@
 
 use super::Topology;
 use super::stream::Stream;
-use super::table::{Table, tell_rows};
-use super::windowed::{GroupedSessions, GroupedWindows, Place, SessionPlace};
+use super::table::{Table, emit_rows};
+use super::windowed::{GroupedSessions, GroupedWindows, SessionAggregation, WindowAggregation};
 use crate::data::Data;
-use crate::flow::{Change, Outlet, Record, Update};
+use crate::forwarding::{Change, Downstream, Record, Update};
 use crate::plan::NodeId;
 use crate::state::StoreId;
-use crate::store::{Kind, Shape};
+use crate::store::{Kind, StoreOptions};
 use crate::window::{Sessions, Windowed, Windows};
 use std::fmt;
 use std::sync::Arc;
@@ -85,9 +85,10 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
         let stream = self.stream.by_key(name);
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
-        let store = topology.store::<K, A>(name, Shape::new(Kind::Keys { kept: None }), node);
+        let store =
+            topology.store::<K, A>(name, StoreOptions::new(Kind::Keys { kept: None }), node);
         let (table, out) = Table::of_store(topology, node, store);
-        tell_rows(topology, store, &out);
+        emit_rows(topology, store, &out);
         feed(&stream, store, out, add);
         table
     }
@@ -126,19 +127,19 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
 fn feed<K: Data, V: Data, A: Data>(
     stream: &Stream<'_, K, V>,
     store: StoreId,
-    out: Arc<Outlet<Update<K, A>>>,
+    out: Arc<Downstream<Update<K, A>>>,
     add: impl Fn(&K, &V, &mut Option<A>) + Send + Sync + 'static,
 ) {
     stream.attach(move |state, Record { key, value, timestamp }| {
         let at = state.raw(key)?;
         let (time, mut new) = state.get::<A>(store, &at)?.unzip();
         let timestamp = time.map_or(timestamp, |time| timestamp.max(time));
-        let old = if state.manners.is_patient { None } else { new.clone() };
+        let old = if state.config.emits_on_commit { None } else { new.clone() };
         add(key, value, &mut new);
         if let Some(new) = &new {
             state.put(store, &at, timestamp, new)?;
         }
-        if state.manners.is_patient {
+        if state.config.emits_on_commit {
             return Ok(());
         }
         out.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
@@ -146,20 +147,20 @@ fn feed<K: Data, V: Data, A: Data>(
 }
 
 /// The shared store into which the streams of a [`Cogrouped`] aggregate.
-enum Meeting<K, A> {
-    Keys(StoreId, Arc<Outlet<Update<K, A>>>),
-    Windows(Place<K, A>),
-    Sessions(SessionPlace<K, A>),
+enum CogroupTarget<K, A> {
+    Keys(StoreId, Arc<Downstream<Update<K, A>>>),
+    Windows(WindowAggregation<K, A>),
+    Sessions(SessionAggregation<K, A>),
 }
 
 /// Creates the initial aggregate.
 type Start<A> = Arc<dyn Fn() -> A + Send + Sync>;
 
 /// Connects one stream to the shared store.
-type Lead<'t, K, A> = Box<dyn FnOnce(&Meeting<K, A>, Start<A>) + 't>;
+type Connector<'t, K, A> = Box<dyn FnOnce(&CogroupTarget<K, A>, Start<A>) + 't>;
 
 /// Repartitions one stream under the given name if needed. Returns its last node and its connector.
-type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Lead<'t, K, A>) + 't>;
+type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Connector<'t, K, A>) + 't>;
 
 /// Several grouped streams that update one aggregate per key.
 pub struct Cogrouped<'t, K, A> {
@@ -185,14 +186,14 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         self.members.push(Box::new(move |name| {
             let stream = stream.by_key(name);
             let node = stream.node;
-            let lead: Lead<'t, K, A> = Box::new(move |meeting, start| {
+            let lead: Connector<'t, K, A> = Box::new(move |target, start| {
                 let add = move |key: &K, value: &V, sum: &mut Option<A>| {
                     add(key, value, sum.get_or_insert_with(|| start()));
                 };
-                match meeting {
-                    Meeting::Keys(store, out) => feed(&stream, *store, Arc::clone(out), add),
-                    Meeting::Windows(place) => place.feed(&stream, add),
-                    Meeting::Sessions(place) => place.feed(&stream, add),
+                match target {
+                    CogroupTarget::Keys(store, out) => feed(&stream, *store, Arc::clone(out), add),
+                    CogroupTarget::Windows(place) => place.feed(&stream, add),
+                    CogroupTarget::Sessions(place) => place.feed(&stream, add),
                 }
             });
             (node, lead)
@@ -220,11 +221,11 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
     ) -> Table<'t, K, A> {
         let topology = self.topology;
         self.meet(name, Arc::new(start), |node| {
-            let shape = Shape::new(Kind::Keys { kept: None });
+            let shape = StoreOptions::new(Kind::Keys { kept: None });
             let store = topology.store::<K, A>(name, shape, node);
             let (table, out) = Table::of_store(topology, node, store);
-            tell_rows(topology, store, &out);
-            (table, Meeting::Keys(store, out))
+            emit_rows(topology, store, &out);
+            (table, CogroupTarget::Keys(store, out))
         })
     }
 
@@ -232,13 +233,13 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         self,
         name: &str,
         start: Start<A>,
-        make: impl FnOnce(NodeId) -> (T, Meeting<K, A>),
+        make: impl FnOnce(NodeId) -> (T, CogroupTarget<K, A>),
     ) -> T {
         let members = self.members.into_iter().enumerate();
         let members = members.map(|(place, member)| member(&format!("{name}-{place}")));
-        let (nodes, leads): (Vec<NodeId>, Vec<Lead<'t, K, A>>) = members.unzip();
-        let (table, meeting) = make(self.topology.step(&format!("cogroup {name}"), &nodes));
-        leads.into_iter().for_each(|lead| lead(&meeting, Arc::clone(&start)));
+        let (nodes, leads): (Vec<NodeId>, Vec<Connector<'t, K, A>>) = members.unzip();
+        let (table, target) = make(self.topology.step(&format!("cogroup {name}"), &nodes));
+        leads.into_iter().for_each(|lead| lead(&target, Arc::clone(&start)));
         table
     }
 }
@@ -267,8 +268,8 @@ impl<'t, K: Data, A: Data> CogroupedWindows<'t, K, A> {
         let Self { group, windows, is_final } = self;
         let topology = group.topology;
         group.meet(name, Arc::new(start), |node| {
-            let (table, place) = Place::new(topology, node, name, windows, is_final);
-            (table, Meeting::Windows(place))
+            let (table, place) = WindowAggregation::new(topology, node, name, windows, is_final);
+            (table, CogroupTarget::Windows(place))
         })
     }
 }
@@ -298,8 +299,9 @@ impl<'t, K: Data, A: Data> CogroupedSessions<'t, K, A> {
         };
         group.meet(name, start, |node| {
             let sessions = (sessions, false);
-            let (table, place) = SessionPlace::new(topology, node, name, sessions, Arc::new(merge));
-            (table, Meeting::Sessions(place))
+            let (table, place) =
+                SessionAggregation::new(topology, node, name, sessions, Arc::new(merge));
+            (table, CogroupTarget::Sessions(place))
         })
     }
 }

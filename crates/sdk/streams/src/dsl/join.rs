@@ -3,9 +3,9 @@
 use super::stream::Stream;
 use super::table::{Row, Table};
 use crate::data::Data;
-use crate::flow::{Change, Done, Outlet, Record, Step};
+use crate::forwarding::{Change, Done, Downstream, Record, Step};
 use crate::state::{State, StateError, StoreId};
-use crate::store::{Kind, Raw, Shape, window_key};
+use crate::store::{Kind, Raw, StoreOptions, window_key};
 use crate::window::{JoinWindows, millis};
 use bytes::Bytes;
 use std::fmt;
@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 /// The sides whose unmatched records are emitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Alone {
+struct Unmatched {
     left: bool,
     right: bool,
 }
 
-impl Alone {
+impl Unmatched {
     const NONE: Self = Self { left: false, right: false };
     const LEFT: Self = Self { left: true, right: false };
     const BOTH: Self = Self { left: true, right: true };
@@ -37,7 +37,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.zip(right).map(|(left, right)| make(key, left, right))
         };
-        pair(name, (self, other), windows, Alone::NONE, make)
+        pair(name, (self, other), windows, Unmatched::NONE, make)
     }
 
     /// Like [`join`](Self::join), but also emits each unmatched record of this stream when its
@@ -52,7 +52,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.map(|left| make(key, left, right))
         };
-        pair(name, (self, other), windows, Alone::LEFT, make)
+        pair(name, (self, other), windows, Unmatched::LEFT, make)
     }
 
     /// Like [`join`](Self::join), but also emits each unmatched record of either stream when its
@@ -66,7 +66,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
     ) -> Stream<'t, K, O> {
         let make =
             move |key: &K, left: Option<&V>, right: Option<&V2>| Some(make(key, left, right));
-        pair(name, (self, other), windows, Alone::BOTH, make)
+        pair(name, (self, other), windows, Unmatched::BOTH, make)
     }
 
     /// Inner join with a table on the record key. Records without a match are dropped.
@@ -99,7 +99,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
     ) -> Stream<'t, K, O> {
         let stream = self.by_key(name);
         let node = self.topology.step(&format!("join {name}"), &[stream.node, table.node]);
-        let outlet: Arc<Outlet<Step<K, O>>> = Outlet::of(node.0);
+        let outlet: Arc<Downstream<Step<K, O>>> = Downstream::of(node.0);
         let (out, view) = (Arc::clone(&outlet), table.view());
         stream.attach(move |state, Record { key, value, timestamp }| {
             let row = view(state, key)?;
@@ -117,7 +117,7 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
     name: &str,
     (left, right): (&Stream<'t, K, A>, &Stream<'t, K, B>),
     windows: JoinWindows,
-    alone: Alone,
+    unmatched: Unmatched,
     make: impl Fn(&K, Option<&A>, Option<&B>) -> Option<O> + Send + Sync + 'static,
 ) -> Stream<'t, K, O> {
     let topology = left.topology;
@@ -126,16 +126,16 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
     let node = topology.step(&format!("join {name}"), &[left.node, right.node]);
     let [before, after, grace] = [windows.before, windows.after, windows.grace].map(millis);
     let retention = before + after + grace;
-    let kept = Shape::new(Kind::Windows { retention }).sorted();
+    let kept = StoreOptions::new(Kind::Windows { retention }).sorted();
     let own = topology.store::<Bytes, A>(&format!("{name}-this-join-store"), kept, node);
     let others = topology.store::<Bytes, B>(&format!("{name}-other-join-store"), kept, node);
-    let waiting = (alone != Alone::NONE).then(|| {
-        let side = if alone == Alone::BOTH { "outer" } else { "left" };
-        let shape = Shape::new(Kind::Keys { kept: None }).sorted();
+    let waiting = (unmatched != Unmatched::NONE).then(|| {
+        let side = if unmatched == Unmatched::BOTH { "outer" } else { "left" };
+        let shape = StoreOptions::new(Kind::Keys { kept: None }).sorted();
         let name = format!("{name}-{side}-shared-join-store");
         topology.store::<Bytes, Vec<Bytes>>(&name, shape, node)
     });
-    let outlet: Arc<Outlet<Step<K, O>>> = Outlet::of(node.0);
+    let outlet: Arc<Downstream<Step<K, O>>> = Downstream::of(node.0);
     let join = Arc::new(Join {
         stores: [own, others],
         waiting,
@@ -150,14 +150,14 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
             let other = other.map(|other| state.read::<B>(others, other)).transpose()?;
             Ok((join.make)(record.key, Some(record.value), other.as_ref()))
         };
-        join.take(state, record, LEFT, alone.left, made)
+        join.take(state, record, LEFT, unmatched.left, made)
     });
     right.attach(move |state, record| {
         let made = |state: &State, other: Option<&[u8]>| {
             let other = other.map(|other| state.read::<A>(own, other)).transpose()?;
             Ok((both.make)(record.key, other.as_ref(), Some(record.value)))
         };
-        both.take(state, record, RIGHT, alone.right, made)
+        both.take(state, record, RIGHT, unmatched.right, made)
     });
     Stream::new(topology, node, outlet)
 }
@@ -178,7 +178,7 @@ struct Join<K, A, B, O> {
     reach: [i64; 2],
     grace: i64,
     make: Box<Make<K, A, B, O>>,
-    out: Arc<Outlet<Step<K, O>>>,
+    out: Arc<Downstream<Step<K, O>>>,
 }
 
 impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
@@ -197,7 +197,7 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         let bytes = state.raw(value)?;
         let (_, now) = state.store_mut(self.stores[LEFT]).see(timestamp);
         if timestamp == now {
-            self.tell_waiting(state, now)?;
+            self.emit_unmatched(state, now)?;
         }
         let (from, to) = (timestamp - self.reach[other], timestamp + self.reach[side]);
         let partners = state.store_mut(self.stores[other]).windows(&at, from, to);
@@ -233,7 +233,7 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
     }
 
     /// Emits the unmatched records whose join window has closed.
-    fn tell_waiting(&self, state: &mut State, now: i64) -> Done {
+    fn emit_unmatched(&self, state: &mut State, now: i64) -> Done {
         let Some(waiting) = self.waiting else { return Ok(()) };
         let is_open = |time: i64, reach: i64| time + reach + self.grace >= now;
         let shortest = self.reach[LEFT].min(self.reach[RIGHT]);
@@ -295,7 +295,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.zip(right).map(|(left, right)| make(key, left, right))
         };
-        self.beside(other, Alone::NONE, make)
+        self.beside(other, Unmatched::NONE, make)
     }
 
     /// Left join: has a row for each key in this table.
@@ -307,7 +307,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.map(|left| make(key, left, right))
         };
-        self.beside(other, Alone::LEFT, make)
+        self.beside(other, Unmatched::LEFT, make)
     }
 
     /// Outer join: has a row for each key in either table.
@@ -319,13 +319,13 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             (left.is_some() || right.is_some()).then(|| make(key, left, right))
         };
-        self.beside(other, Alone::BOTH, make)
+        self.beside(other, Unmatched::BOTH, make)
     }
 
     fn beside<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
-        alone: Alone,
+        unmatched: Unmatched,
         make: impl Fn(&K, Option<&V>, Option<&V2>) -> Option<O> + Send + Sync + 'static,
     ) -> Table<'t, K, O> {
         let node = self.topology.step("join", &[self.node, other.node]);
@@ -343,14 +343,18 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let (next, made) = (Arc::clone(&out), Arc::clone(&make));
         self.attach(move |state, key, change| {
             let row = right(state, key)?;
-            let Some((timestamp, row)) = partner(row, &change, alone.left) else { return Ok(()) };
+            let Some((timestamp, row)) = partner(row, &change, unmatched.left) else {
+                return Ok(());
+            };
             let old = made(key, change.old, row.as_ref());
             let new = made(key, change.new, row.as_ref());
             next.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
         });
         other.attach(move |state, key, change| {
             let row = left(state, key)?;
-            let Some((timestamp, row)) = partner(row, &change, alone.right) else { return Ok(()) };
+            let Some((timestamp, row)) = partner(row, &change, unmatched.right) else {
+                return Ok(());
+            };
             let old = make(key, row.as_ref(), change.old);
             let new = make(key, row.as_ref(), change.new);
             out.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })

@@ -2,10 +2,10 @@
 
 use super::stream::Stream;
 use crate::data::{BadData, Data};
-use crate::flow::{Done, Outlet, Record, Step};
-use crate::plan::{Every, Tick};
+use crate::forwarding::{Done, Downstream, Record, Step};
+use crate::plan::{Every, Punctuation};
 use crate::state::{Failure, State, StateError, StoreId};
-use crate::store::{Entry, KEYS_END, Kind, Raw, Shape};
+use crate::store::{Entry, KEYS_END, Kind, Raw, StoreOptions};
 use std::fmt;
 use std::sync::Arc;
 
@@ -121,7 +121,7 @@ type Kept<P> = Vec<(<P as Processor>::StateKey, <P as Processor>::StateValue)>;
 pub struct Context<'c, P: Processor> {
     state: &'c mut State,
     store: StoreId,
-    out: &'c Outlet<Step<P::OutKey, P::OutValue>>,
+    out: &'c Downstream<Step<P::OutKey, P::OutValue>>,
     time: i64,
 }
 
@@ -188,7 +188,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         processor: P,
     ) -> Stream<'t, P::OutKey, P::OutValue> {
         let (next, out) = self.next::<P::OutKey, P::OutValue>(&format!("process {name}"));
-        let shape = Shape::new(Kind::Keys { kept: None });
+        let shape = StoreOptions::new(Kind::Keys { kept: None });
         let store = self.topology.store::<P::StateKey, P::StateValue>(name, shape, next.node);
         let (processor, outlet) = (Arc::new(processor), Arc::clone(&out));
         if let Some(every) = processor.every() {
@@ -197,7 +197,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
                 let mut context = Context { state, store, out: &outlet, time };
                 processor.punctuate(time, &mut context).map_err(|ProcessError(failure)| failure)
             };
-            self.topology.plan().ticks.push(Tick { every, run: Arc::new(run) });
+            self.topology.plan().punctuations.push(Punctuation { every, run: Arc::new(run) });
         }
         self.attach(move |state, record| {
             let mut context = Context { state, store, out: &out, time: record.timestamp };

@@ -2,7 +2,7 @@
 
 use super::Topology;
 use crate::data::{Data, Field};
-use crate::flow::{Done, Outlet, Record, Step, caught};
+use crate::forwarding::{Done, Downstream, Record, Step, catch_panic};
 use crate::plan::{NodeId, Topic};
 use crate::state::{Failure, State};
 use std::fmt::Display;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 pub struct Stream<'t, K, V> {
     pub(super) topology: &'t Topology,
     pub(super) node: NodeId,
-    outlet: Arc<Outlet<Step<K, V>>>,
+    outlet: Arc<Downstream<Step<K, V>>>,
     /// Whether the key may have changed, so that key-based operators must repartition.
     is_rekeyed: bool,
 }
 
 /// A downstream stream and the handle that feeds it.
-type Next<'t, K, V> = (Stream<'t, K, V>, Arc<Outlet<Step<K, V>>>);
+type Next<'t, K, V> = (Stream<'t, K, V>, Arc<Downstream<Step<K, V>>>);
 
 impl<K, V> Clone for Stream<'_, K, V> {
     fn clone(&self) -> Self {
@@ -32,7 +32,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     pub(super) fn new(
         topology: &'t Topology,
         node: NodeId,
-        outlet: Arc<Outlet<Step<K, V>>>,
+        outlet: Arc<Downstream<Step<K, V>>>,
     ) -> Self {
         Self { topology, node, outlet, is_rekeyed: false }
     }
@@ -48,7 +48,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     /// Adds a node and returns its stream with the handle that feeds it.
     pub(super) fn next<K2: 'static, V2: 'static>(&self, name: &str) -> Next<'t, K2, V2> {
         let node = self.topology.step(name, &[self.node]);
-        let outlet = Outlet::of(node.0);
+        let outlet = Downstream::of(node.0);
         let next = Stream {
             topology: self.topology,
             node,
@@ -70,7 +70,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static,
     ) -> Stream<'t, K, V> {
         let (next, out) = self.next("filter");
-        self.attach(move |state, record| match caught(|| keep(record.key, record.value))? {
+        self.attach(move |state, record| match catch_panic(|| keep(record.key, record.value))? {
             true => out.send(state, record),
             false => Ok(()),
         });
@@ -85,7 +85,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     ) -> Stream<'t, K2, V2> {
         let (next, out) = self.rekeyed("map");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let (key, value) = caught(|| make(key, value))?;
+            let (key, value) = catch_panic(|| make(key, value))?;
             out.send(state, Record { key: &key, value: &value, timestamp })
         });
         next
@@ -98,7 +98,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     ) -> Stream<'t, K, V2> {
         let (next, out) = self.next("map_values");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let made = caught(|| make(key, value))?;
+            let made = catch_panic(|| make(key, value))?;
             out.send(state, Record { key, value: &made, timestamp })
         });
         next
@@ -112,7 +112,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     ) -> Stream<'t, K, V2> {
         let (next, out) = self.next("try_map_values");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let made = caught(|| make(key, value))?;
+            let made = catch_panic(|| make(key, value))?;
             let made = made.map_err(|error| Failure::Record(error.to_string()))?;
             out.send(state, Record { key, value: &made, timestamp })
         });
@@ -126,8 +126,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     ) -> Stream<'t, K2, V2> {
         let (next, out) = self.rekeyed("flat_map");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let mut made = caught(|| make(key, value).into_iter())?;
-            while let Some((key, value)) = caught(|| made.next())? {
+            let mut made = catch_panic(|| make(key, value).into_iter())?;
+            while let Some((key, value)) = catch_panic(|| made.next())? {
                 out.send(state, Record { key: &key, value: &value, timestamp })?;
             }
             Ok(())
@@ -142,8 +142,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     ) -> Stream<'t, K, V2> {
         let (next, out) = self.next("flat_map_values");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let mut made = caught(|| make(key, value).into_iter())?;
-            while let Some(value) = caught(|| made.next())? {
+            let mut made = catch_panic(|| make(key, value).into_iter())?;
+            while let Some(value) = catch_panic(|| made.next())? {
                 out.send(state, Record { key, value: &value, timestamp })?;
             }
             Ok(())
@@ -158,7 +158,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     ) -> Stream<'t, K2, V> {
         let (next, out) = self.rekeyed("select_key");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let key = caught(|| key_of(key, value))?;
+            let key = catch_panic(|| key_of(key, value))?;
             out.send(state, Record { key: &key, value, timestamp })
         });
         next
@@ -168,7 +168,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     pub fn peek(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<'t, K, V> {
         let (next, out) = self.next("peek");
         self.attach(move |state, record| {
-            caught(|| look(record.key, record.value))?;
+            catch_panic(|| look(record.key, record.value))?;
             out.send(state, record)
         });
         next
@@ -190,7 +190,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         let branches = [(); N].map(|()| self.next("branch"));
         let outlets = branches.each_ref().map(|(_, outlet)| Arc::clone(outlet));
         self.attach(move |state, record| {
-            let chosen = outlets.get(caught(|| choose(record.key, record.value))?);
+            let chosen = outlets.get(catch_panic(|| choose(record.key, record.value))?);
             chosen.map_or(Ok(()), |out| out.send(state, record))
         });
         branches.map(|(next, _)| next)
@@ -199,7 +199,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     /// Merges two streams, with no ordering guarantee between them.
     pub fn merge(&self, other: &Stream<'t, K, V>) -> Stream<'t, K, V> {
         let node = self.topology.step("merge", &[self.node, other.node]);
-        let outlet: Arc<Outlet<Step<K, V>>> = Outlet::of(node.0);
+        let outlet: Arc<Downstream<Step<K, V>>> = Downstream::of(node.0);
         for stream in [self, other] {
             let out = Arc::clone(&outlet);
             stream.attach(move |state, record| out.send(state, record));
@@ -214,7 +214,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         K: Field,
         V: Field,
     {
-        self.write(Topic::Outside(topic.to_owned()));
+        self.write(Topic::External(topic.to_owned()));
     }
 
     fn write(&self, topic: Topic)

@@ -2,9 +2,9 @@
 
 use super::table::{Delta, Row, Table};
 use crate::data::Data;
-use crate::flow::Change;
+use crate::forwarding::Change;
 use crate::state::State;
-use crate::store::{Kind, Shape};
+use crate::store::{Kind, StoreOptions};
 use crate::window::{Windowed, millis};
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         is_final: bool,
     ) -> Table<'t, K, V> {
         let node = self.topology.step(&format!("suppress {name}"), &[self.node]);
-        let store = self.topology.store::<K, Held<V>>(name, Shape::new(Kind::Buffer), node);
+        let store = self.topology.store::<K, Held<V>>(name, StoreOptions::new(Kind::Buffer), node);
         let behind = self.view();
         let view = move |state: &mut State, key: &K| -> Row<V> {
             let at = state.raw(key)?;

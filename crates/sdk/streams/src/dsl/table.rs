@@ -6,10 +6,10 @@
 use super::Topology;
 use super::stream::Stream;
 use crate::data::{BadData, Data, Field, encode};
-use crate::flow::{Change, Done, Outlet, Record, Update};
+use crate::forwarding::{Change, Done, Downstream, Record, Update};
 use crate::plan::{Log, NodeId, StorePlan, Types};
 use crate::state::{Failure, State, StateError, StoreId};
-use crate::store::{Changed, Entry, Kind, Shape};
+use crate::store::{Changed, Entry, Kind, StoreOptions};
 use std::fmt;
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) type View<K, V> = dyn Fn(&mut State, &K) -> Row<V> + Send + Sync;
 pub struct Table<'t, K, V> {
     pub(super) topology: &'t Topology,
     pub(super) node: NodeId,
-    outlet: Arc<Outlet<Update<K, V>>>,
+    outlet: Arc<Downstream<Update<K, V>>>,
     view: Arc<View<K, V>>,
     /// For windowed tables, the milliseconds from a window's end until it closes.
     pub(super) closes_after: Option<i64>,
@@ -47,8 +47,8 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         topology: &'t Topology,
         node: NodeId,
         view: Arc<View<K, V>>,
-    ) -> (Self, Arc<Outlet<Update<K, V>>>) {
-        let outlet = Outlet::of(node.0);
+    ) -> (Self, Arc<Downstream<Update<K, V>>>) {
+        let outlet = Downstream::of(node.0);
         let table = Self { topology, node, outlet: Arc::clone(&outlet), view, closes_after: None };
         (table, outlet)
     }
@@ -116,7 +116,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         V: Clone,
     {
         let node = self.topology.step("to_stream", &[self.node]);
-        let outlet = Outlet::of(node.0);
+        let outlet = Downstream::of(node.0);
         let stream = Stream::new(self.topology, node, Arc::clone(&outlet));
         self.attach(move |state, key, Change { new, timestamp, .. }| {
             outlet.send(state, Record { key, value: &new.cloned(), timestamp })
@@ -141,7 +141,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         make: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
     ) -> GroupedTable<'t, K2, V2> {
         let node = self.topology.step("group_by", &[self.node]);
-        let outlet = Outlet::of(node.0);
+        let outlet = Downstream::of(node.0);
         let deltas = Stream::new(self.topology, node, Arc::clone(&outlet));
         self.attach(move |state, key, Change { old, new, timestamp }| {
             let made = |value: Option<&V>| value.map(|value| make(key, value)).unzip();
@@ -169,7 +169,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         topology: &'t Topology,
         node: NodeId,
         store: StoreId,
-    ) -> (Self, Arc<Outlet<Update<K, V>>>) {
+    ) -> (Self, Arc<Downstream<Update<K, V>>>) {
         let view = move |state: &mut State, key: &K| -> Row<V> {
             let key = state.raw(key)?;
             Ok(state.get(store, &key)?)
@@ -181,7 +181,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     pub(super) fn of_stream(rows: &Stream<'t, K, Option<V>>, name: &str, log: Log) -> Self {
         let topology = rows.topology;
         let node = topology.step(&format!("table {name}"), &[rows.node]);
-        let shape = Shape::new(Kind::Keys { kept: None });
+        let shape = StoreOptions::new(Kind::Keys { kept: None });
         let store = StorePlan::new(name, shape, Types::of::<K, V>(), node);
         let store = topology.plan().store(StorePlan { log, ..store });
         let (table, out) = Self::of_store(topology, node, store);
@@ -219,23 +219,23 @@ fn same(one: &impl Data, other: &impl Data) -> Result<bool, BadData> {
 }
 
 /// Registers the commit-time emitter (`Updates::Last`) of a store whose keys are the table's keys.
-pub(super) fn tell_rows<K: Data, V: Data>(
+pub(super) fn emit_rows<K: Data, V: Data>(
     topology: &Topology,
     store: StoreId,
-    out: &Arc<Outlet<Update<K, V>>>,
+    out: &Arc<Downstream<Update<K, V>>>,
 ) {
-    tell_changes(topology, store, out, move |state, key| state.read(store, key).map(Some));
+    emit_changes(topology, store, out, move |state, key| state.read(store, key).map(Some));
 }
 
 /// Registers the commit-time emitter of any store. `key_of` converts store keys to table keys.
-pub(super) fn tell_changes<K: 'static, V: Data>(
+pub(super) fn emit_changes<K: 'static, V: Data>(
     topology: &Topology,
     store: StoreId,
-    out: &Arc<Outlet<Update<K, V>>>,
+    out: &Arc<Downstream<Update<K, V>>>,
     key_of: impl Fn(&State, &[u8]) -> Result<Option<K>, StateError> + Send + Sync + 'static,
 ) {
     let out = Arc::clone(out);
-    topology.tell(
+    topology.emit(
         store,
         Arc::new(move |state, Changed { key, before, now }| {
             let Some(key) = key_of(state, &key)? else { return Ok(()) };
@@ -337,9 +337,10 @@ impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
         let topology = self.deltas.topology;
         let deltas = self.deltas.repartition(name);
         let node = topology.step(&format!("aggregate {name}"), &[deltas.node]);
-        let store = topology.store::<K, A>(name, Shape::new(Kind::Keys { kept: None }), node);
+        let store =
+            topology.store::<K, A>(name, StoreOptions::new(Kind::Keys { kept: None }), node);
         let (table, out) = Table::of_store(topology, node, store);
-        tell_rows(topology, store, &out);
+        emit_rows(topology, store, &out);
         deltas.attach(move |state, Record { key, value: delta, timestamp }| {
             let at = state.raw(key)?;
             let (time, old) = state.get::<A>(store, &at)?.unzip();
@@ -354,7 +355,7 @@ impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
             if let Some(new) = &new {
                 state.put(store, &at, timestamp, new)?;
             }
-            if state.manners.is_patient {
+            if state.config.emits_on_commit {
                 return Ok(());
             }
             out.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })

@@ -5,12 +5,12 @@
 
 use super::Topology;
 use super::stream::Stream;
-use super::table::{Row, Table, tell_changes};
+use super::table::{Row, Table, emit_changes};
 use crate::data::Data;
-use crate::flow::{Change, Done, Outlet, Record, Update};
+use crate::forwarding::{Change, Done, Downstream, Record, Update};
 use crate::plan::{NodeId, StorePlan, Types};
 use crate::state::{State, StateError, StoreId};
-use crate::store::{Kind, Shape, window_key, window_of};
+use crate::store::{Kind, StoreOptions, window_key, window_of};
 use crate::window::{Fixed, Window, Windowed, Windows, millis};
 use std::fmt;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ mod sessions;
 mod sliding;
 
 pub use sessions::GroupedSessions;
-pub(super) use sessions::Place as SessionPlace;
+pub(super) use sessions::SessionAggregation;
 
-pub(super) type Results<K, A> = Outlet<Update<Windowed<K>, A>>;
+pub(super) type Results<K, A> = Downstream<Update<Windowed<K>, A>>;
 
 /// Adds a record to a window's aggregate.
 type Add<K, V, A> = dyn Fn(&K, &V, &mut Option<A>) + Send + Sync;
@@ -82,14 +82,15 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         let stream = self.stream.by_key(name);
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
-        let (table, place) = Place::new(topology, node, name, self.windows, self.is_final);
+        let (table, place) =
+            WindowAggregation::new(topology, node, name, self.windows, self.is_final);
         place.feed(&stream, add);
         table
     }
 }
 
 /// The store and output of a windowed aggregation, which several streams can feed.
-pub(super) struct Place<K, A> {
+pub(super) struct WindowAggregation<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
     is_final: bool,
@@ -99,7 +100,7 @@ pub(super) struct Place<K, A> {
     grace: i64,
 }
 
-impl<K: Data, A: Data> Place<K, A> {
+impl<K: Data, A: Data> WindowAggregation<K, A> {
     pub(super) fn new<'t>(
         topology: &'t Topology,
         node: NodeId,
@@ -126,7 +127,7 @@ impl<K: Data, A: Data> Place<K, A> {
         let is_sliding = matches!(windows, Windows::Sliding { .. });
         // A sliding window is derived from windows that started up to twice its size earlier.
         let retention = if is_sliding { 2 * size } else { size }.saturating_add(grace);
-        let shape = Shape::new(Kind::Windows { retention }).timed(is_final);
+        let shape = StoreOptions::new(Kind::Windows { retention }).timed(is_final);
         let shape = if is_sliding { shape.sorted() } else { shape };
         let types = Types::of_windows::<K, A>();
         let store = topology.plan().store(StorePlan::new(name, shape, types, node));
@@ -137,7 +138,7 @@ impl<K: Data, A: Data> Place<K, A> {
         let (mut table, out) = Table::new(topology, node, Arc::new(view));
         table.closes_after = Some(grace);
         if !is_final {
-            tell_changes(topology, store, &out, move |state, at| windowed(state, store, at, size));
+            emit_changes(topology, store, &out, move |state, at| windowed(state, store, at, size));
         }
         (table, Self { store, out, is_final, windows, size, advance, grace })
     }
@@ -150,7 +151,7 @@ impl<K: Data, A: Data> Place<K, A> {
     ) {
         let Self { store, is_final, size, grace, .. } = *self;
         let (out, add) = (Arc::clone(&self.out), Arc::new(add));
-        let windows = Store { store, out, add, is_final, size, grace };
+        let windows = WindowOperator { store, out, add, is_final, size, grace };
         if let Windows::Sliding { .. } = self.windows {
             stream.attach(move |state, record| windows.slide(state, record));
         } else {
@@ -174,7 +175,7 @@ fn windowed<K: Data>(
 }
 
 /// The operator that aggregates one stream into time windows.
-struct Store<K, V, A> {
+struct WindowOperator<K, V, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
     add: Arc<Add<K, V, A>>,
@@ -183,14 +184,14 @@ struct Store<K, V, A> {
     grace: i64,
 }
 
-impl<K: Data, V: Data, A: Data> Store<K, V, A> {
+impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
     fn add_fixed(&self, state: &mut State, record: Record<'_, K, V>, windows: Fixed) -> Done {
         let key = state.raw(record.key)?;
         let (before, now) = state.store_mut(self.store).see(record.timestamp);
         let closed = now - windows.grace;
         for window in windows.at(record.timestamp) {
             if window.end <= closed {
-                state.leave_out();
+                state.drop_late();
                 continue;
             }
             let old = state.get::<A>(self.store, &window_key(&key, window.start, 0))?;
@@ -198,7 +199,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         }
         // Ends are exclusive: a window is closed once stream time reaches its end plus the grace.
         let first = if before < 0 { 0 } else { before - windows.grace - self.size + 1 };
-        self.tell_closed(state, first, closed - self.size)
+        self.emit_closed(state, first, closed - self.size)
     }
 
     /// Adds a record to a window whose current aggregate is `old`.
@@ -212,19 +213,19 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     ) -> Done {
         let (time, mut new) = old.unzip();
         let timestamp = time.map_or(record.timestamp, |time| record.timestamp.max(time));
-        let old = if self.is_told(state) { new.clone() } else { None };
+        let old = if self.emits_immediately(state) { new.clone() } else { None };
         (self.add)(record.key, record.value, &mut new);
         let Some(new) = new else { return Ok(()) };
         state.put(self.store, &window_key(key, window.start, 0), timestamp, &new)?;
-        self.tell(state, record.key, window, (old.as_ref(), &new), timestamp)
+        self.emit(state, record.key, window, (old.as_ref(), &new), timestamp)
     }
 
     /// Whether updates are emitted immediately.
-    fn is_told(&self, state: &State) -> bool {
-        !self.is_final && !state.manners.is_patient
+    fn emits_immediately(&self, state: &State) -> bool {
+        !self.is_final && !state.config.emits_on_commit
     }
 
-    fn tell(
+    fn emit(
         &self,
         state: &mut State,
         key: &K,
@@ -232,7 +233,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         (old, new): (Option<&A>, &A),
         timestamp: i64,
     ) -> Done {
-        if !self.is_told(state) {
+        if !self.emits_immediately(state) {
             return Ok(());
         }
         let key = Windowed { key: key.clone(), window };
@@ -240,7 +241,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     }
 
     /// With `on_close`, emits the final results of the windows that start in `first..=last`.
-    fn tell_closed(&self, state: &mut State, first: i64, last: i64) -> Done {
+    fn emit_closed(&self, state: &mut State, first: i64, last: i64) -> Done {
         if !self.is_final || last < 0 {
             return Ok(());
         }
@@ -254,13 +255,13 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     }
 }
 
-impl<K, V, A> fmt::Debug for Store<K, V, A> {
+impl<K, V, A> fmt::Debug for WindowOperator<K, V, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Store").field("store", &self.store).finish_non_exhaustive()
     }
 }
 
-impl<K, A> fmt::Debug for Place<K, A> {
+impl<K, A> fmt::Debug for WindowAggregation<K, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Place").field("store", &self.store).finish_non_exhaustive()
     }

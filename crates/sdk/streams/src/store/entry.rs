@@ -45,7 +45,7 @@ impl Kind {
 
 /// A store's kind and the access patterns that its operator needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Shape {
+pub(crate) struct StoreOptions {
     pub(crate) kind: Kind,
     /// Whether the operator scans key ranges.
     pub(super) is_sorted: bool,
@@ -53,7 +53,7 @@ pub(crate) struct Shape {
     pub(super) is_timed: bool,
 }
 
-impl Shape {
+impl StoreOptions {
     /// Creates the options of a store that needs only point lookups.
     pub(crate) fn new(kind: Kind) -> Self {
         Self { kind, is_sorted: false, is_timed: matches!(kind, Kind::Buffer) }

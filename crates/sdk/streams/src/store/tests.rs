@@ -30,7 +30,7 @@ fn raw(bytes: &[u8]) -> Raw {
 
 #[test]
 fn what_was_not_committed_can_be_taken_back() {
-    let mut store = Store::new(Shape::new(Kind::Buffer));
+    let mut store = Store::new(StoreOptions::new(Kind::Buffer));
     put(&mut store, b"a", 1);
     put(&mut store, b"b", 2);
     assert_eq!(store.changes().expect("in memory").len(), 2);
@@ -51,7 +51,7 @@ fn what_was_not_committed_can_be_taken_back() {
 
 #[test]
 fn a_commit_gives_each_changed_key_once_and_drops_old_windows() {
-    let shape = Shape::new(Kind::Windows { retention: 10 });
+    let shape = StoreOptions::new(Kind::Windows { retention: 10 });
     let mut store = Store::new(shape);
     for start in [0, 5, 11] {
         put(&mut store, &window_key(b"a", start, 0), start);
@@ -74,7 +74,7 @@ fn a_commit_gives_each_changed_key_once_and_drops_old_windows() {
 
 #[test]
 fn windows_of_a_key_are_not_those_of_a_longer_one() {
-    let mut store = Store::new(Shape::new(Kind::Windows { retention: 100 }).sorted());
+    let mut store = Store::new(StoreOptions::new(Kind::Windows { retention: 100 }).sorted());
     for key in [&b"a"[..], b"a\0\0\0\0\0\0\0\x05", b"", b"b"] {
         put(&mut store, &window_key(key, 5, 1), 5);
         put(&mut store, &window_key(key, 5, 2), 5);
@@ -92,7 +92,7 @@ fn windows_of_a_key_are_not_those_of_a_longer_one() {
 
 #[test]
 fn a_key_that_has_not_changed_for_long_is_forgotten() {
-    let mut store = Store::new(Shape::new(Kind::Keys { kept: Some(10) }));
+    let mut store = Store::new(StoreOptions::new(Kind::Keys { kept: Some(10) }));
     put(&mut store, b"a", 1);
     put(&mut store, b"b", 1);
     put(&mut store, b"a", 9);
@@ -123,10 +123,11 @@ impl Compared {
 
     fn save(&mut self, offset: i64) {
         let afterwards =
-            if offset % 3 == 0 { Afterwards::OnDiskOnly } else { Afterwards::InMemoryToo };
-        let (drawer, changes, counters) = self.store.unsaved(afterwards).expect("it has a drawer");
+            if offset % 3 == 0 { AfterSave::OnDiskOnly } else { AfterSave::InMemoryToo };
+        let (keyspace, changes, counters) =
+            self.store.unsaved(afterwards).expect("it has a drawer");
         let snapshot = Snapshot { offset, counters, ..Snapshot::default() };
-        drawer.write(changes, &snapshot, || ()).expect("written");
+        keyspace.write(changes, &snapshot, || ()).expect("written");
     }
 }
 
@@ -140,15 +141,16 @@ fn a_store_is_the_same_wherever_its_entries_are() {
     };
     for (name, is_sorted) in [("hashed-0", false), ("sorted-0", true)] {
         let kind = Kind::Keys { kept: None };
-        let shape = if is_sorted { Shape::new(kind).sorted() } else { Shape::new(kind) };
-        let shelf = Shelf::open(&OsDisk, folder.path(), 1 << 20)
+        let shape =
+            if is_sorted { StoreOptions::new(kind).sorted() } else { StoreOptions::new(kind) };
+        let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20)
             .unwrap_or_else(|error| panic!("{error:?}"));
         let mut it = Compared {
             store: Store::new(shape),
             model: BTreeMap::new(),
             committed: BTreeMap::new(),
         };
-        it.store.open(shelf.drawer(name, kind).expect("a drawer"), None, 0).expect("opens");
+        it.store.open(state_db.keyspace(name, kind).expect("a drawer"), None, 0).expect("opens");
         for round in 0..400 {
             for _ in 0..below(8) {
                 let key = format!("key-{}", below(60)).into_bytes();
@@ -184,17 +186,17 @@ fn a_store_is_the_same_wherever_its_entries_are() {
         it.committed.insert(b"last".to_vec(), 400);
         it.save(400);
         drop(it.store);
-        drop(shelf);
+        drop(state_db);
 
         // Another process reads the same contents, whether or not they fit in memory.
-        let shelf = Shelf::open(&OsDisk, folder.path(), 1 << 20)
+        let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20)
             .unwrap_or_else(|error| panic!("{error:?}"));
         for bytes_max in [0, usize::MAX] {
-            let drawer = shelf.drawer(name, kind).expect("a drawer");
-            let snapshot = drawer.snapshot().expect("readable").expect("written");
+            let keyspace = state_db.keyspace(name, kind).expect("a drawer");
+            let snapshot = keyspace.snapshot().expect("readable").expect("written");
             assert_eq!(snapshot.offset, 400);
             let mut store = Store::new(shape);
-            store.open(drawer, Some(&snapshot), bytes_max).expect("opens");
+            store.open(keyspace, Some(&snapshot), bytes_max).expect("opens");
             assert_eq!(store.is_partly_out, bytes_max == 0);
             let expected: Vec<_> = it.committed.clone().into_iter().collect();
             assert_eq!(all(&store), expected);
@@ -204,17 +206,17 @@ fn a_store_is_the_same_wherever_its_entries_are() {
 }
 
 /// An empty store with an on-disk keyspace.
-fn shelved(shelf: &Shelf, kind: Kind) -> Store {
-    let mut store = Store::new(Shape::new(kind));
-    store.open(shelf.drawer("a-0", kind).expect("a drawer"), None, 0).expect("opens");
+fn with_keyspace(state_db: &StateDb, kind: Kind) -> Store {
+    let mut store = Store::new(StoreOptions::new(kind));
+    store.open(state_db.keyspace("a-0", kind).expect("a drawer"), None, 0).expect("opens");
     store
 }
 
 #[test]
 fn what_is_restored_past_memory_keeps_its_order() {
     let folder = tempfile::tempdir().expect("a folder");
-    let shelf = Shelf::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
-    let mut store = shelved(&shelf, Kind::Keys { kept: Some(1_000_000) });
+    let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
+    let mut store = with_keyspace(&state_db, Kind::Keys { kept: Some(1_000_000) });
     let mut model = BTreeMap::new();
     for time in 0..3_500_i64 {
         // Some keys recur often. Most have their last change in an earlier file.
@@ -227,11 +229,11 @@ fn what_is_restored_past_memory_keeps_its_order() {
         model.insert(key, entry);
         if time % 1_000 == 999 {
             assert!(store.bytes() > 100_000, "what waits is counted");
-            let (drawer, changes, counters) =
-                store.unsaved(Afterwards::OnDiskOnly).expect("a drawer");
-            assert_eq!(matches!(changes, Changes::Run(_)), time > 1_000);
+            let (keyspace, changes, counters) =
+                store.unsaved(AfterSave::OnDiskOnly).expect("a drawer");
+            assert_eq!(matches!(changes, Changes::RestoreBuffer(_)), time > 1_000);
             assert_eq!((counters, store.bytes()), ([time, time, 0], 0));
-            drawer.write(changes, &Snapshot::default(), || ()).expect("written");
+            keyspace.write(changes, &Snapshot::default(), || ()).expect("written");
         }
     }
     store.end_restore();
@@ -243,16 +245,16 @@ fn what_is_restored_past_memory_keeps_its_order() {
 #[test]
 fn the_snapshot_of_a_quiet_store_is_dated_anew_now_and_then() {
     let folder = tempfile::tempdir().expect("a folder");
-    let shelf = Shelf::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
-    let mut store = shelved(&shelf, Kind::Keys { kept: None });
+    let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
+    let mut store = with_keyspace(&state_db, Kind::Keys { kept: None });
     put(&mut store, b"a", 1);
     store.commit();
-    let due = 5 + shelf::RENEWAL_MS;
+    let due = 5 + state_db::RENEWAL_MS;
     for (wall_ms, dated) in [(5, 5), (due - 1, 5), (due, due), (due + 1, due)] {
-        let (drawer, changes, counters) = store.unsaved(Afterwards::OnDiskOnly).expect("a drawer");
+        let (keyspace, changes, counters) = store.unsaved(AfterSave::OnDiskOnly).expect("a drawer");
         let snapshot = Snapshot { wall_ms, counters, ..Snapshot::default() };
-        drawer.write(changes, &snapshot, || ()).expect("written");
-        assert_eq!(drawer.snapshot(), Ok(Some(Snapshot { wall_ms: dated, ..snapshot })));
+        keyspace.write(changes, &snapshot, || ()).expect("written");
+        assert_eq!(keyspace.snapshot(), Ok(Some(Snapshot { wall_ms: dated, ..snapshot })));
     }
     assert_eq!(keys(&store), [b"a"]);
 }
@@ -262,18 +264,18 @@ fn damaged_files_are_an_error_or_thrown_away() {
     let folder = tempfile::tempdir().expect("a folder");
     let kind = Kind::Keys { kept: None };
     let open =
-        || Shelf::open(&OsDisk, folder.path(), 0).unwrap_or_else(|error| panic!("{error:?}"));
-    let shelf = open();
-    assert!(matches!(Shelf::open(&OsDisk, folder.path(), 0), Err(OpenError::Taken)));
-    let drawer = shelf.drawer("a-0", kind).expect("a drawer");
-    let write = |drawer: &Drawer| {
+        || StateDb::open(&OsDisk, folder.path(), 0).unwrap_or_else(|error| panic!("{error:?}"));
+    let state_db = open();
+    assert!(matches!(StateDb::open(&OsDisk, folder.path(), 0), Err(OpenError::Taken)));
+    let keyspace = state_db.keyspace("a-0", kind).expect("a drawer");
+    let write = |keyspace: &Keyspace| {
         let changes =
             (0..3_000_i64).map(|number| (raw(&number.to_be_bytes()), Some(entry(number))));
         let changes = Changes::Sorted(changes.collect());
-        drawer.write(changes, &Snapshot::default(), || ()).expect("written");
+        keyspace.write(changes, &Snapshot::default(), || ()).expect("written");
     };
-    write(&drawer);
-    drop((drawer, shelf));
+    write(&keyspace);
+    drop((keyspace, state_db));
 
     let mut files = vec![folder.path().to_owned()];
     let mut damaged = 0;
@@ -290,22 +292,22 @@ fn damaged_files_are_an_error_or_thrown_away() {
         }
     }
     assert!(damaged > 0, "no tables were found");
-    let shelf = open();
-    let drawer = shelf.drawer("a-0", kind).expect("a drawer");
-    let mut store = Store::new(Shape::new(kind));
-    let read = match drawer.snapshot() {
-        Ok(Some(snapshot)) => store.open(drawer.clone(), Some(&snapshot), usize::MAX),
+    let state_db = open();
+    let keyspace = state_db.keyspace("a-0", kind).expect("a drawer");
+    let mut store = Store::new(StoreOptions::new(kind));
+    let read = match keyspace.snapshot() {
+        Ok(Some(snapshot)) => store.open(keyspace.clone(), Some(&snapshot), usize::MAX),
         Ok(None) => Ok(()),
         Err(error) => Err(error),
     };
     assert!(read.is_err() || store.bytes() == 0, "damage went unseen");
-    drop((drawer, store));
+    drop((keyspace, store));
 
     // Writes after the keyspace was emptied survive a reopen.
-    let drawer = shelf.empty_drawer("a-0", kind).expect("emptied");
-    assert_eq!(drawer.snapshot(), Ok(None));
-    write(&drawer);
-    drop((drawer, shelf));
-    let drawer = open().drawer("a-0", kind).expect("a drawer");
-    assert_eq!(drawer.snapshot(), Ok(Some(Snapshot::default())));
+    let keyspace = state_db.empty_keyspace("a-0", kind).expect("emptied");
+    assert_eq!(keyspace.snapshot(), Ok(None));
+    write(&keyspace);
+    drop((keyspace, state_db));
+    let keyspace = open().keyspace("a-0", kind).expect("a drawer");
+    assert_eq!(keyspace.snapshot(), Ok(Some(Snapshot::default())));
 }

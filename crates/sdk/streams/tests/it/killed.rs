@@ -4,7 +4,8 @@
 
 use crate::answers::Random;
 use crate::support::{
-    PATIENCE, WATCHFUL, connect, read_updates, reader, seed, start_node, topics, write_lines,
+    FAST_FAILURE_DETECTION, RECORD_TIMEOUT, connect, read_updates, reader, seed, start_node,
+    topics, write_lines,
 };
 use keld_client::Client;
 use keld_env::os::OsRuntime;
@@ -120,7 +121,7 @@ impl Drop for Instance {
 }
 
 /// Injects a random fault. No instance may have exited by itself, and at least one keeps running.
-fn meddle(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u64) {
+fn inject_fault(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u64) {
     for instance in instances.iter_mut() {
         let ended = instance.child.try_wait().expect("a process");
         assert!(ended.is_none(), "a process has ended by itself");
@@ -160,7 +161,7 @@ async fn count(
         let some = total - random.below(RECORDS);
         told += read_updates(&mut consumer, &mut counted, some, updates).await;
         done.fetch_add(1, Ordering::Relaxed);
-        meddle(&mut instances, start, random.below(1 << 40));
+        inject_fault(&mut instances, start, random.below(1 << 40));
     }
     for paused in instances.iter_mut().filter(|instance| instance.is_paused) {
         paused.pause();
@@ -201,7 +202,8 @@ fn every_record_counts_once_though_leaders_die_too() {
     let plan = ClusterPlan::keld(3)
         .with("transaction.state.log.replication.factor", "3")
         .with("transaction.state.log.min.isr", "2");
-    let plan = WATCHFUL.iter().fold(plan, |plan, (name, value)| plan.with(name, value));
+    let plan =
+        FAST_FAILURE_DETECTION.iter().fold(plan, |plan, (name, value)| plan.with(name, value));
     let mut cluster = TestCluster::start(plan).unwrap_or_else(|error| panic!("{error:#}"));
     let (bootstrap, seed) = (cluster.bootstrap(), seed());
     let mut random = Random(seed / 2);
@@ -213,7 +215,7 @@ fn every_record_counts_once_though_leaders_die_too() {
         let mut seen = 0;
         loop {
             // Require progress between two broker failures.
-            eventually_within("words are counted", PATIENCE, || {
+            eventually_within("words are counted", RECORD_TIMEOUT, || {
                 let is_on = rounds_done.load(Ordering::Relaxed) > seen || counting.is_finished();
                 is_on.then_some(()).ok_or("not yet")
             });

@@ -2,7 +2,7 @@
 //! the topic `out`.
 
 use crate::answers::{Random, java};
-use crate::support::{PATIENCE, connect, reader, seed, start_node, topics};
+use crate::support::{RECORD_TIMEOUT, connect, reader, seed, start_node, topics};
 use crate::topologies::TOPOLOGIES;
 use keld_client::{Admin, Client, OffsetSpec, Producer, ProducerConfig, ProducerRecord};
 use keld_env::os::OsRuntime;
@@ -98,12 +98,12 @@ fn topology(name: &str) -> Topology {
 }
 
 /// A node with the input records that all applications read.
-struct Place {
+struct Fixture {
     client: Client,
     runtime: OsRuntime,
 }
 
-impl Place {
+impl Fixture {
     fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         ask: impl FnOnce(Client) -> F,
@@ -128,7 +128,7 @@ impl Place {
             .collect();
         let from = self.end_of_out();
         work(&id, &|| {
-            eventually_within(&format!("{id} has read all"), PATIENCE, || {
+            eventually_within(&format!("{id} has read all"), RECORD_TIMEOUT, || {
                 let (id, sources) = (id.clone(), sources.clone());
                 self.ask(|client| async move { check_done(&client, &id, &sources).await })
             });
@@ -151,7 +151,7 @@ fn a_cluster_gets_the_same_records_from_both() {
         write_all(&client, &mut random).await;
         client
     });
-    let place = Place { client: client.expect("no panic"), runtime };
+    let place = Fixture { client: client.expect("no panic"), runtime };
 
     let mut java = java();
     java.arg(&bootstrap).arg(folder.path()).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -21,7 +21,7 @@ fn the_shop_shows_its_reports() {
     // Carts count as abandoned only after a minute.
     let lines = ["Sales a minute\n  ", "Top searches\n  ", "\"] for \""];
     let shown = || fs::read_to_string(&board).unwrap_or_default();
-    let is_whole = try_within(crate::support::PATIENCE, || {
+    let is_whole = try_within(crate::support::RECORD_TIMEOUT, || {
         let shown = shown();
         lines.iter().all(|line| shown.contains(line)).then_some(())
     });

@@ -3,7 +3,7 @@
 use crate::support::{connect, read_on, reader, start_node, topics, write_lines};
 use keld_client::{Admin, Client, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_env::{Address, Env, os::OsRuntime};
-use keld_streams::{Application, QuestionError, Settings, Topology, Windows};
+use keld_streams::{Application, QueryError, Settings, Topology, Windows};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -98,7 +98,7 @@ pub(crate) fn get(address: &str, path: &str) -> (String, String) {
 }
 
 /// Retries a query until the store is available.
-pub(crate) fn until_there<T>(ask: impl Fn() -> Result<T, QuestionError>) -> T {
+pub(crate) fn until_there<T>(ask: impl Fn() -> Result<T, QueryError>) -> T {
     keld_testkit::eventually("the state is there", || ask().map_err(|error| error.to_string()))
 }
 
@@ -149,7 +149,7 @@ fn state_is_on_disk_and_answers_whoever_asks() {
             assert_eq!(keys, ["rare-0100", "rare-0101", "rare-0102", "rare-0103", "rare-0104"]);
             let windows = until_there(|| third.windows("by-century", &"word-3".to_owned()));
             assert_eq!(windows, [(0, expected["word-3"])]);
-            assert!(matches!(third.get::<String, u64>("x", &from), Err(QuestionError::Unknown(_))));
+            assert!(matches!(third.get::<String, u64>("x", &from), Err(QueryError::Unknown(_))));
 
             let address = second.address().expect("it listens");
             let ask = |path: &str| get(&address, path);

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The timeout for records to arrive.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The random seed. `KELD_TEST_SEED` repeats a run.
 pub(crate) fn seed() -> u64 {
@@ -29,7 +29,7 @@ pub(crate) async fn connect(env: Env, bootstrap: String) -> Client {
 }
 
 /// Broker settings for fast failure detection.
-pub(crate) const WATCHFUL: [(&str, &str); 9] = [
+pub(crate) const FAST_FAILURE_DETECTION: [(&str, &str); 9] = [
     ("group.min.session.timeout.ms", "500"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200"),
     ("group.streams.min.session.timeout.ms", "500"),
@@ -46,7 +46,7 @@ pub(crate) fn start_node() -> TestNode {
 }
 
 pub(crate) fn start_node_of(broker: Broker) -> TestNode {
-    let options = WATCHFUL
+    let options = FAST_FAILURE_DETECTION
         .iter()
         .fold(NodeOptions::default(), |options, (name, value)| options.with(name, value));
     TestNode::started(broker, options).unwrap_or_else(|error| panic!("{error:#}"))
@@ -74,8 +74,8 @@ pub(crate) fn reader(client: &Client, topic: &str) -> Consumer {
 
 /// Waits for the next records.
 async fn next(consumer: &mut Consumer) -> Vec<ConsumerRecord> {
-    let records = consumer.poll(PATIENCE).await.expect("readable");
-    assert!(!records.is_empty(), "no record has come for {PATIENCE:?}");
+    let records = consumer.poll(RECORD_TIMEOUT).await.expect("readable");
+    assert!(!records.is_empty(), "no record has come for {RECORD_TIMEOUT:?}");
     records
 }
 
@@ -88,7 +88,7 @@ pub(crate) async fn read_all(client: &Client, topic: &str, count: usize) -> Vec<
         let value = |value: Bytes| String::from_utf8(value.to_vec()).expect("text");
         values.extend(records.map(|record| record.value.map(value).unwrap_or_default()));
     }
-    consumer.close(PATIENCE).await.expect("leaves");
+    consumer.close(RECORD_TIMEOUT).await.expect("leaves");
     values.sort_unstable();
     values
 }
@@ -118,7 +118,7 @@ pub(crate) async fn write_lines(
             *written.entry(word).or_default() += 1;
         }
     }
-    producer.close(PATIENCE).await.expect("written");
+    producer.close(RECORD_TIMEOUT).await.expect("written");
 }
 
 /// Reads until the counts sum to `total`. Each update must increase its count by exactly one.

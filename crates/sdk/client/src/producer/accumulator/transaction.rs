@@ -6,26 +6,26 @@
 
 use super::Accumulator;
 use crate::error::ClientError;
-use crate::producer::batch::{Batch, Identity};
+use crate::producer::batch::{Batch, ProducerIdentity};
 use std::collections::VecDeque;
 
 /// How partitions are added to a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Enlistment {
+pub(crate) enum PartitionRegistration {
     /// With AddPartitionsToTxn, when `transaction.version` is below 2.
-    Announced,
+    Explicit,
     /// Implicitly, by the first write (KIP-890).
-    Written,
+    Implicit,
 }
 
 /// The accumulator's state for the open transaction.
 #[derive(Debug)]
 pub(super) struct Transaction {
-    enlistment: Enlistment,
+    registration: PartitionRegistration,
     /// The first failure, which prevents a commit.
     failure: Option<ClientError>,
     /// Whether the transaction is being aborted.
-    is_given_up: bool,
+    is_aborting: bool,
 }
 
 impl Transaction {
@@ -41,17 +41,21 @@ impl Transaction {
 
 impl Accumulator {
     /// Begins a transaction. No batch may be queued or in flight.
-    pub(in crate::producer) fn begin(&mut self, identity: Identity, enlistment: Enlistment) {
+    pub(in crate::producer) fn begin(
+        &mut self,
+        identity: ProducerIdentity,
+        registration: PartitionRegistration,
+    ) {
         if self.identity != Some(identity) {
             self.queues.clear();
             self.identity = Some(identity);
         }
-        self.transaction = Some(Transaction { enlistment, failure: None, is_given_up: false });
+        self.transaction = Some(Transaction { registration, failure: None, is_aborting: false });
     }
 
     /// How partitions are added to the transaction. `None` if the producer is not transactional.
-    pub(in crate::producer) fn enlistment(&self) -> Option<Enlistment> {
-        self.transaction.as_ref().map(|transaction| transaction.enlistment)
+    pub(in crate::producer) fn registration(&self) -> Option<PartitionRegistration> {
+        self.transaction.as_ref().map(|transaction| transaction.registration)
     }
 
     /// The failure that prevents the transaction from committing, if any.
@@ -60,9 +64,9 @@ impl Accumulator {
     }
 
     /// Marks the transaction as aborting and fails its unsent batches.
-    pub(in crate::producer) fn give_up(&mut self) {
+    pub(in crate::producer) fn abandon(&mut self) {
         if let Some(transaction) = &mut self.transaction {
-            transaction.is_given_up = true;
+            transaction.is_aborting = true;
         }
         self.fail_unsent();
     }
@@ -70,7 +74,7 @@ impl Accumulator {
     /// Fails the unsent batches if the transaction can no longer commit.
     pub(in crate::producer) fn fail_unsent(&mut self) {
         let Some(transaction) = &self.transaction else { return };
-        if !transaction.is_given_up && transaction.failure.is_none() {
+        if !transaction.is_aborting && transaction.failure.is_none() {
             return;
         }
         for (partition, queue) in &mut self.queues {

@@ -1,12 +1,12 @@
 //! A worker's commit path: transactions, changelog writes, rollback and disk snapshots.
 
-use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Trouble, Worker};
+use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError};
 use crate::application::ApplicationError;
 use crate::application::layout::{Layout, TaskId};
-use crate::application::process::Report;
+use crate::application::process::ThreadMetrics;
 use crate::plan::Topic;
-use crate::state::Written;
-use crate::store::Afterwards;
+use crate::state::OutputRecord;
+use crate::store::AfterSave;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use keld_client::{
@@ -28,7 +28,7 @@ impl Transaction {
         Self { producer, is_open: false }
     }
 
-    fn begin(&mut self) -> Result<(), Trouble> {
+    fn begin(&mut self) -> Result<(), WorkerError> {
         if !std::mem::replace(&mut self.is_open, true) {
             self.producer.begin()?;
         }
@@ -39,13 +39,13 @@ impl Transaction {
     pub(super) async fn send(
         &mut self,
         layout: &Layout,
-        written: &mut Vec<Written>,
-    ) -> Result<(), Trouble> {
+        written: &mut Vec<OutputRecord>,
+    ) -> Result<(), WorkerError> {
         if written.is_empty() {
             return Ok(());
         }
         self.begin()?;
-        for Written { sink, key, value, timestamp, headers } in written.drain(..) {
+        for OutputRecord { sink, key, value, timestamp, headers } in written.drain(..) {
             let topic: &TopicName = sink.map_or(&layout.dead_letters, |sink| &layout.sinks[sink.0]);
             let (topic, timestamp) = (topic.clone(), Some(timestamp));
             let record = ProducerRecord { topic, partition: None, timestamp, key, value, headers };
@@ -57,21 +57,21 @@ impl Transaction {
 
 impl Worker {
     /// Commits the output records, changelog records and input offsets in one transaction.
-    pub(super) async fn commit(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn commit(&mut self) -> Result<(), WorkerError> {
         let settings = &self.process.settings;
         self.commit_at = self.process.env.clock.monotonic() + settings.commit_interval;
-        self.tell().await?;
+        self.emit().await?;
         let positions = self.consumer.next_offsets();
         // The offset metadata tells other instances where to send queries for a task.
         let endpoint = self.process.endpoint.get().cloned();
         let mut offsets = BTreeMap::new();
-        for work in self.works.values() {
+        for work in self.tasks.values() {
             if let Phase::Running(..) = work.phase {
                 let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
                 offsets.extend(work.inputs.progress(position, endpoint.is_some()));
             }
         }
-        let is_changed = self.works.values().any(|work| match &work.phase {
+        let is_changed = self.tasks.values().any(|work| match &work.phase {
             Phase::Running(task, _) => task.is_changed(),
             Phase::Restoring(_) => false,
         });
@@ -91,7 +91,7 @@ impl Worker {
         self.aborts = 0;
         for (at, delivery) in logged {
             let (task, store) = at;
-            let log = self.works.get_mut(&task).and_then(|work| work.logs.get_mut(&store));
+            let log = self.tasks.get_mut(&task).and_then(|work| work.logs.get_mut(&store));
             // If a response was lost, the offset is unknown and the next snapshot keeps the older
             // one.
             if let (Some((_, next)), Some(Ok(last))) = (log, delivery.now_or_never())
@@ -100,7 +100,7 @@ impl Worker {
                 *next = last.offset + 1;
             }
         }
-        for work in self.works.values_mut() {
+        for work in self.tasks.values_mut() {
             work.inputs.commit(&offsets);
             if let Phase::Running(task, counted) = &mut work.phase {
                 task.commit();
@@ -112,10 +112,10 @@ impl Worker {
     }
 
     /// Emits the table changes that `Updates::Last` holds back until the commit.
-    async fn tell(&mut self) -> Result<(), Trouble> {
-        for work in self.works.values_mut() {
+    async fn emit(&mut self) -> Result<(), WorkerError> {
+        for work in self.tasks.values_mut() {
             let Phase::Running(task, _) = &mut work.phase else { continue };
-            task.tell()?;
+            task.emit()?;
             self.transaction.send(&self.process.layout, task.written()).await?;
         }
         Ok(())
@@ -124,9 +124,9 @@ impl Worker {
     /// Writes store changes to the changelogs. Returns the delivery of each store's last record.
     async fn log_changes(
         &mut self,
-    ) -> Result<Vec<((TaskId, crate::state::StoreId), Delivery)>, Trouble> {
+    ) -> Result<Vec<((TaskId, crate::state::StoreId), Delivery)>, WorkerError> {
         let mut logged = Vec::new();
-        for (at, work) in &mut self.works {
+        for (at, work) in &mut self.tasks {
             let Phase::Running(task, _) = &mut work.phase else { continue };
             for (store, changes) in task.changes()? {
                 if self.process.layout.is_table(store) {
@@ -152,7 +152,7 @@ impl Worker {
     }
 
     /// Commits or aborts the transaction, retrying up to 10 times while the outcome is unknown.
-    async fn end(&mut self, is_commit: bool) -> Result<(), Trouble> {
+    async fn end(&mut self, is_commit: bool) -> Result<(), WorkerError> {
         let mut attempts = 0;
         loop {
             let ended = match is_commit {
@@ -176,13 +176,13 @@ impl Worker {
     }
 
     /// Aborts the transaction and rewinds stores and input positions to the last commit.
-    pub(super) async fn roll_back(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn roll_back(&mut self) -> Result<(), WorkerError> {
         if self.transaction.is_open {
-            self.end(false).await.map_err(Trouble::anew)?;
+            self.end(false).await.map_err(WorkerError::into_restart)?;
         }
         let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
-        self.works.retain(|_, work| work.is_within(&assigned));
-        for work in self.works.values_mut() {
+        self.tasks.retain(|_, work| work.is_within(&assigned));
+        for work in self.tasks.values_mut() {
             for (partition, offset) in work.inputs.roll_back() {
                 self.consumer.seek(&partition, offset)?;
             }
@@ -200,8 +200,11 @@ impl Worker {
             return;
         }
         self.purge_at = now + PURGE_INTERVAL;
-        let read: BTreeMap<TopicPartition, Offset> =
-            self.works.values().flat_map(|work| work.inputs.read_of_own()).collect();
+        let read: BTreeMap<TopicPartition, Offset> = self
+            .tasks
+            .values()
+            .flat_map(|work| work.inputs.committed_repartition_offsets())
+            .collect();
         if read.is_empty() {
             return;
         }
@@ -216,20 +219,21 @@ impl Worker {
 
     /// Snapshots state periodically and evicts entries above the memory budget. Call only right
     /// after a commit.
-    pub(super) async fn keep_memory(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn enforce_memory_budget(&mut self) -> Result<(), WorkerError> {
         let bytes = |worker: &mut Self| -> usize {
-            let tasks = worker.works.values_mut().filter_map(super::Work::task);
+            let tasks = worker.tasks.values_mut().filter_map(super::ActiveTask::task);
             tasks.map(|task| task.bytes()).sum()
         };
-        let (now, bytes_max) = (self.process.env.clock.monotonic(), self.process.bytes_a_thread());
+        let (now, bytes_max) =
+            (self.process.env.clock.monotonic(), self.process.bytes_per_thread());
         let state_bytes = bytes(self);
         let is_full = state_bytes > bytes_max;
         if self.process.endpoint.get().is_some() {
             let partitions = self.consumer.assignment().into_iter();
             let lags = partitions.filter_map(|it| Some((it.clone(), self.consumer.lag(&it)?)));
-            self.process.report(self.thread, Report { lags: lags.collect(), state_bytes });
+            self.process.report(self.thread, ThreadMetrics { lags: lags.collect(), state_bytes });
         }
-        if self.process.shelf.is_none() || !is_full && now < self.save_at {
+        if self.process.state_db.is_none() || !is_full && now < self.save_at {
             return Ok(());
         }
         self.save_at = now + SAVE_INTERVAL;
@@ -237,7 +241,7 @@ impl Worker {
         // The first pass keeps recently used entries. The second evicts those too, if needed.
         for _ in 0..2 {
             if bytes(self) > bytes_max / 4 * 3 && is_full {
-                let tasks = self.works.values_mut().filter_map(super::Work::task);
+                let tasks = self.tasks.values_mut().filter_map(super::ActiveTask::task);
                 tasks.for_each(|task| {
                     task.state_mut().stores.iter_mut().for_each(crate::store::Store::shrink);
                 });
@@ -247,25 +251,25 @@ impl Worker {
     }
 
     /// Snapshots the selected tasks to disk. Call only right after a commit.
-    pub(super) async fn save(&mut self, of: impl Fn(TaskId) -> bool) -> Result<(), Trouble> {
-        if self.process.shelf.is_none() {
+    pub(super) async fn save(&mut self, of: impl Fn(TaskId) -> bool) -> Result<(), WorkerError> {
+        if self.process.state_db.is_none() {
             return Ok(());
         }
-        for (_, work) in self.works.iter_mut().filter(|(at, _)| of(**at)) {
+        for (_, work) in self.tasks.iter_mut().filter(|(at, _)| of(**at)) {
             let Phase::Running(task, _) = &mut work.phase else { continue };
             for (id, (topic, next)) in &work.logs {
                 let offset = if self.process.layout.is_table(*id) {
                     let name = self.process.layout.plan.stores[id.0].name.clone();
-                    work.inputs.committed(&Topic::Outside(name)).unwrap_or(*next)
+                    work.inputs.committed(&Topic::External(name)).unwrap_or(*next)
                 } else {
                     *next
                 };
                 let store = task.state_mut().store_mut(*id);
                 let saving =
-                    self.process.save(store, (*topic, offset), Afterwards::InMemoryToo, None);
+                    self.process.save(store, (*topic, offset), AfterSave::InMemoryToo, None);
                 let Some(saving) = saving else { continue };
                 saving.done().await.map_err(|error| {
-                    Trouble::Over(ApplicationError::Directory(error.to_string()))
+                    WorkerError::Fatal(ApplicationError::Directory(error.to_string()))
                 })?;
             }
         }

@@ -169,7 +169,9 @@ impl Inputs {
     }
 
     /// The committed offsets of the repartition topics.
-    pub(super) fn read_of_own(&self) -> impl Iterator<Item = (TopicPartition, Offset)> {
+    pub(super) fn committed_repartition_offsets(
+        &self,
+    ) -> impl Iterator<Item = (TopicPartition, Offset)> {
         let own = self.all.iter().filter(|input| matches!(input.topic, Topic::Repartition(_)));
         own.map(|input| (input.partition.clone(), input.committed))
     }

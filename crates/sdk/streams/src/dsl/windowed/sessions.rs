@@ -5,10 +5,10 @@ use super::super::stream::Stream;
 use super::super::table::{Row, Table};
 use super::Results;
 use crate::data::Data;
-use crate::flow::{Change, Done, Record};
+use crate::forwarding::{Change, Done, Record};
 use crate::plan::{NodeId, StorePlan, Types};
 use crate::state::{State, StateError, StoreId};
-use crate::store::{Kind, Raw, Shape, session_key, session_of};
+use crate::store::{Kind, Raw, StoreOptions, session_key, session_of};
 use crate::window::{Sessions, Window, Windowed, millis};
 use std::sync::Arc;
 
@@ -83,7 +83,8 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
         let sessions = (self.sessions, self.is_final);
-        let (table, place) = Place::new(topology, node, name, sessions, Arc::new(merge));
+        let (table, place) =
+            SessionAggregation::new(topology, node, name, sessions, Arc::new(merge));
         place.feed(&stream, add);
         table
     }
@@ -93,7 +94,7 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
 type Merge<K, A> = dyn Fn(&K, &mut Option<A>, A) + Send + Sync;
 
 /// The store and output of a session aggregation, which several streams can feed.
-pub(in crate::dsl) struct Place<K, A> {
+pub(in crate::dsl) struct SessionAggregation<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
     merge: Arc<Merge<K, A>>,
@@ -102,7 +103,7 @@ pub(in crate::dsl) struct Place<K, A> {
     retention: i64,
 }
 
-impl<K: Data, A: Data> Place<K, A> {
+impl<K: Data, A: Data> SessionAggregation<K, A> {
     pub(in crate::dsl) fn new<'t>(
         topology: &'t Topology,
         node: NodeId,
@@ -112,7 +113,7 @@ impl<K: Data, A: Data> Place<K, A> {
     ) -> (Table<'t, Windowed<K>, A>, Self) {
         let gap = millis(sessions.gap);
         let retention = gap + millis(sessions.grace);
-        let shape = Shape::new(Kind::Sessions { retention }).sorted().timed(is_final);
+        let shape = StoreOptions::new(Kind::Sessions { retention }).sorted().timed(is_final);
         let types = Types::of_sessions::<K, A>();
         let store = topology.plan().store(StorePlan::new(name, shape, types, node));
         let view = move |state: &mut State, key: &Windowed<K>| -> Row<A> {
@@ -147,7 +148,7 @@ impl<K: Data, A: Data> Place<K, A> {
                 merged.push((Window { start, end }, old));
             }
             if window.end < closed {
-                state.leave_out();
+                state.drop_late();
             } else {
                 let is_wider = window.start != window.end;
                 for (window, old) in merged.into_iter().filter(|_| is_wider) {
@@ -168,7 +169,7 @@ impl<K: Data, A: Data> Place<K, A> {
             }
             if is_final {
                 let first = if before < 0 { 0 } else { before - retention };
-                tell_closed(state, store, &out, first.max(0), closed - 1)?;
+                emit_closed(state, store, &out, first.max(0), closed - 1)?;
             }
             Ok(())
         });
@@ -194,7 +195,7 @@ fn joined(
 }
 
 /// Emits the final results of the sessions that end in `first..=last`.
-fn tell_closed<K: Data, A: Data>(
+fn emit_closed<K: Data, A: Data>(
     state: &mut State,
     store: StoreId,
     out: &Results<K, A>,

@@ -5,9 +5,9 @@
 //! previous record, and the one that starts after it if later records exist. Results and their
 //! order match Kafka Streams.
 
-use super::Store;
+use super::WindowOperator;
 use crate::data::Data;
-use crate::flow::{Done, Record};
+use crate::forwarding::{Done, Record};
 use crate::state::{State, StateError};
 use crate::store::{Entry, window_key};
 use crate::window::Window;
@@ -29,31 +29,31 @@ struct Neighbours<A> {
 }
 
 /// The record being aggregated, with its serialized key.
-struct Taken<'r, K, V> {
+struct CurrentRecord<'r, K, V> {
     record: Record<'r, K, V>,
     key: &'r [u8],
     /// Windows that end before this time are closed.
     closed: i64,
 }
 
-impl<K: Data, V: Data, A: Data> Store<K, V, A> {
+impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
     pub(super) fn slide(&self, state: &mut State, record: Record<'_, K, V>) -> Done {
         let key = state.raw(record.key)?;
         let time = record.timestamp;
         let (before, now) = state.store_mut(self.store).see(time);
         let closed = now - self.grace;
         if time + self.size < closed {
-            state.leave_out();
+            state.drop_late();
             return Ok(());
         }
-        let taken = Taken { record, key: &key, closed };
+        let taken = CurrentRecord { record, key: &key, closed };
         if time < self.size {
             self.slide_early(state, &taken)?;
         } else {
             self.slide_on(state, &taken)?;
         }
         let first = if before < 0 { 0 } else { before - self.grace - self.size };
-        self.tell_closed(state, first, closed - self.size - 1)
+        self.emit_closed(state, first, closed - self.size - 1)
     }
 
     /// The windows of `key` that start in `from..=to`, latest first.
@@ -71,7 +71,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         found.into_iter().rev().map(read).collect()
     }
 
-    fn slide_on(&self, state: &mut State, taken: &Taken<'_, K, V>) -> Done {
+    fn slide_on(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> Done {
         let time = taken.record.timestamp;
         let mut near = Neighbours { starts: Vec::new(), previous: None, left: None, right: None };
         let (mut has_left, mut has_right) = (false, false);
@@ -108,7 +108,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
 
     /// Handles a record whose window would start before the Unix epoch. All such records share the
     /// window that starts at 0.
-    fn slide_early(&self, state: &mut State, taken: &Taken<'_, K, V>) -> Done {
+    fn slide_early(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> Done {
         let time = taken.record.timestamp;
         let mut near = Neighbours { starts: Vec::new(), previous: None, left: None, right: None };
         let mut has_right = false;
@@ -143,13 +143,13 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     fn take_into(
         &self,
         state: &mut State,
-        taken: &Taken<'_, K, V>,
+        taken: &CurrentRecord<'_, K, V>,
         start: i64,
         sum: Option<Sum<A>>,
     ) -> Done {
         let window = Window { start, end: start + self.size };
         if window.end < taken.closed {
-            state.leave_out();
+            state.drop_late();
             return Ok(());
         }
         self.update(state, taken.record, taken.key, window, sum)
@@ -159,7 +159,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     fn begin_after_previous(
         &self,
         state: &mut State,
-        taken: &Taken<'_, K, V>,
+        taken: &CurrentRecord<'_, K, V>,
         near: &Neighbours<A>,
     ) -> Done {
         let Some(start) = near.previous.map(|previous| previous + 1) else { return Ok(()) };
@@ -173,7 +173,7 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     fn begin_after(
         &self,
         state: &mut State,
-        taken: &Taken<'_, K, V>,
+        taken: &CurrentRecord<'_, K, V>,
         right: Option<Sum<A>>,
     ) -> Done {
         let Record { key, timestamp, .. } = taken.record;
@@ -183,6 +183,6 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         let start = timestamp + 1;
         let window = Window { start, end: start + self.size };
         state.put(self.store, &window_key(taken.key, start, 0), latest, &sum)?;
-        self.tell(state, key, window, (None, &sum), latest)
+        self.emit(state, key, window, (None, &sum), latest)
     }
 }

@@ -10,10 +10,10 @@
 //! | `/tasks/...` | queries between instances |
 
 use super::ApplicationError;
-use super::layout::{Place, TaskId};
-use super::process::{Found, Wanted};
-use super::questions::{Asker, Kept, QuestionError};
-use crate::data::{BadData, digits, undigits};
+use super::layout::{SubtopologyLayout, TaskId};
+use super::process::{KeySelection, QueryRow};
+use super::queries::{QueryError, QueryRouter, QueryTarget};
+use crate::data::{BadData, from_hex, to_hex};
 use crate::plan::Types;
 use crate::state::StoreId;
 use axum::Router;
@@ -35,8 +35,8 @@ const COUNT_MAX: usize = 1_000;
 type Asked = Query<BTreeMap<String, String>>;
 
 /// Starts the server and returns its address.
-pub(super) async fn open(asker: Asker, at: &Address) -> Result<String, ApplicationError> {
-    let env = asker.process.env.clone();
+pub(super) async fn open(router: QueryRouter, at: &Address) -> Result<String, ApplicationError> {
+    let env = router.process.env.clone();
     let routes = Router::new()
         .route("/", get(topology))
         .route("/state", get(names))
@@ -44,7 +44,7 @@ pub(super) async fn open(asker: Asker, at: &Address) -> Result<String, Applicati
         .route("/state/{name}/{key}", get(one))
         .route("/tasks/{store}/{partition}", get(task))
         .route("/metrics", get(metrics))
-        .with_state(asker);
+        .with_state(router);
     let host_port = HostPort { host: at.host.clone(), port: at.port };
     let listeners = vec![HttpListener { at: host_port, ssl: None }];
     let config = HttpConfig { listeners, explicit: true };
@@ -55,7 +55,7 @@ pub(super) async fn open(asker: Asker, at: &Address) -> Result<String, Applicati
     Ok(Address { host: at.host.clone(), port }.to_string())
 }
 
-impl IntoResponse for QuestionError {
+impl IntoResponse for QueryError {
     fn into_response(self) -> Response {
         let status = match &self {
             Self::Unknown(_) => StatusCode::NOT_FOUND,
@@ -66,22 +66,22 @@ impl IntoResponse for QuestionError {
     }
 }
 
-async fn topology(State(asker): State<Asker>) -> String {
-    asker.process.description.clone()
+async fn topology(State(router): State<QueryRouter>) -> String {
+    router.process.description.clone()
 }
 
-async fn names(State(asker): State<Asker>) -> Json<Value> {
-    let plan = &asker.process.layout.plan;
+async fn names(State(router): State<QueryRouter>) -> Json<Value> {
+    let plan = &router.process.layout.plan;
     let stores = plan.stores.iter().map(|store| &store.name);
     let names = stores.chain(plan.globals.iter().map(|global| &global.topic));
     Json(names.map(|name| Value::from(&**name)).collect())
 }
 
-fn types(asker: &Asker, kept: Kept) -> Types {
-    let plan = &asker.process.layout.plan;
+fn types(router: &QueryRouter, kept: QueryTarget) -> Types {
+    let plan = &router.process.layout.plan;
     match kept {
-        Kept::Store(store) => plan.stores[store.0].types,
-        Kept::Global(global) => plan.globals[global.0].types,
+        QueryTarget::Store(store) => plan.stores[store.0].types,
+        QueryTarget::Global(global) => plan.globals[global.0].types,
     }
 }
 
@@ -95,16 +95,16 @@ fn key_of(types: Types, text: &str) -> Result<Vec<u8>, BadData> {
 }
 
 async fn one(
-    State(asker): State<Asker>,
+    State(router): State<QueryRouter>,
     Path((name, text)): Path<(String, String)>,
-) -> Result<Response, QuestionError> {
-    let kept = asker.find(&name)?;
-    let types = types(&asker, kept);
+) -> Result<Response, QueryError> {
+    let kept = router.find(&name)?;
+    let types = types(&router, kept);
     let key = key_of(types, &text)?;
-    if let Some(windows) = asker.windows(kept, &key).await? {
+    if let Some(windows) = router.windows(kept, &key).await? {
         return Ok(Json(rows(types, windows)?).into_response());
     }
-    match asker.get(kept, &key).await? {
+    match router.get(kept, &key).await? {
         Some(value) => Ok(Json((types.value)(&value)?).into_response()),
         None => {
             let what = format!("`{name}` has nothing for `{text}`\n");
@@ -113,8 +113,8 @@ async fn one(
     }
 }
 
-fn rows(types: Types, found: Vec<Found>) -> Result<Value, BadData> {
-    let row = |Found { key, value }: Found| {
+fn rows(types: Types, found: Vec<QueryRow>) -> Result<Value, BadData> {
+    let row = |QueryRow { key, value }: QueryRow| {
         Ok(json!({ "key": (types.key)(&key)?, "value": (types.value)(&value)? }))
     };
     found.into_iter().map(row).collect()
@@ -126,43 +126,43 @@ fn count_of(asked: &BTreeMap<String, String>) -> Result<usize, BadData> {
 }
 
 async fn range(
-    State(asker): State<Asker>,
+    State(router): State<QueryRouter>,
     Path(name): Path<String>,
     Query(asked): Asked,
-) -> Result<Json<Value>, QuestionError> {
-    let kept = asker.find(&name)?;
-    let types = types(&asker, kept);
+) -> Result<Json<Value>, QueryError> {
+    let kept = router.find(&name)?;
+    let types = types(&router, kept);
     let end = |name: &str| asked.get(name).map(|text| key_of(types, text)).transpose();
     let (from, to) = (end("from")?.unwrap_or_default(), end("to")?);
-    let found = asker.range(kept, (from, to), count_of(&asked)?.min(COUNT_MAX)).await?;
+    let found = router.range(kept, (from, to), count_of(&asked)?.min(COUNT_MAX)).await?;
     Ok(Json(rows(types, found)?))
 }
 
 /// Serves another instance's query on a local task.
 async fn task(
-    State(asker): State<Asker>,
+    State(router): State<QueryRouter>,
     Path((store, partition)): Path<(usize, i32)>,
     Query(asked): Asked,
-) -> Result<Json<Vec<(String, String)>>, QuestionError> {
-    let layout = &asker.process.layout;
+) -> Result<Json<Vec<(String, String)>>, QueryError> {
+    let layout = &router.process.layout;
     let store = StoreId(store);
     let is_known = store.0 < layout.plan.stores.len();
-    let place = is_known.then(|| layout.place_of(store)).flatten();
-    let place = place.ok_or_else(|| QuestionError::Unknown(store.0.to_string()))?;
+    let place = is_known.then(|| layout.subtopology_of(store)).flatten();
+    let place = place.ok_or_else(|| QueryError::Unknown(store.0.to_string()))?;
     let bytes = |name: &str| {
-        let bytes = asked.get(name).and_then(|text| undigits(text));
+        let bytes = asked.get(name).and_then(|text| from_hex(text));
         bytes.ok_or_else(|| BadData::new(format_args!("`{name}` is missing or no bytes")))
     };
     let wanted = match bytes("key") {
-        Ok(key) => Wanted::Key(key),
+        Ok(key) => KeySelection::Key(key),
         Err(_) => {
             let (from, to) = (bytes("from")?, bytes("to")?);
-            Wanted::Range { from, to, count_max: count_of(&asked)? }
+            KeySelection::Range { from, to, count_max: count_of(&asked)? }
         }
     };
-    let found = asker.ask_here(TaskId { place, partition }, store, wanted).await;
-    let found = found.ok_or_else(|| QuestionError::NotNow("the task is not here".to_owned()))?;
-    let row = |found: Found| (digits(&found.key), digits(&found.value));
+    let found = router.ask_here(TaskId { place, partition }, store, wanted).await;
+    let found = found.ok_or_else(|| QueryError::NotNow("the task is not here".to_owned()))?;
+    let row = |found: QueryRow| (to_hex(&found.key), to_hex(&found.value));
     Ok(Json(found.into_iter().map(row).collect()))
 }
 
@@ -171,8 +171,8 @@ fn label(name: &str) -> String {
     name.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-async fn metrics(State(asker): State<Asker>) -> Response {
-    let process = &asker.process;
+async fn metrics(State(router): State<QueryRouter>) -> Response {
+    let process = &router.process;
     let counts = process.counts();
     let mut text = String::new();
     for (name, help, value) in [
@@ -190,8 +190,8 @@ async fn metrics(State(asker): State<Asker>) -> Response {
     text.push_str("# HELP keld_streams_step_records Records that a step has sent on.\n");
     text.push_str("# TYPE keld_streams_step_records counter\n");
     let steps = process.steps();
-    let places = &process.layout.places;
-    for (part, place) in (1..).zip(places) {
+    let subtopologies = &process.layout.subtopologies;
+    for (part, place) in (1..).zip(subtopologies) {
         for node in &place.part.nodes {
             let (number, count) = (node.0 + 1, steps[node.0]);
             let name = label(&process.layout.plan.nodes[node.0].name);
@@ -207,8 +207,9 @@ async fn metrics(State(asker): State<Asker>) -> Response {
     text.push_str("# TYPE keld_streams_lag_records gauge\n");
     for (partition, lag) in process.lags() {
         let (topic, index) = (&partition.topic, partition.partition);
-        let reads = |place: &Place| place.topics.iter().any(|(_, name, _)| name == topic);
-        let part = places.iter().position(reads).map_or(0, |place| place + 1);
+        let reads =
+            |place: &SubtopologyLayout| place.topics.iter().any(|(_, name, _)| name == topic);
+        let part = subtopologies.iter().position(reads).map_or(0, |place| place + 1);
         let _ = writeln!(
             text,
             "keld_streams_lag_records{{topic=\"{topic}\",partition=\"{index}\",part=\"{part}\"}} {lag}"

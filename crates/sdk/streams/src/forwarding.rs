@@ -47,7 +47,7 @@ pub(crate) type Done = Result<(), Failure>;
 
 /// Calls a user function and turns a panic into a record failure. Use only in stateless operators,
 /// because a stateful one could be left half updated.
-pub(crate) fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
+pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
         let words = panic.downcast_ref::<String>().map(String::as_str);
         let words = words.or_else(|| panic.downcast_ref::<&str>().copied());
@@ -62,20 +62,20 @@ pub(crate) type Step<K, V> = dyn Fn(&mut State, Record<'_, K, V>) -> Done + Send
 pub(crate) type Update<K, V> = dyn Fn(&mut State, &K, Change<'_, V>) -> Done + Send + Sync;
 
 /// The downstream operators of one operator, in the order added. Frozen at the first record.
-pub(crate) struct Outlet<S: ?Sized> {
+pub(crate) struct Downstream<S: ?Sized> {
     /// The node index of the sending operator, for its record counter.
     place: usize,
     adding: Mutex<Vec<Arc<S>>>,
     steps: OnceLock<Box<[Arc<S>]>>,
 }
 
-impl<S: ?Sized> fmt::Debug for Outlet<S> {
+impl<S: ?Sized> fmt::Debug for Downstream<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Outlet").finish_non_exhaustive()
     }
 }
 
-impl<S: ?Sized> Outlet<S> {
+impl<S: ?Sized> Downstream<S> {
     /// Creates the empty downstream list of the given node.
     pub(crate) fn of(place: usize) -> Arc<Self> {
         Arc::new(Self { place, adding: Mutex::default(), steps: OnceLock::new() })
@@ -97,7 +97,7 @@ impl<S: ?Sized> Outlet<S> {
         state.count_step(self.place);
         for step in self.steps() {
             match call(state, step) {
-                Err(Failure::Record(reason)) => state.bury(&reason),
+                Err(Failure::Record(reason)) => state.dead_letter(&reason),
                 done => done?,
             }
         }
@@ -105,13 +105,13 @@ impl<S: ?Sized> Outlet<S> {
     }
 }
 
-impl<K, V> Outlet<Step<K, V>> {
+impl<K, V> Downstream<Step<K, V>> {
     pub(crate) fn send(&self, state: &mut State, record: Record<'_, K, V>) -> Done {
         self.each(state, |state, step| step(state, record))
     }
 }
 
-impl<K, V> Outlet<Update<K, V>> {
+impl<K, V> Downstream<Update<K, V>> {
     pub(crate) fn send(&self, state: &mut State, key: &K, change: Change<'_, V>) -> Done {
         self.each(state, |state, step| step(state, key, change))
     }

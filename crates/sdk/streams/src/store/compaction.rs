@@ -13,7 +13,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Controls whether a process's compactions may run.
 #[derive(Debug, Default)]
-pub(super) struct Merges {
+pub(super) struct CompactionGate {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -27,7 +27,7 @@ struct State {
 
 /// Pauses compaction until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Hold(Arc<Merges>);
+pub(crate) struct CompactionPause(Arc<CompactionGate>);
 
 impl State {
     fn is_held(&self) -> bool {
@@ -35,16 +35,16 @@ impl State {
     }
 }
 
-impl Merges {
+impl CompactionGate {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn hold(self: &Arc<Self>) -> Hold {
+    pub(super) fn hold(self: &Arc<Self>) -> CompactionPause {
         let mut state = self.state();
         state.is_crowded &= state.holds > 0;
         state.holds += 1;
-        Hold(Arc::clone(self))
+        CompactionPause(Arc::clone(self))
     }
 
     /// Reports a store's current number of level-0 files.
@@ -61,7 +61,7 @@ impl Merges {
     }
 }
 
-impl Drop for Hold {
+impl Drop for CompactionPause {
     fn drop(&mut self) {
         self.0.state().holds -= 1;
         self.0.changed.notify_all();
@@ -74,18 +74,18 @@ mod tests {
 
     #[test]
     fn merges_wait_for_the_last_restore_unless_files_become_too_many() {
-        let merges: Arc<Merges> = Arc::default();
-        let (first, second) = (merges.hold(), merges.hold());
+        let compaction: Arc<CompactionGate> = Arc::default();
+        let (first, second) = (compaction.hold(), compaction.hold());
         drop(first);
-        merges.note_files(FILES_MAX - 1);
-        assert!(merges.state().is_held());
-        merges.note_files(FILES_MAX);
-        let third = merges.hold();
-        assert!(!merges.state().is_held());
+        compaction.note_files(FILES_MAX - 1);
+        assert!(compaction.state().is_held());
+        compaction.note_files(FILES_MAX);
+        let third = compaction.hold();
+        assert!(!compaction.state().is_held());
         drop((second, third));
-        let later = merges.hold();
-        assert!(merges.state().is_held());
+        let later = compaction.hold();
+        assert!(compaction.state().is_held());
         drop(later);
-        assert!(!merges.state().is_held());
+        assert!(!compaction.state().is_held());
     }
 }

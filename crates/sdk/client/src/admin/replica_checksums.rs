@@ -15,7 +15,7 @@ use std::time::Duration;
 const VERSION: i16 = 12;
 
 /// The maximum response size in bytes. A single larger batch is still returned.
-const ANSWER_BYTES_MAX: i32 = 50 << 20;
+const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 
 /// The last offset and checksum of a record batch in a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,7 +64,7 @@ impl Admin {
             replica_id: -1,
             max_wait_ms: in_ms(wait),
             min_bytes: 1,
-            max_bytes: ANSWER_BYTES_MAX,
+            max_bytes: RESPONSE_BYTES_MAX,
             session_epoch: -1,
             topics: topics.collect(),
             ..FetchRequest::default()

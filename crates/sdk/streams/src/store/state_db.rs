@@ -12,9 +12,9 @@
 //! The changelog is the source of truth. Unreadable files are discarded and restored from it.
 
 use super::Changes;
+use super::compaction::{CompactionGate, CompactionPause};
 use super::entry::{Entry, Kind};
 use super::keys::Raw;
-use super::merges::{Hold, Merges};
 use fjall::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 use fjall::config::BlockSizePolicy;
 use fjall::{Database, KeyspaceCreateOptions};
@@ -105,14 +105,14 @@ impl Horizons {
 }
 
 /// The embedded database that holds all on-disk state of one process.
-pub(crate) struct Shelf {
+pub(crate) struct StateDb {
     database: Database,
     horizons: Arc<Horizons>,
-    merges: Arc<Merges>,
+    compaction: Arc<CompactionGate>,
     path: PathBuf,
 }
 
-impl fmt::Debug for Shelf {
+impl fmt::Debug for StateDb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shelf").field("path", &self.path).finish_non_exhaustive()
     }
@@ -126,7 +126,7 @@ pub(crate) enum OpenError {
     Disk(DiskError),
 }
 
-impl Shelf {
+impl StateDb {
     /// Opens or creates the database at `path`, discarding it if it is unreadable. Blocks the
     /// thread.
     pub(crate) fn open(disk: &dyn Disk, path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
@@ -142,12 +142,16 @@ impl Shelf {
 
     fn try_open(path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
         let horizons: Arc<Horizons> = Arc::default();
-        let merges: Arc<Merges> = Arc::default();
-        let of_filters = (Arc::clone(&horizons), Arc::clone(&merges));
+        let compaction: Arc<CompactionGate> = Arc::default();
+        let of_filters = (Arc::clone(&horizons), Arc::clone(&compaction));
         let open = || {
             let filters = move |name: &str| -> Option<Arc<dyn Factory>> {
-                let (horizons, merges) = of_filters.clone();
-                Some(Arc::new(Sieve { name: name.to_owned(), horizons, merges }))
+                let (horizons, compaction) = of_filters.clone();
+                Some(Arc::new(RetentionFilterFactory {
+                    name: name.to_owned(),
+                    horizons,
+                    compaction,
+                }))
             };
             Database::builder(path)
                 .cache_size(cache_bytes)
@@ -158,7 +162,7 @@ impl Shelf {
         // Some kinds of corruption make `fjall` panic.
         let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
         match opened {
-            Ok(Ok(database)) => Ok(Self { database, horizons, merges, path: path.to_owned() }),
+            Ok(Ok(database)) => Ok(Self { database, horizons, compaction, path: path.to_owned() }),
             Ok(Err(fjall::Error::Locked)) => Err(OpenError::Taken),
             Ok(Err(error)) => Err(OpenError::Disk(unreadable(error))),
             Err(_) => Err(OpenError::Disk(unreadable("it is damaged"))),
@@ -166,12 +170,12 @@ impl Shelf {
     }
 
     /// Pauses compaction until the returned guard is dropped.
-    pub(crate) fn hold_merges(&self) -> Hold {
-        self.merges.hold()
+    pub(crate) fn pause_compaction(&self) -> CompactionPause {
+        self.compaction.hold()
     }
 
     /// Opens or creates a store's keyspace.
-    pub(crate) fn drawer(&self, name: &str, kind: Kind) -> Result<Drawer, DiskError> {
+    pub(crate) fn keyspace(&self, name: &str, kind: Kind) -> Result<Keyspace, DiskError> {
         let horizon = {
             let mut horizons = self.horizons.lock();
             let new = || (kind, Arc::new(AtomicI64::new(i64::MIN)));
@@ -181,43 +185,43 @@ impl Shelf {
             let blocks = BlockSizePolicy::all(BLOCK_BYTES);
             KeyspaceCreateOptions::default().data_block_size_policy(blocks)
         });
-        Ok(Drawer {
+        Ok(Keyspace {
             keyspace: keyspace.map_err(unwritable)?,
             kind,
             horizon,
-            merges: Arc::clone(&self.merges),
+            compaction: Arc::clone(&self.compaction),
         })
     }
 
     /// Returns a store's keyspace after deleting its contents. No other handle to it may exist.
-    pub(crate) fn empty_drawer(&self, name: &str, kind: Kind) -> Result<Drawer, DiskError> {
-        let drawer = self.drawer(name, kind)?;
-        if drawer.keyspace.first_key_value().is_none() {
-            return Ok(drawer);
+    pub(crate) fn empty_keyspace(&self, name: &str, kind: Kind) -> Result<Keyspace, DiskError> {
+        let keyspace = self.keyspace(name, kind)?;
+        if keyspace.keyspace.first_key_value().is_none() {
+            return Ok(keyspace);
         }
         // Delete instead of clear: `fjall` replays a clear at every open, which would erase later
         // writes.
-        self.database.delete_keyspace(drawer.keyspace).map_err(unwritable)?;
-        self.drawer(name, kind)
+        self.database.delete_keyspace(keyspace.keyspace).map_err(unwritable)?;
+        self.keyspace(name, kind)
     }
 }
 
-/// One store's keyspace in the [`Shelf`]. Handles opened with the same name share it.
+/// One store's keyspace in the [`StateDb`]. Handles opened with the same name share it.
 #[derive(Clone)]
-pub(crate) struct Drawer {
+pub(crate) struct Keyspace {
     keyspace: fjall::Keyspace,
     kind: Kind,
     horizon: Arc<AtomicI64>,
-    merges: Arc<Merges>,
+    compaction: Arc<CompactionGate>,
 }
 
-impl fmt::Debug for Drawer {
+impl fmt::Debug for Keyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Drawer").field("kind", &self.kind).finish_non_exhaustive()
     }
 }
 
-impl Drawer {
+impl Keyspace {
     /// Reads the snapshot metadata. Returns `None` if the keyspace was never written.
     pub(crate) fn snapshot(&self) -> Result<Option<Snapshot>, DiskError> {
         let found = self.keyspace.get(SNAPSHOT).map_err(unreadable)?;
@@ -273,7 +277,7 @@ impl Drawer {
         if changes.is_empty() && !self.snapshot().is_ok_and(|last| last.is_some_and(is_old)) {
             return Ok(());
         }
-        self.merges.note_files(self.keyspace.l0_table_count());
+        self.compaction.note_files(self.keyspace.l0_table_count());
         let mut writing = self.keyspace.start_ingestion().map_err(unwritable)?;
         writing.write(SNAPSHOT, snapshot.encode()).map_err(unwritable)?;
         let mut write = |key: &[u8], bytes: Option<&[u8]>| {
@@ -285,7 +289,7 @@ impl Drawer {
             written.map_err(unwritable)
         };
         match changes {
-            Changes::Run(run) => run.try_for_each_sorted(&mut write)?,
+            Changes::RestoreBuffer(run) => run.try_for_each_sorted(&mut write)?,
             Changes::Sorted(changes) => {
                 let mut bytes = Vec::new();
                 for (key, entry) in &changes {
@@ -318,13 +322,13 @@ fn entry_of(bytes: &[u8]) -> Result<Entry, DiskError> {
 
 /// Creates the compaction filters that drop expired entries.
 #[derive(Debug)]
-struct Sieve {
+struct RetentionFilterFactory {
     name: String,
     horizons: Arc<Horizons>,
-    merges: Arc<Merges>,
+    compaction: Arc<CompactionGate>,
 }
 
-impl Factory for Sieve {
+impl Factory for RetentionFilterFactory {
     fn name(&self) -> &str {
         "horizon"
     }
@@ -335,26 +339,26 @@ impl Factory for Sieve {
             .lock()
             .get(&self.name)
             .map(|(kind, horizon)| (*kind, horizon.load(Ordering::Relaxed)));
-        Box::new(Pass { known, to_ask: Some(Arc::clone(&self.merges)) })
+        Box::new(RetentionFilter { known, to_ask: Some(Arc::clone(&self.compaction)) })
     }
 }
 
 /// The retention filter of one compaction.
-struct Pass {
+struct RetentionFilter {
     /// The store's kind and retention horizon, if known.
     known: Option<(Kind, i64)>,
     /// Waited on at the first item. Before that, `fjall` holds locks that writers need.
-    to_ask: Option<Arc<Merges>>,
+    to_ask: Option<Arc<CompactionGate>>,
 }
 
-impl CompactionFilter for Pass {
+impl CompactionFilter for RetentionFilter {
     fn filter_item(
         &mut self,
         item: ItemAccessor<'_>,
         _: &Context,
     ) -> Result<Verdict, fjall::LsmError> {
-        if let Some(merges) = self.to_ask.take() {
-            merges.wait();
+        if let Some(compaction) = self.to_ask.take() {
+            compaction.wait();
         }
         let Some((kind, horizon)) = self.known else { return Ok(Verdict::Keep) };
         let Some(key) = item.key().strip_prefix(&[ENTRY]) else { return Ok(Verdict::Keep) };

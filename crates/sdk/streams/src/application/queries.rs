@@ -4,8 +4,8 @@
 //! instance, or any client that can read the group's offsets, can therefore find the owner.
 
 use super::layout::TaskId;
-use super::process::{Found, Process, Question, Wanted};
-use crate::data::{BadData, Data, digits, encode, undigits};
+use super::process::{KeySelection, Process, QueryRow, StateQuery};
+use crate::data::{BadData, Data, encode, from_hex, to_hex};
 use crate::state::{GlobalId, StoreId};
 use crate::store::{KEYS_END, Kind, Raw, window_key, window_of};
 use keld_client::{Admin, Client, ClientError, parse_addresses, partition_for_key};
@@ -21,14 +21,14 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The timeout for a query to another instance or to a local worker thread.
-const PATIENCE: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response from another instance, in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// An error from an interactive state query.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum QuestionError {
+pub enum QueryError {
     /// The topology has no store with this name.
     #[error("no step keeps a state as `{0}`")]
     Unknown(String),
@@ -45,31 +45,35 @@ pub enum QuestionError {
 
 /// The store or global table that a query reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kept {
+pub(super) enum QueryTarget {
     Store(StoreId),
     Global(GlobalId),
 }
 
 /// Runs interactive queries for this process, locally or on other instances.
 #[derive(Clone, Debug)]
-pub(super) struct Asker {
+pub(super) struct QueryRouter {
     pub(super) process: Arc<Process>,
     pub(super) client: Client,
 }
 
-impl Asker {
-    pub(super) fn find(&self, name: &str) -> Result<Kept, QuestionError> {
+impl QueryRouter {
+    pub(super) fn find(&self, name: &str) -> Result<QueryTarget, QueryError> {
         let plan = &self.process.layout.plan;
         let store = plan.stores.iter().position(|store| store.name == name);
         let global = || plan.globals.iter().position(|global| global.topic == name);
-        let store = store.map(|place| Kept::Store(StoreId(place)));
-        let found = store.or_else(|| global().map(|place| Kept::Global(GlobalId(place))));
-        found.ok_or_else(|| QuestionError::Unknown(name.to_owned()))
+        let store = store.map(|place| QueryTarget::Store(StoreId(place)));
+        let found = store.or_else(|| global().map(|place| QueryTarget::Global(GlobalId(place))));
+        found.ok_or_else(|| QueryError::Unknown(name.to_owned()))
     }
 
     /// Returns the value of `key`.
-    pub(super) async fn get(&self, kept: Kept, key: &[u8]) -> Result<Option<Raw>, QuestionError> {
-        let found = self.ask(kept, Some(key), Wanted::Key(key.to_vec())).await?;
+    pub(super) async fn get(
+        &self,
+        kept: QueryTarget,
+        key: &[u8],
+    ) -> Result<Option<Raw>, QueryError> {
+        let found = self.ask(kept, Some(key), KeySelection::Key(key.to_vec())).await?;
         Ok(found.into_iter().next().map(|found| found.value))
     }
 
@@ -77,16 +81,16 @@ impl Asker {
     /// store.
     pub(super) async fn windows(
         &self,
-        kept: Kept,
+        kept: QueryTarget,
         key: &[u8],
-    ) -> Result<Option<Vec<Found>>, QuestionError> {
-        let Kept::Store(store) = kept else { return Ok(None) };
+    ) -> Result<Option<Vec<QueryRow>>, QueryError> {
+        let QueryTarget::Store(store) = kept else { return Ok(None) };
         let kind = self.process.layout.plan.stores[store.0].shape.kind;
         let Kind::Windows { .. } = kind else { return Ok(None) };
         let [from, to] = [(0, 0), (i64::MAX, u32::MAX)]
             .map(|(start, number)| window_key(key, start, number).to_vec());
         let length = from.len();
-        let wanted = Wanted::Range { from, to, count_max: usize::MAX };
+        let wanted = KeySelection::Range { from, to, count_max: usize::MAX };
         let mut found = self.ask(kept, Some(key), wanted).await?;
         found.retain(|found| found.key.len() == length);
         Ok(Some(found))
@@ -95,12 +99,12 @@ impl Asker {
     /// Returns the entries with keys in `from..=to` across all partitions, in byte order.
     pub(super) async fn range(
         &self,
-        kept: Kept,
+        kept: QueryTarget,
         (from, to): (Vec<u8>, Option<Vec<u8>>),
         count_max: usize,
-    ) -> Result<Vec<Found>, QuestionError> {
+    ) -> Result<Vec<QueryRow>, QueryError> {
         let to = to.unwrap_or_else(|| KEYS_END.to_vec());
-        let mut found = self.ask(kept, None, Wanted::Range { from, to, count_max }).await?;
+        let mut found = self.ask(kept, None, KeySelection::Range { from, to, count_max }).await?;
         found.sort_unstable();
         found.truncate(count_max);
         Ok(found)
@@ -109,18 +113,19 @@ impl Asker {
     /// Queries the task that owns `key`, or all tasks if `key` is `None`.
     async fn ask(
         &self,
-        kept: Kept,
+        kept: QueryTarget,
         key: Option<&[u8]>,
-        wanted: Wanted,
-    ) -> Result<Vec<Found>, QuestionError> {
+        wanted: KeySelection,
+    ) -> Result<Vec<QueryRow>, QueryError> {
         let store = match kept {
-            Kept::Store(store) => store,
-            Kept::Global(global) => return self.ask_global(global, &wanted),
+            QueryTarget::Store(store) => store,
+            QueryTarget::Global(global) => return self.ask_global(global, &wanted),
         };
         let layout = &self.process.layout;
         let name = &layout.plan.stores[store.0].name;
-        let place = layout.place_of(store).ok_or_else(|| QuestionError::Unknown(name.clone()))?;
-        let partitions = layout.places[place].partitions;
+        let place =
+            layout.subtopology_of(store).ok_or_else(|| QueryError::Unknown(name.clone()))?;
+        let partitions = layout.subtopologies[place].partitions;
         let partitions = match key.map(|key| partition_for_key(key, partitions)) {
             Some(one) => one.map(|one| one.get()..one.get() + 1).unwrap_or_default(),
             None => 0..partitions,
@@ -139,14 +144,12 @@ impl Asker {
                 owners.get(&task).filter(|owner| self.process.endpoint.get() != Some(owner));
             let nobody = || {
                 let partition = task.partition;
-                QuestionError::NotNow(format!(
-                    "nobody answers for partition {partition} of `{name}`"
-                ))
+                QueryError::NotNow(format!("nobody answers for partition {partition} of `{name}`"))
             };
             let owner = owner.ok_or_else(nobody)?;
             let path = path_of(store, task.partition, &wanted);
             let there = fetch(&self.process.env, owner, &path).await.map_err(|error| {
-                QuestionError::NotNow(format!(
+                QueryError::NotNow(format!(
                     "{owner}, which has `{name}`, does not answer ({error})"
                 ))
             })?;
@@ -160,24 +163,24 @@ impl Asker {
         &self,
         task: TaskId,
         store: StoreId,
-        wanted: Wanted,
-    ) -> Option<Vec<Found>> {
+        wanted: KeySelection,
+    ) -> Option<Vec<QueryRow>> {
         let (answer, answered) = oneshot::channel();
-        self.process.ask(Question { task, store, wanted, answer });
+        self.process.ask(StateQuery { task, store, wanted, answer });
         let clock = &*self.process.env.clock;
-        let deadline = clock.monotonic() + PATIENCE;
+        let deadline = clock.monotonic() + QUERY_TIMEOUT;
         timer::until(clock, deadline, answered).await.ok()?.ok()?
     }
 
-    fn ask_global(&self, id: GlobalId, wanted: &Wanted) -> Result<Vec<Found>, QuestionError> {
+    fn ask_global(&self, id: GlobalId, wanted: &KeySelection) -> Result<Vec<QueryRow>, QueryError> {
         let found = wanted.find_in(&mut self.process.globals.lock(id));
-        found.map_err(|error| QuestionError::NotNow(error.to_string()))
+        found.map_err(|error| QueryError::NotNow(error.to_string()))
     }
 
     /// Looks up the HTTP address of each task's owner in the committed offset metadata.
-    async fn owners(&self, tasks: &[TaskId]) -> Result<BTreeMap<TaskId, String>, QuestionError> {
+    async fn owners(&self, tasks: &[TaskId]) -> Result<BTreeMap<TaskId, String>, QueryError> {
         let input = |task: &TaskId| {
-            let place = &self.process.layout.places[task.place];
+            let place = &self.process.layout.subtopologies[task.place];
             place.inputs(task.partition).next().map(|(_, partition)| partition)
         };
         let inputs: BTreeMap<TopicPartition, TaskId> =
@@ -198,18 +201,18 @@ impl Asker {
 }
 
 /// The HTTP path of an instance-to-instance query on one store and partition.
-fn path_of(store: StoreId, partition: i32, wanted: &Wanted) -> String {
+fn path_of(store: StoreId, partition: i32, wanted: &KeySelection) -> String {
     match wanted {
-        Wanted::Key(key) => format!("/tasks/{}/{partition}?key={}", store.0, digits(key)),
-        Wanted::Range { from, to, count_max } => {
-            let (from, to) = (digits(from), digits(to));
+        KeySelection::Key(key) => format!("/tasks/{}/{partition}?key={}", store.0, to_hex(key)),
+        KeySelection::Range { from, to, count_max } => {
+            let (from, to) = (to_hex(from), to_hex(to));
             format!("/tasks/{}/{partition}?from={from}&to={to}&count={count_max}", store.0)
         }
     }
 }
 
 /// Sends a query to another instance.
-async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<Found>> {
+async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> {
     let at = parse_addresses(owner).map_err(io::Error::other)?;
     let at = at.first().ok_or(io::ErrorKind::AddrNotAvailable)?;
     let endpoint = Endpoint::new(env, &format!("http://{at}{path}"), &SslOptions::default());
@@ -217,8 +220,8 @@ async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<Found>> {
         method: "GET",
         head: "",
         body: &[],
-        answer_bytes_max: ANSWER_BYTES_MAX,
-        timeout: PATIENCE,
+        answer_bytes_max: RESPONSE_BYTES_MAX,
+        timeout: QUERY_TIMEOUT,
     };
     let answer = endpoint.map_err(io::Error::other)?.ask(request).await;
     let answer = answer.map_err(|error| match error.kind() {
@@ -232,20 +235,20 @@ async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<Found>> {
     }
     let found: Vec<(String, String)> = serde_json::from_slice(&answer.body)?;
     let read = |(key, value): (String, String)| {
-        let (key, value) = (undigits(&key)?, undigits(&value)?);
-        Some(Found { key: Raw::from_vec(key), value: Raw::from_vec(value) })
+        let (key, value) = (from_hex(&key)?, from_hex(&value)?);
+        Some(QueryRow { key: Raw::from_vec(key), value: Raw::from_vec(value) })
     };
-    let found: Option<Vec<Found>> = found.into_iter().map(read).collect();
+    let found: Option<Vec<QueryRow>> = found.into_iter().map(read).collect();
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 /// The typed queries behind the methods of `Application`.
-impl Asker {
+impl QueryRouter {
     pub(super) async fn get_as<K: Data, V: Data>(
         self,
         name: String,
         key: K,
-    ) -> Result<Option<V>, QuestionError> {
+    ) -> Result<Option<V>, QueryError> {
         let found = self.get(self.find(&name)?, &encode(&key)?).await?;
         Ok(found.map(|value| V::read(&value)).transpose()?)
     }
@@ -254,10 +257,10 @@ impl Asker {
         self,
         name: String,
         key: K,
-    ) -> Result<Vec<(i64, V)>, QuestionError> {
+    ) -> Result<Vec<(i64, V)>, QueryError> {
         let found = self.windows(self.find(&name)?, &encode(&key)?).await?;
         let found = found.ok_or_else(|| BadData::new(format!("`{name}` has no windows")))?;
-        let read = |found: Found| {
+        let read = |found: QueryRow| {
             let start = window_of(&found.key).map_or(0, |(_, start)| start);
             Ok((start, V::read(&found.value)?))
         };
@@ -269,10 +272,10 @@ impl Asker {
         name: String,
         keys: (K, K),
         count_max: usize,
-    ) -> Result<Vec<(K, V)>, QuestionError> {
+    ) -> Result<Vec<(K, V)>, QueryError> {
         let keys = (encode(&keys.0)?, Some(encode(&keys.1)?));
         let found = self.range(self.find(&name)?, keys, count_max).await?;
-        let read = |found: Found| Ok((K::read(&found.key)?, V::read(&found.value)?));
+        let read = |found: QueryRow| Ok((K::read(&found.key)?, V::read(&found.value)?));
         found.into_iter().map(read).collect()
     }
 }

@@ -13,67 +13,72 @@
 use super::stream::Stream;
 use super::table::Table;
 use crate::data::{BadData, Data, encode};
-use crate::flow::{Change, Done, Outlet, Record, Step};
+use crate::forwarding::{Change, Done, Downstream, Record, Step};
 use crate::plan::Log;
 use crate::state::State;
-use crate::store::{Kind, Shape};
+use crate::store::{Kind, StoreOptions};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
 /// What the right side must do with a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wish {
+enum Instruction {
     /// Subscribe, and respond only if the right row exists.
-    Row,
+    RespondIfPresent,
     /// Subscribe, and respond even if the right row does not exist.
-    Answer,
+    RespondAlways,
     /// Unsubscribe without a response.
-    Silence,
+    Unsubscribe,
     /// Unsubscribe and send an empty response, which deletes the join result.
-    Farewell,
+    UnsubscribeAndRespond,
 }
 
-impl Wish {
-    const ALL: [Self; 4] = [Self::Row, Self::Answer, Self::Silence, Self::Farewell];
+impl Instruction {
+    const ALL: [Self; 4] = [
+        Self::RespondIfPresent,
+        Self::RespondAlways,
+        Self::Unsubscribe,
+        Self::UnsubscribeAndRespond,
+    ];
 }
 
 /// A left row's subscription to a right row.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Question<K> {
-    wish: Wish,
+struct Subscription<K> {
+    instruction: Instruction,
     /// The hash of the left row, or `None` if it was deleted.
-    sum: Option<u64>,
+    hash: Option<u64>,
     key: K,
 }
 
 /// Layout: instruction (1 byte), hash, key.
-impl<K: Data> Data for Question<K> {
+impl<K: Data> Data for Subscription<K> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
-        bytes.push(self.wish as u8);
-        write_sum(self.sum, bytes);
+        bytes.push(self.instruction as u8);
+        write_hash(self.hash, bytes);
         self.key.write(bytes)
     }
 
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
         let cut = || BadData::new("it is no question of a join");
-        let (wish, rest) = bytes.split_first().ok_or_else(cut)?;
-        let wish = *Wish::ALL.get(usize::from(*wish)).ok_or_else(cut)?;
-        let (sum, key) = read_sum(rest).ok_or_else(cut)?;
-        Ok(Self { wish, sum, key: K::read(key)? })
+        let (instruction, rest) = bytes.split_first().ok_or_else(cut)?;
+        let instruction = *Instruction::ALL.get(usize::from(*instruction)).ok_or_else(cut)?;
+        let (hash, key) = read_hash(rest).ok_or_else(cut)?;
+        Ok(Self { instruction, hash, key: K::read(key)? })
     }
 }
 
 /// The right side's response to a subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Answer<V> {
-    sum: Option<u64>,
+struct SubscriptionResponse<V> {
+    hash: Option<u64>,
     row: Option<V>,
 }
 
 /// Layout: hash, then a marker byte and the row if there is one.
-impl<V: Data> Data for Answer<V> {
+impl<V: Data> Data for SubscriptionResponse<V> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
-        write_sum(self.sum, bytes);
+        write_hash(self.hash, bytes);
         match &self.row {
             Some(row) => {
                 bytes.push(1);
@@ -84,25 +89,25 @@ impl<V: Data> Data for Answer<V> {
     }
 
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
-        let (sum, rest) =
-            read_sum(bytes).ok_or_else(|| BadData::new("it is no answer of a join"))?;
+        let (hash, rest) =
+            read_hash(bytes).ok_or_else(|| BadData::new("it is no answer of a join"))?;
         let row = rest.split_first().map(|(_, row)| V::read(row)).transpose()?;
-        Ok(Self { sum, row })
+        Ok(Self { hash, row })
     }
 }
 
-fn write_sum(sum: Option<u64>, bytes: &mut Vec<u8>) {
-    bytes.push(u8::from(sum.is_some()));
-    bytes.extend_from_slice(&sum.unwrap_or_default().to_be_bytes());
+fn write_hash(hash: Option<u64>, bytes: &mut Vec<u8>) {
+    bytes.push(u8::from(hash.is_some()));
+    bytes.extend_from_slice(&hash.unwrap_or_default().to_be_bytes());
 }
 
-fn read_sum(bytes: &[u8]) -> Option<(Option<u64>, &[u8])> {
+fn read_hash(bytes: &[u8]) -> Option<(Option<u64>, &[u8])> {
     let (is_there, rest) = bytes.split_first()?;
-    let (sum, rest) = rest.split_first_chunk::<8>()?;
-    Some(((*is_there == 1).then(|| u64::from_be_bytes(*sum)), rest))
+    let (hash, rest) = rest.split_first_chunk::<8>()?;
+    Some(((*is_there == 1).then(|| u64::from_be_bytes(*hash)), rest))
 }
 
-fn sum_of(row: Option<&impl Data>) -> Result<Option<u64>, BadData> {
+fn hash_of(row: Option<&impl Data>) -> Result<Option<u64>, BadData> {
     row.map(|row| Ok(XxHash3_64::oneshot(&encode(row)?))).transpose()
 }
 
@@ -154,34 +159,37 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     ) -> Table<'t, K, O> {
         let topology = self.topology;
         let node = topology.step(&format!("ask {name}"), &[self.node]);
-        let asking: Arc<Outlet<Step<K2, Question<K>>>> = Outlet::of(node.0);
-        let questions = Stream::new(topology, node, Arc::clone(&asking));
-        let answers = answered(name, &questions.repartition(&format!("{name}-question")), other);
+        let asking: Arc<Downstream<Step<K2, Subscription<K>>>> = Downstream::of(node.0);
+        let subscriptions = Stream::new(topology, node, Arc::clone(&asking));
+        let answers =
+            right_side(name, &subscriptions.repartition(&format!("{name}-question")), other);
         let answers = answers.repartition(&format!("{name}-answer"));
 
         let node = topology.step(&format!("join {name}"), &[answers.node, self.node]);
-        let joined: Arc<Outlet<Step<K, Option<O>>>> = Outlet::of(node.0);
+        let joined: Arc<Downstream<Step<K, Option<O>>>> = Downstream::of(node.0);
         let rows = Stream::new(topology, node, Arc::clone(&joined));
         let table = Table::of_stream(&rows, name, Log::Changelog);
         let view = self.view();
-        let join = Arc::new(move |state: &mut State, record: Record<'_, K, Answer<V2>>| -> Done {
-            let Record { key, value: Answer { sum, row }, timestamp } = record;
-            let now = view(state, key)?.map(|(_, now)| now);
-            if sum_of(now.as_ref())? != *sum {
-                return Ok(());
-            }
-            let made = now.and_then(|now| make(key, &now, row.as_ref()));
-            joined.send(state, Record { key, value: &made, timestamp })
-        });
+        let join = Arc::new(
+            move |state: &mut State, record: Record<'_, K, SubscriptionResponse<V2>>| -> Done {
+                let Record { key, value: SubscriptionResponse { hash, row }, timestamp } = record;
+                let now = view(state, key)?.map(|(_, now)| now);
+                if hash_of(now.as_ref())? != *hash {
+                    return Ok(());
+                }
+                let made = now.and_then(|now| make(key, &now, row.as_ref()));
+                joined.send(state, Record { key, value: &made, timestamp })
+            },
+        );
         let settle = Arc::clone(&join);
         answers.attach(move |state, record| settle(state, record));
 
         self.attach(move |state, key, Change { old, new, timestamp }| {
             let foreign = |row: Option<&V>| row.and_then(|row| foreign_key(key, row).into());
             let (old_key, new_key) = (foreign(old), foreign(new));
-            let sum = sum_of(new)?;
-            let ask = |state: &mut State, to: &K2, wish: Wish| {
-                let value = &Question { wish, sum, key: key.clone() };
+            let hash = hash_of(new)?;
+            let ask = |state: &mut State, to: &K2, instruction: Instruction| {
+                let value = &Subscription { instruction, hash, key: key.clone() };
                 asking.send(state, Record { key: to, value, timestamp })
             };
             let has_moved = match (&old_key, &new_key) {
@@ -191,18 +199,23 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
             };
             match (&old_key, &new_key) {
                 (Some(old_key), _) if has_moved && (is_left || new_key.is_some()) => {
-                    ask(state, old_key, Wish::Silence)?;
+                    ask(state, old_key, Instruction::Unsubscribe)?;
                 }
-                (Some(old_key), None) => return ask(state, old_key, Wish::Farewell),
+                (Some(old_key), None) => {
+                    return ask(state, old_key, Instruction::UnsubscribeAndRespond);
+                }
                 _ => {}
             }
             match new_key {
-                Some(new_key) if is_left || has_moved => ask(state, &new_key, Wish::Answer),
-                Some(new_key) => ask(state, &new_key, Wish::Row),
-                // A row without a foreign key needs no response from the right side.
-                None if is_left && (old.is_some() || new.is_some()) => {
-                    join(state, Record { key, value: &Answer { sum, row: None }, timestamp })
+                Some(new_key) if is_left || has_moved => {
+                    ask(state, &new_key, Instruction::RespondAlways)
                 }
+                Some(new_key) => ask(state, &new_key, Instruction::RespondIfPresent),
+                // A row without a foreign key needs no response from the right side.
+                None if is_left && (old.is_some() || new.is_some()) => join(
+                    state,
+                    Record { key, value: &SubscriptionResponse { hash, row: None }, timestamp },
+                ),
                 None => Ok(()),
             }
         });
@@ -211,36 +224,47 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
 }
 
 /// Builds the right side of the join, which stores subscriptions and responds to them.
-fn answered<'t, K: Data, K2: Data, V2: Data>(
+fn right_side<'t, K: Data, K2: Data, V2: Data>(
     name: &str,
-    questions: &Stream<'t, K2, Question<K>>,
+    subscriptions: &Stream<'t, K2, Subscription<K>>,
     other: &Table<'t, K2, V2>,
-) -> Stream<'t, K, Answer<V2>> {
-    let topology = questions.topology;
-    let node = topology.step(&format!("answer {name}"), &[questions.node, other.node]);
+) -> Stream<'t, K, SubscriptionResponse<V2>> {
+    let topology = subscriptions.topology;
+    let node = topology.step(&format!("answer {name}"), &[subscriptions.node, other.node]);
     // Keyed by (foreign key, left key).
-    let shape = Shape::new(Kind::Keys { kept: None }).sorted();
-    let store = topology.store::<(K2, K), Question<()>>(&format!("{name}-questions"), shape, node);
-    let outlet: Arc<Outlet<Step<K, Answer<V2>>>> = Outlet::of(node.0);
+    let shape = StoreOptions::new(Kind::Keys { kept: None }).sorted();
+    let store =
+        topology.store::<(K2, K), Subscription<()>>(&format!("{name}-questions"), shape, node);
+    let outlet: Arc<Downstream<Step<K, SubscriptionResponse<V2>>>> = Downstream::of(node.0);
     let (out, view) = (Arc::clone(&outlet), other.view());
-    questions.attach(move |state, Record { key, value: question, timestamp }| {
-        let Question { wish, sum, key: asks } = question;
+    subscriptions.attach(move |state, Record { key, value: subscription, timestamp }| {
+        let Subscription { instruction, hash, key: asks } = subscription;
         let at = state.raw(&(key.clone(), asks.clone()))?;
-        match wish {
-            Wish::Silence | Wish::Farewell => state.store_mut(store).remove(&at),
-            Wish::Row | Wish::Answer => {
-                state.put(store, &at, timestamp, &Question { wish: *wish, sum: *sum, key: () })?;
+        match instruction {
+            Instruction::Unsubscribe | Instruction::UnsubscribeAndRespond => {
+                state.store_mut(store).remove(&at)
+            }
+            Instruction::RespondIfPresent | Instruction::RespondAlways => {
+                state.put(
+                    store,
+                    &at,
+                    timestamp,
+                    &Subscription { instruction: *instruction, hash: *hash, key: () },
+                )?;
             }
         }
         let (time, row) = view(state, key)?.unzip();
-        let row = match wish {
-            Wish::Silence => return Ok(()),
-            Wish::Row if row.is_none() => return Ok(()),
-            Wish::Farewell => None,
-            Wish::Row | Wish::Answer => row,
+        let row = match instruction {
+            Instruction::Unsubscribe => return Ok(()),
+            Instruction::RespondIfPresent if row.is_none() => return Ok(()),
+            Instruction::UnsubscribeAndRespond => None,
+            Instruction::RespondIfPresent | Instruction::RespondAlways => row,
         };
         let timestamp = time.map_or(timestamp, |time| timestamp.max(time));
-        out.send(state, Record { key: asks, value: &Answer { sum: *sum, row }, timestamp })
+        out.send(
+            state,
+            Record { key: asks, value: &SubscriptionResponse { hash: *hash, row }, timestamp },
+        )
     });
     let out = Arc::clone(&outlet);
     other.attach(move |state, key, Change { new, timestamp, .. }| {
@@ -250,8 +274,8 @@ fn answered<'t, K: Data, K2: Data, V2: Data>(
         last.extend_from_slice(&[u8::MAX; 64]);
         for (at, entry) in state.range(store, &first, &last)? {
             let (_, asks): (K2, K) = state.read(store, &at)?;
-            let question: Question<()> = state.read(store, &entry.value)?;
-            let answer = Answer { sum: question.sum, row: new.cloned() };
+            let subscription: Subscription<()> = state.read(store, &entry.value)?;
+            let answer = SubscriptionResponse { hash: subscription.hash, row: new.cloned() };
             out.send(state, Record { key: &asks, value: &answer, timestamp })?;
         }
         Ok(())
@@ -265,16 +289,16 @@ mod tests {
 
     #[test]
     fn questions_and_answers_are_read_as_they_were_written() {
-        for wish in Wish::ALL {
-            let question = Question { wish, sum: Some(7), key: "a".to_owned() };
-            let bytes = encode(&question).expect("written");
-            assert_eq!(Question::read(&bytes), Ok(question));
-            assert!(Question::<String>::read(&bytes[..5]).is_err());
+        for instruction in Instruction::ALL {
+            let subscription = Subscription { instruction, hash: Some(7), key: "a".to_owned() };
+            let bytes = encode(&subscription).expect("written");
+            assert_eq!(Subscription::read(&bytes), Ok(subscription));
+            assert!(Subscription::<String>::read(&bytes[..5]).is_err());
         }
         for row in [None, Some(String::new()), Some("b".to_owned())] {
-            let answer = Answer { sum: None, row };
-            assert_eq!(Answer::read(&encode(&answer).expect("written")), Ok(answer));
+            let answer = SubscriptionResponse { hash: None, row };
+            assert_eq!(SubscriptionResponse::read(&encode(&answer).expect("written")), Ok(answer));
         }
-        assert!(Question::<String>::read(&[9; 20]).is_err());
+        assert!(Subscription::<String>::read(&[9; 20]).is_err());
     }
 }

@@ -67,7 +67,7 @@ fn as_sent(batch: &RecordBatch) -> Result<(BatchHeader, Bytes), String> {
     let header = batch.header();
     let is_dense = header.record_count == header.last_offset_delta.saturating_add(1);
     if !is_dense || header.timestamp_type() == TimestampType::LogAppendTime {
-        return written_anew(batch).map(|batch| (*batch.header(), batch.payload()));
+        return reencode(batch).map(|batch| (*batch.header(), batch.payload()));
     }
     let attributes = header.attributes.with_transactional(false).with_delete_horizon(false);
     let sent = BatchHeader {
@@ -82,7 +82,7 @@ fn as_sent(batch: &RecordBatch) -> Result<(BatchHeader, Bytes), String> {
     Ok((sent, batch.payload()))
 }
 
-fn written_anew(batch: &RecordBatch) -> Result<RecordBatch, String> {
+fn reencode(batch: &RecordBatch) -> Result<RecordBatch, String> {
     let codec = batch.header().compression().unwrap_or(Compression::None);
     let mut builder = BatchBuilder::new(codec);
     for record in batch.records().map_err(|error| error.to_string())? {

@@ -7,30 +7,30 @@ use super::keys::Raw;
 use super::size;
 
 /// The chunk size, small enough that the allocator can reuse the memory freed by the slots.
-const PIECE_BYTES: usize = 32 << 10;
+const CHUNK_BYTES: usize = 32 << 10;
 
 /// Values are prefetched this many at a time, with one read per cache line of `LINE_BYTES`.
-const TOGETHER: usize = 16;
+const PREFETCH_COUNT: usize = 16;
 const LINE_BYTES: usize = 64;
 
 /// The location of an entry's timestamp and value in the chunks.
 #[derive(Clone, Copy, Debug)]
-struct Place {
-    piece: usize,
+struct ValueLocation {
+    chunk: usize,
     start: usize,
     end: usize,
 }
 
 /// An append-only buffer of restored changelog records, sorted only when written to disk.
 #[derive(Debug, Default)]
-pub(crate) struct Run {
+pub(crate) struct RestoreBuffer {
     /// In arrival order. `None` is a tombstone.
-    changes: Vec<(Raw, Option<Place>)>,
-    pieces: Vec<Vec<u8>>,
+    changes: Vec<(Raw, Option<ValueLocation>)>,
+    chunks: Vec<Vec<u8>>,
     bytes: usize,
 }
 
-impl Run {
+impl RestoreBuffer {
     pub(super) fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }
@@ -43,17 +43,17 @@ impl Run {
     pub(super) fn push(&mut self, key: &[u8], entry: Option<(i64, &[u8])>) {
         let place = entry.map(|(time, value)| {
             let length = size_of::<i64>() + value.len();
-            if self.pieces.last().is_none_or(|last| last.capacity() - last.len() < length) {
-                let capacity = length.max(PIECE_BYTES);
-                self.pieces.push(Vec::with_capacity(capacity));
+            if self.chunks.last().is_none_or(|last| last.capacity() - last.len() < length) {
+                let capacity = length.max(CHUNK_BYTES);
+                self.chunks.push(Vec::with_capacity(capacity));
                 self.bytes += capacity;
             }
-            let piece = self.pieces.len() - 1;
-            let bytes = &mut self.pieces[piece];
+            let chunk = self.chunks.len() - 1;
+            let bytes = &mut self.chunks[chunk];
             let start = bytes.len();
             bytes.extend_from_slice(&time.to_be_bytes());
             bytes.extend_from_slice(value);
-            Place { piece, start, end: bytes.len() }
+            ValueLocation { chunk, start, end: bytes.len() }
         });
         self.bytes += size(key, None);
         self.changes.push((Raw::from_slice(key), place));
@@ -67,19 +67,19 @@ impl Run {
     ) -> Result<(), E> {
         let key = |index: usize| &self.changes[index].0[..];
         let entry = |index: usize| {
-            let Place { piece, start, end } = self.changes[index].1?;
-            Some(&self.pieces[piece][start..end])
+            let ValueLocation { chunk, start, end } = self.changes[index].1?;
+            Some(&self.chunks[chunk][start..end])
         };
         // Compare 16-byte key prefixes as integers first. For equal keys, the latest change sorts
         // first.
         let indexes = 0..self.changes.len();
-        let mut order: Vec<(u128, usize)> = indexes.map(|at| (beginning(key(at)), at)).collect();
+        let mut order: Vec<(u128, usize)> = indexes.map(|at| (key_prefix(key(at)), at)).collect();
         order.sort_unstable_by(|one, other| {
             let by_key = one.0.cmp(&other.0).then_with(|| key(one.1).cmp(key(other.1)));
             by_key.then(other.1.cmp(&one.1))
         });
         order.dedup_by(|one, other| one.0 == other.0 && key(one.1) == key(other.1));
-        for some in order.chunks(TOGETHER) {
+        for some in order.chunks(PREFETCH_COUNT) {
             // In key order the values are scattered across chunks. These independent reads let the
             // cache misses overlap, whereas the copies below would stall on each one.
             let entries = some.iter().filter_map(|(_, index)| entry(*index));
@@ -92,13 +92,13 @@ impl Run {
 
     /// Visits all changes in arrival order, freeing each chunk once it is consumed.
     pub(super) fn drain(self, mut take: impl FnMut(&[u8], Option<(i64, &[u8])>)) {
-        let Self { changes, mut pieces, .. } = self;
+        let Self { changes, mut chunks, .. } = self;
         for (key, place) in changes {
-            if let Some(before) = place.and_then(|place| place.piece.checked_sub(1)) {
-                pieces[before] = Vec::new();
+            if let Some(before) = place.and_then(|place| place.chunk.checked_sub(1)) {
+                chunks[before] = Vec::new();
             }
-            let entry = place.and_then(|Place { piece, start, end }| {
-                let (time, value) = pieces[piece][start..end].split_first_chunk()?;
+            let entry = place.and_then(|ValueLocation { chunk, start, end }| {
+                let (time, value) = chunks[chunk][start..end].split_first_chunk()?;
                 Some((i64::from_be_bytes(*time), value))
             });
             take(&key, entry);
@@ -107,7 +107,7 @@ impl Run {
 }
 
 /// The first 16 bytes of a key, as an integer with the same sort order.
-fn beginning(key: &[u8]) -> u128 {
+fn key_prefix(key: &[u8]) -> u128 {
     let mut bytes = [0; 16];
     let length = key.len().min(bytes.len());
     bytes[..length].copy_from_slice(&key[..length]);
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn the_last_change_of_each_key_comes_in_order_however_keys_begin() {
-        let (mut run, mut model) = (Run::default(), BTreeMap::new());
+        let (mut run, mut model) = (RestoreBuffer::default(), BTreeMap::new());
         for time in 0..500_i64 {
             // Some keys share their first 16 bytes, and some differ only in trailing zeros.
             let mut key = vec![u8::from(time % 2 == 0); usize::try_from(time * 7 % 19).unwrap()];

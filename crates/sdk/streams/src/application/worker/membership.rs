@@ -1,6 +1,6 @@
 //! A worker's group membership and task assignment, with the classic or the streams protocol.
 
-use super::{Trouble, Worker};
+use super::{Worker, WorkerError};
 use crate::application::ApplicationError;
 use crate::application::layout::TaskId;
 use crate::application::process::Process;
@@ -21,10 +21,10 @@ const FETCH_BYTES_MAX: i32 = 2 << 20;
 const PARTITION_FETCH_BYTES_MAX: i32 = 256 << 10;
 
 /// The time allowed for revoking a task, which includes a commit and a snapshot.
-const REBALANCE_MAX: Duration = Duration::from_secs(300);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
-pub(super) enum Seat {
+pub(super) enum Membership {
     /// The consumer itself is the group member.
     Classic,
     Streams(StreamsMember),
@@ -35,7 +35,7 @@ pub(super) fn take(
     process: &Process,
     client: &Client,
     thread: usize,
-) -> Result<(Consumer, Seat), ClientError> {
+) -> Result<(Consumer, Membership), ClientError> {
     let (settings, layout) = (&process.settings, &process.layout);
     let group = GroupId::new(&*settings.application);
     let instance_id = settings.instance.as_ref().map(|name| format!("{name}-{thread}"));
@@ -57,9 +57,9 @@ pub(super) fn take(
     };
     let mut consumer = Consumer::new(client, config)?;
     if settings.protocol == GroupProtocol::Classic {
-        let topics = layout.places.iter().flat_map(|place| &place.topics);
+        let topics = layout.subtopologies.iter().flat_map(|place| &place.topics);
         consumer.subscribe(topics.map(|(_, name, _)| name.clone()))?;
-        return Ok((consumer, Seat::Classic));
+        return Ok((consumer, Membership::Classic));
     }
     consumer.assign([])?;
     let endpoint = process.endpoint.get().and_then(|at| parse_addresses(at).ok()?.pop());
@@ -68,10 +68,10 @@ pub(super) fn take(
         process_id: process.id.clone(),
         instance_id,
         endpoint,
-        rebalance_timeout: REBALANCE_MAX,
+        rebalance_timeout: REBALANCE_TIMEOUT,
         topology: layout.for_broker(),
     };
-    Ok((consumer, Seat::Streams(StreamsMember::join(client, config))))
+    Ok((consumer, Membership::Streams(StreamsMember::join(client, config))))
 }
 
 fn tasks(ids: &TaskIds) -> BTreeSet<TaskId> {
@@ -84,16 +84,16 @@ fn tasks(ids: &TaskIds) -> BTreeSet<TaskId> {
 }
 
 /// Classifies an error from the streams group coordinator.
-fn refused(error: ClientError) -> Trouble {
+fn refused(error: ClientError) -> WorkerError {
     match error.code() {
         Some(ErrorCode::INVALID_REQUEST | ErrorCode::STREAMS_INVALID_TOPOLOGY) => {
-            Trouble::Over(ApplicationError::Topics(format!(
+            WorkerError::Fatal(ApplicationError::Topics(format!(
                 "another topology has this application id: choose another id, or stop those programs and \
                  delete the group ({error})"
             )))
         }
         Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH) => {
-            Trouble::Anew(error.to_string())
+            WorkerError::Restart(error.to_string())
         }
         _ => error.into(),
     }
@@ -101,18 +101,21 @@ fn refused(error: ClientError) -> Trouble {
 
 impl Worker {
     /// The group metadata for transactional offset commits.
-    pub(super) fn place(&self) -> Result<GroupMetadata, Trouble> {
-        let place = match &self.seat {
-            Seat::Classic => self.consumer.group_metadata(),
-            Seat::Streams(member) => member.metadata(),
+    pub(super) fn place(&self) -> Result<GroupMetadata, WorkerError> {
+        let place = match &self.membership {
+            Membership::Classic => self.consumer.group_metadata(),
+            Membership::Streams(member) => member.metadata(),
         };
-        place.map_err(|error| Trouble::Again(error.to_string()))
+        place.map_err(|error| WorkerError::Retry(error.to_string()))
     }
 
     /// Applies a new assignment, if there is one.
-    pub(super) async fn keep_share(&mut self, records: &[ConsumerRecord]) -> Result<(), Trouble> {
-        let target = match &self.seat {
-            Seat::Classic => {
+    pub(super) async fn apply_assignment(
+        &mut self,
+        records: &[ConsumerRecord],
+    ) -> Result<(), WorkerError> {
+        let target = match &self.membership {
+            Membership::Classic => {
                 let events = self.consumer.take_events();
                 if !events.is_empty() {
                     self.reassign(&events, records).await?;
@@ -120,7 +123,7 @@ impl Worker {
                 }
                 return Ok(());
             }
-            Seat::Streams(member) => member.take_target(),
+            Membership::Streams(member) => member.take_target(),
         };
         match target {
             None => Ok(()),
@@ -128,7 +131,7 @@ impl Worker {
             Some(Ok(target)) => {
                 self.take_tasks(&target).await?;
                 self.note_tasks();
-                if let Seat::Streams(member) = &self.seat {
+                if let Membership::Streams(member) = &self.membership {
                     member.report(target);
                 }
                 Ok(())
@@ -137,37 +140,37 @@ impl Worker {
     }
 
     fn note_tasks(&self) {
-        self.process.set_home(self.thread, self.works.keys().copied());
+        self.process.set_tasks(self.thread, self.tasks.keys().copied());
     }
 
     /// Applies a streams protocol assignment: revokes old tasks and starts new active and standby
     /// tasks.
-    async fn take_tasks(&mut self, target: &StreamsTasks) -> Result<(), Trouble> {
+    async fn take_tasks(&mut self, target: &StreamsTasks) -> Result<(), WorkerError> {
         let active = tasks(&target.active);
-        let copies = &tasks(&target.standby) | &tasks(&target.warmup);
-        if self.works.keys().any(|task| !active.contains(task)) {
+        let standbys = &tasks(&target.standby) | &tasks(&target.warmup);
+        if self.tasks.keys().any(|task| !active.contains(task)) {
             // The tasks are not reassigned until this member reports their revocation.
-            self.commit().await.map_err(Trouble::anew)?;
+            self.commit().await.map_err(WorkerError::into_restart)?;
             self.save(|task| !active.contains(&task)).await?;
         }
-        self.works.retain(|task, _| active.contains(task));
-        self.copies.retain(|task, _| copies.contains(task) || active.contains(task));
+        self.tasks.retain(|task, _| active.contains(task));
+        self.standbys.retain(|task, _| standbys.contains(task) || active.contains(task));
         let process = Arc::clone(&self.process);
-        let place = |task: &TaskId| process.layout.places.get(task.place);
+        let place = |task: &TaskId| process.layout.subtopologies.get(task.place);
         let partitions = active.iter().flat_map(|task| {
             let inputs = place(task).into_iter().flat_map(|place| place.inputs(task.partition));
             inputs.map(|(_, partition)| partition)
         });
         self.consumer.assign(partitions)?;
         for task in active {
-            if let Some(place) = place(&task).filter(|_| !self.works.contains_key(&task)) {
+            if let Some(place) = place(&task).filter(|_| !self.tasks.contains_key(&task)) {
                 self.begin_task(task, place.inputs(task.partition).collect(), &[]).await?;
             }
         }
-        for task in copies {
+        for task in standbys {
             let keeps = place(&task).is_some_and(|place| !place.part.stores.is_empty());
-            if keeps && !self.copies.contains_key(&task) {
-                self.begin_copy(task);
+            if keeps && !self.standbys.contains_key(&task) {
+                self.start_standby(task);
             }
         }
         Ok(())
@@ -178,10 +181,10 @@ impl Worker {
         &mut self,
         events: &[RebalanceEvent],
         records: &[ConsumerRecord],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), WorkerError> {
         let is_lost = events.iter().any(|event| matches!(event, RebalanceEvent::Lost(_)));
         if is_lost {
-            return Err(Trouble::Anew("the group has missed this member".to_owned()));
+            return Err(WorkerError::Restart("the group has missed this member".to_owned()));
         }
         let partitions = |of: fn(&RebalanceEvent) -> Option<&Vec<TopicPartition>>| {
             events.iter().filter_map(of).flatten().collect::<BTreeSet<_>>()
@@ -197,23 +200,25 @@ impl Worker {
         if !revoked.is_disjoint(&added) {
             // Another member may have owned it in between, so the uncommitted work on it is
             // invalid.
-            return Err(Trouble::Anew("a partition was taken away and given back".to_owned()));
+            return Err(WorkerError::Restart(
+                "a partition was taken away and given back".to_owned(),
+            ));
         }
         let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
         if events.iter().any(|event| matches!(event, RebalanceEvent::Revoked(_))) {
             // The partitions are not reassigned until this member rejoins.
-            self.commit().await.map_err(Trouble::anew)?;
-            let works = self.works.iter();
-            let given_up = works.filter(|(_, work)| !work.is_within(&assigned));
+            self.commit().await.map_err(WorkerError::into_restart)?;
+            let tasks = self.tasks.iter();
+            let given_up = tasks.filter(|(_, work)| !work.is_within(&assigned));
             let given_up: BTreeSet<TaskId> = given_up.map(|(task, _)| *task).collect();
             self.save(|task| given_up.contains(&task)).await?;
         }
-        self.works.retain(|_, work| work.is_within(&assigned));
+        self.tasks.retain(|_, work| work.is_within(&assigned));
         let process = Arc::clone(&self.process);
-        for (place, part) in process.layout.places.iter().enumerate() {
+        for (place, part) in process.layout.subtopologies.iter().enumerate() {
             for partition in 0..part.partitions {
                 let task = TaskId { place, partition };
-                if self.works.contains_key(&task) {
+                if self.tasks.contains_key(&task) {
                     continue;
                 }
                 let inputs: Vec<_> = part.inputs(partition).collect();
