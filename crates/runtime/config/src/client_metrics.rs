@@ -1,4 +1,4 @@
-//! A client-metrics subscription (KIP-714): which clients push which metrics how often.
+//! Client metrics subscriptions (KIP-714): which clients push which metrics, and how often.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use crate::error::ConfigError;
 use crate::parsed::Parsed;
 use crate::table::definition;
 
-/// A subscription, typed and checked.
+/// A validated client metrics subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientMetricsConfig {
-    /// Prefixes of metric names; one `*` is all, none is nothing.
+    /// Metric name prefixes. A single `*` selects all metrics, and an empty list none.
     pub metrics: Vec<String>,
-    /// How often a client pushes.
+    /// The push interval, in milliseconds.
     pub interval_ms: i32,
-    /// Selector and pattern pairs that a client must match, all of them.
+    /// Patterns by selector. A client must match all of them.
     pub matches: BTreeMap<String, String>,
 }
 
@@ -27,8 +27,8 @@ const SELECTORS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// Checks and types a subscription's options, as AlterConfigs does. Whether a pattern is a valid
-/// regular expression is for the caller to check, who has an engine for them.
+/// Validates and parses a subscription's options, as AlterConfigs does. The caller must check that
+/// the patterns are valid regular expressions.
 pub fn validate_client_metrics(
     name: &str,
     options: &BTreeMap<String, String>,

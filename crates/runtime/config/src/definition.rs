@@ -1,10 +1,10 @@
-//! One row of the table of options, and the small enums of its columns.
+//! The definition of one config option: a row of `definitions.tsv`.
 
 use crate::support::Support;
 use crate::validator::Validator;
 use crate::value::Kind;
 
-/// What kind of resource an option belongs to.
+/// The type of resource that an option configures.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Scope {
     /// A node: `server.properties` and dynamic broker configs.
@@ -15,11 +15,11 @@ pub enum Scope {
     Group,
     /// A client-metrics subscription (KIP-714).
     ClientMetrics,
-    /// A link to another cluster.
+    /// A cluster link.
     Link,
 }
 
-/// How much an option matters to most users, as Kafka ranks it.
+/// An option's importance, as ranked in Kafka's documentation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Importance {
     /// Most installations set it.
@@ -43,35 +43,35 @@ pub enum UpdateMode {
     Dynamic,
 }
 
-/// One option.
+/// The definition of a config option: its name, type, default and constraints.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Definition {
-    /// What it belongs to.
+    /// The type of resource that the option configures.
     pub scope: Scope,
-    /// Its name.
+    /// The option name.
     pub name: &'static str,
-    /// Its type.
+    /// The value type.
     pub kind: Kind,
-    /// Its default as text; `None` when it has none or the default is null.
+    /// The default value as text, or `None` if there is none or it is null.
     pub default: Option<&'static str>,
-    /// Must be given: there is no default at all.
+    /// Whether the option must be set because it has no default.
     pub required: bool,
-    /// Which values are valid.
+    /// The constraint on valid values.
     pub validator: Validator,
-    /// How much it matters.
+    /// The option's importance in the documentation.
     pub importance: Importance,
-    /// Internal to Kafka: works, but is listed only where set.
+    /// Whether this is a Kafka-internal option, which works but is listed only when set.
     pub internal: bool,
-    /// Whether it can be changed at run time.
+    /// Whether and at which level the option can be changed at runtime.
     pub update_mode: UpdateMode,
-    /// What Keld does with it.
+    /// Whether Keld honours, ignores or rejects the option.
     pub support: Support,
-    /// One sentence on what it does.
+    /// A one-sentence description of the option.
     pub documentation: &'static str,
 }
 
 impl Definition {
-    /// The value is a secret and must not be shown or logged.
+    /// Whether the value is a secret that must not be shown or logged.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }

@@ -1,5 +1,4 @@
-//! What DescribeConfigs answers: each option with its value, where the value comes from, and every
-//! other place it could have come from, strongest first.
+//! Builds DescribeConfigs entries: each option's value, source and synonyms in order of precedence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,22 +10,22 @@ use crate::synonyms::{broker_synonyms, group_synonym, listener_base_name, topic_
 use crate::table::{definition, definitions_of};
 use crate::value::Value;
 
-/// Where a value comes from.
+/// The source of a config value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConfigSource {
     /// A topic's override.
     Topic,
-    /// A dynamic option of this broker.
+    /// A dynamic per-broker config.
     DynamicBroker,
-    /// A dynamic option of all brokers.
+    /// A dynamic cluster-wide default.
     DynamicDefaultBroker,
     /// `server.properties`.
     StaticBroker,
-    /// The table's default.
+    /// The built-in default.
     Default,
     /// A broker's logger.
     BrokerLogger,
-    /// A subscription's own option.
+    /// A client metrics subscription.
     ClientMetrics,
     /// A group's override.
     Group,
@@ -48,39 +47,39 @@ impl ConfigSource {
     }
 }
 
-/// One of the places a value can come from.
+/// A config's value from one source, as listed in a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigSynonym {
-    /// The option's name there.
+    /// The option's name in that source.
     pub name: String,
-    /// The value there; `None` when it is a secret.
+    /// The value in that source, or `None` if it is sensitive.
     pub value: Option<String>,
-    /// The place.
+    /// The source that sets this value.
     pub source: ConfigSource,
 }
 
-/// One option as DescribeConfigs gives it.
+/// One option in a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigEntry {
-    /// Its name.
+    /// The option name.
     pub name: String,
-    /// Its effective value; `None` when there is none or it is a secret.
+    /// The effective value, or `None` if it is unset or sensitive.
     pub value: Option<String>,
-    /// Where that comes from.
+    /// The source of the effective value.
     pub source: ConfigSource,
-    /// The value is a secret and not shown.
+    /// Whether the value is a secret and hidden.
     pub is_sensitive: bool,
-    /// It cannot be changed while the node runs.
+    /// Whether the option cannot be changed at runtime.
     pub is_read_only: bool,
-    /// Every place it can come from, the one that wins first.
+    /// Every source that sets the option, highest precedence first.
     pub synonyms: Vec<ConfigSynonym>,
-    /// The number of its type in the response; 0 when not known.
+    /// The protocol code of the value type, or 0 if unknown.
     pub type_id: i8,
-    /// What it does.
+    /// The option's description.
     pub documentation: Option<&'static str>,
 }
 
-/// A topic's options, as far as they are wanted: `overrides` over the broker's layers.
+/// Describes the topic options selected by `is_wanted`, with `overrides` applied over the broker's.
 pub fn topic(
     layers: &BrokerLayers,
     node: &NodeConfig,
@@ -96,14 +95,14 @@ pub fn topic(
             let value = own.or(inherited).or(row.default).and_then(|text| normal(row, text));
             let mut synonyms = own_synonym(row, own.and(value.as_deref()), ConfigSource::Topic);
             if let Some((strongest, _)) = topic_synonyms(row.name).first() {
-                synonyms.extend(broker_places(layers, strongest));
+                synonyms.extend(broker_sources(layers, strongest));
             }
             entry(row, value, false, synonyms)
         })
         .collect()
 }
 
-/// A group's options: `overrides` over the broker's layers.
+/// Describes a group's options, with `overrides` applied over the broker's.
 pub fn group(
     layers: &BrokerLayers,
     node: &NodeConfig,
@@ -115,13 +114,13 @@ pub fn group(
             let own = overrides.get(row.name).map(String::as_str);
             let inherited = node.groups.ranges.get(row.name).map(|range| range.default.to_string());
             let text = own.or(inherited.as_deref()).or(row.default);
-            // The first that the broker offers: there is one.
+            // The default is the broker's first assignor, and there is only one.
             let text =
                 text.or_else(|| (row.name == "streams.assignor.name").then_some(STREAMS_ASSIGNOR));
             let value = text.and_then(|text| normal(row, text));
             let mut synonyms = own_synonym(row, own.and(value.as_deref()), ConfigSource::Group);
             match group_synonym(row.name) {
-                Some(broker) => synonyms.extend(broker_places(layers, broker)),
+                Some(broker) => synonyms.extend(broker_sources(layers, broker)),
                 None => synonyms.extend(own_synonym(row, row.default, ConfigSource::Default)),
             }
             entry(row, value, false, synonyms)
@@ -129,7 +128,7 @@ pub fn group(
         .collect()
 }
 
-/// A client-metrics subscription's options.
+/// Describes a client metrics subscription's options.
 pub fn client_metrics(options: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
     definitions_of(Scope::ClientMetrics)
         .map(|row| {
@@ -141,7 +140,7 @@ pub fn client_metrics(options: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
         .collect()
 }
 
-/// A broker's options: all of them, and what else is set.
+/// Describes all broker options, plus any unknown ones that are set.
 pub fn broker(layers: &BrokerLayers) -> Vec<ConfigEntry> {
     let effective = layers.effective();
     let mut names: BTreeSet<&str> =
@@ -154,7 +153,7 @@ pub fn broker(layers: &BrokerLayers) -> Vec<ConfigEntry> {
     names.into_iter().map(|name| broker_entry(layers, name, effective.get(name), true)).collect()
 }
 
-/// The dynamic options of all brokers (the resource with the empty name).
+/// Describes the dynamic cluster-wide defaults (the broker resource with an empty name).
 pub fn broker_defaults(layers: &BrokerLayers) -> Vec<ConfigEntry> {
     layers
         .dynamic_default
@@ -163,7 +162,8 @@ pub fn broker_defaults(layers: &BrokerLayers) -> Vec<ConfigEntry> {
         .collect()
 }
 
-/// The options of links, which are dynamic ones of all brokers; of `options` the others are left out.
+/// Describes the cluster link options in `options`. They are stored as cluster-wide dynamic
+/// configs.
 pub fn links(options: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
     let source = ConfigSource::DynamicDefaultBroker;
     let entry = |(name, value): (&String, &String)| {
@@ -183,7 +183,7 @@ pub fn links(options: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
     options.iter().filter_map(entry).collect()
 }
 
-/// Whether the value of an option is not to be shown. One that nobody knows might be a secret.
+/// Whether an option's value must be hidden. Unknown options count as sensitive.
 pub fn is_secret(scope: Scope, name: &str) -> bool {
     let base = || listener_base_name(name).and_then(|base| definition(Scope::Broker, base));
     definition(scope, name)
@@ -208,14 +208,14 @@ fn broker_entry(
     let exact = definition(Scope::Broker, name);
     let row =
         exact.or_else(|| listener_base_name(name).and_then(|base| definition(Scope::Broker, base)));
-    // An option that nobody knows might be a secret.
+    // An unknown option might hold a secret.
     let is_sensitive = row.is_none_or(Definition::is_sensitive);
     let text = given.or_else(|| exact.and_then(|row| row.default));
     let value = text.filter(|_| !is_sensitive).map(|text| match exact {
         Some(row) if per_broker => normal(row, text).unwrap_or_else(|| text.to_owned()),
         _ => text.to_owned(),
     });
-    let mut synonyms = broker_places(layers, name);
+    let mut synonyms = broker_sources(layers, name);
     if !per_broker {
         synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
     }
@@ -231,9 +231,9 @@ fn broker_entry(
     }
 }
 
-/// Every place where a broker option or a synonym of it is set, strongest first, beginning at the
-/// first that bears the name itself.
-fn broker_places(layers: &BrokerLayers, name: &str) -> Vec<ConfigSynonym> {
+/// Lists every source that sets a broker option or one of its synonyms, in order of precedence,
+/// starting at the first that uses `name` itself.
+fn broker_sources(layers: &BrokerLayers, name: &str) -> Vec<ConfigSynonym> {
     let names = broker_synonyms(name, true);
     let is_sensitive = names
         .iter()
@@ -288,7 +288,7 @@ fn entry(
     }
 }
 
-/// The value printed as Kafka prints it after parsing.
+/// Normalizes a value to the form that Kafka prints after parsing it.
 fn normal(row: &Definition, text: &str) -> Option<String> {
     Value::parse(row.name, text, row.kind)
         .map_or_else(|_| Some(text.to_owned()), |value| Some(value.to_string()))

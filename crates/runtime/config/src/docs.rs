@@ -7,7 +7,7 @@ use crate::support::Support;
 use crate::synonyms::{group_synonym, topic_synonyms};
 use crate::table::definitions_of;
 
-/// Where the document lies, from the root of the repository.
+/// The path of the generated reference, relative to the repository root.
 pub const DOCUMENT_PATH: &str = "docs/config.md";
 
 const HEAD: &str = "\
@@ -27,7 +27,7 @@ A name that nobody knows is warned about, with the nearest known one.
 Update says when a change takes effect: *read-only* needs a restart, *per-broker* can be changed at run time for one broker, *cluster-wide* for one or all.
 ";
 
-/// The whole document.
+/// Renders the configuration reference as Markdown.
 pub fn render_document() -> String {
     let mut text = HEAD.to_owned();
     let own = |row: &&Definition| row.name.starts_with("keld.");
@@ -89,7 +89,7 @@ fn section<'a>(text: &mut String, title: &str, rows: impl Iterator<Item = &'a De
     }
 }
 
-/// Which broker option gives the default.
+/// The sentence that names the broker option providing this option's default, if any.
 fn follows(row: &Definition) -> String {
     let broker = match row.scope {
         Scope::Topic => topic_synonyms(row.name).first().map(|(name, _)| *name),

@@ -1,47 +1,47 @@
-//! Why a configuration is not accepted, in Kafka's words.
+//! Configuration errors, with Kafka's message texts.
 
-/// One reason why a configuration is not accepted. The text is what Kafka would answer.
+/// A configuration validation error. The message matches Kafka's where Kafka has one.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A value does not parse or lies outside its bounds.
     #[error("Invalid value {value} for configuration {name}{}", suffix(message))]
     InvalidValue {
-        /// The option.
+        /// The option name.
         name: String,
         /// The value as given; `null` when there is none.
         value: String,
-        /// What is wrong with it.
+        /// An explanation of why the value is invalid.
         message: Option<String>,
     },
     /// An option without a default is not set.
     #[error("Missing required configuration \"{name}\" which has no default value.")]
     Missing {
-        /// The option.
+        /// The option name.
         name: String,
     },
-    /// Options contradict each other or a value is malformed, in a sentence of its own.
+    /// Options conflict or a value is malformed. Holds the complete message.
     #[error("{0}")]
     Invalid(String),
     /// A cross-field rule is broken, which Kafka reports with this prefix.
     #[error("requirement failed: {0}")]
     Requirement(String),
-    /// A request that makes no sense for the resource (Kafka answers INVALID_REQUEST).
+    /// The request is invalid for the resource. Kafka returns `INVALID_REQUEST`.
     #[error("{0}")]
     InvalidRequest(String),
-    /// Set to something that Keld knows and does not offer.
+    /// The option is set to a value that Keld does not support.
     #[error("{name}={value} is not supported by Keld: {reason}")]
     Refused {
-        /// The option.
+        /// The option name.
         name: String,
         /// The value as given (hidden when secret).
         value: String,
-        /// Why, and what to do instead.
+        /// The reason and the suggested alternative.
         reason: String,
     },
 }
 
 impl ConfigError {
-    /// A value outside its bounds.
+    /// Creates an `InvalidValue` error.
     pub(crate) fn value(
         name: &str,
         value: impl std::fmt::Display,

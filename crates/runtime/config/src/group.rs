@@ -1,4 +1,4 @@
-//! A group's configuration: its overrides, within the broker's bounds.
+//! Per-group configuration: overrides within the broker's bounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,26 +11,25 @@ use crate::table::definition;
 /// See [`GroupConfig::streams_tags`].
 const STREAMS_TAGS: &str = "streams.rack.aware.assignment.tags";
 
-/// A group's overrides, as texts; what is not there follows the broker.
+/// A group's config overrides. Options that are not overridden use the broker's defaults.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct GroupConfig {
     overrides: BTreeMap<String, String>,
 }
 
 impl GroupConfig {
-    /// A group with these overrides.
+    /// Creates a group configuration from its overrides.
     pub fn new(overrides: BTreeMap<String, String>) -> Self {
         Self { overrides }
     }
 
-    /// The effective number of an option that has a broker default and bounds, for instance
-    /// `consumer.session.timeout.ms`: the override is clamped to the bounds, which may have
-    /// changed since it was set.
+    /// Returns the effective value of a bounded option, such as `consumer.session.timeout.ms`. An
+    /// override is clamped to the broker's bounds, which may have changed since it was set.
     pub fn number(&self, node: &NodeConfig, option: &str) -> Option<i32> {
         number(node, &self.overrides, option)
     }
 
-    /// `streams.rack.aware.assignment.tags`: tags that each member is to have.
+    /// `streams.rack.aware.assignment.tags`: the client tags that every member must provide.
     pub fn streams_tags(&self, node: &NodeConfig) -> Vec<String> {
         self.overrides.get(STREAMS_TAGS).map_or_else(
             || node.groups.streams.rack_aware_tags.clone(),
@@ -38,8 +37,8 @@ impl GroupConfig {
         )
     }
 
-    /// `streams.acceptable.recovery.lag`: records that a copy of a state may be behind to be as good as
-    /// the state.
+    /// `streams.acceptable.recovery.lag`: the lag in records up to which a standby counts as caught
+    /// up.
     pub fn streams_recovery_lag(&self, node: &NodeConfig) -> i64 {
         let own = self.overrides.get("streams.acceptable.recovery.lag");
         own.and_then(|text| text.trim().parse().ok())
@@ -62,7 +61,7 @@ pub(crate) fn number(
     Some(own.map_or(range.default, |own| own.max(range.min).min(range.max)))
 }
 
-/// Checks a group's complete new set of overrides, as AlterConfigs does.
+/// Validates a group's complete new set of overrides, as AlterConfigs does.
 pub fn validate_group_override(
     node: &NodeConfig,
     overrides: &BTreeMap<String, String>,

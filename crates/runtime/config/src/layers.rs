@@ -1,4 +1,4 @@
-//! A broker's options in their layers: static, dynamic for all brokers, dynamic for this one.
+//! Broker configuration layers: static, cluster-wide dynamic and per-broker dynamic.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,26 @@ use crate::parsed::Parsed;
 use crate::properties::Properties;
 use crate::synonyms::{broker_synonyms, listener_base_name};
 use crate::table::{definition, definitions_of};
-use crate::variables::is_of_provider;
+use crate::variables::is_provider_option;
 
-/// Where a broker's options come from, weakest first.
+/// The sources of a broker's configuration, in increasing order of precedence.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct BrokerLayers {
     /// `server.properties` and the command line's overrides.
     pub static_properties: Properties,
-    /// Dynamic options of all brokers (the resource with the empty name).
+    /// Dynamic cluster-wide defaults (the broker resource with an empty name).
     pub dynamic_default: BTreeMap<String, String>,
     /// Dynamic options of this broker.
     pub dynamic_broker: BTreeMap<String, String>,
 }
 
 impl BrokerLayers {
-    /// Only static options.
+    /// Creates layers with only static options.
     pub fn new(static_properties: Properties) -> Self {
         Self { static_properties: with_node_id(static_properties), ..Self::default() }
     }
 
-    /// All layers in one: a stronger layer's option also removes the weaker layers' synonyms of it.
+    /// Merges the layers. An option in a higher layer also removes its synonyms from lower layers.
     pub fn effective(&self) -> Properties {
         let mut effective = self.static_properties.clone();
         for layer in [&self.dynamic_default, &self.dynamic_broker] {
@@ -43,13 +43,13 @@ impl BrokerLayers {
         effective
     }
 
-    /// The typed configuration of all layers together.
+    /// Validates and parses the merged layers.
     pub fn node_config(&self) -> Result<NodeConfig, ConfigError> {
         NodeConfig::from_properties(&self.effective())
     }
 
-    /// The layers as they would be with other dynamic options, invalid ones left out: what a
-    /// broker does with records that another version wrote.
+    /// Returns the layers with new dynamic options. Invalid options are skipped, because another
+    /// version may have written them to the metadata log.
     pub fn with_dynamic(
         &self,
         dynamic_default: &BTreeMap<String, String>,
@@ -74,8 +74,8 @@ impl BrokerLayers {
     }
 }
 
-/// Checks the complete new set of dynamic options of one broker (`per_broker`) or of all, against
-/// the other layers, as AlterConfigs does.
+/// Validates the complete new set of per-broker or cluster-wide dynamic options against the other
+/// layers, as AlterConfigs does.
 pub fn validate_broker_override(
     layers: &BrokerLayers,
     options: &BTreeMap<String, String>,
@@ -107,7 +107,7 @@ fn check_dynamic(options: &BTreeMap<String, String>, per_broker: bool) -> Result
     let names = || options.keys().map(String::as_str);
     refuse(
         "These configs take effect in server.properties only",
-        names().filter(|name| *name == "config.providers" || is_of_provider(name)).collect(),
+        names().filter(|name| *name == "config.providers" || is_provider_option(name)).collect(),
     )?;
     let mode = |name: &str| definition(Scope::Broker, name).map(|row| row.update_mode);
     refuse(
@@ -138,16 +138,16 @@ fn is_dynamic(row: &Definition) -> bool {
 }
 
 fn is_per_broker(name: &str) -> bool {
-    const OF_LISTENERS_CLUSTER_WIDE: [&str; 3] =
+    const CLUSTER_WIDE_LISTENER_OPTIONS: [&str; 3] =
         ["max.connections", "max.connection.creation.rate", "num.network.threads"];
     match listener_base_name(name) {
-        Some(base) => !OF_LISTENERS_CLUSTER_WIDE.contains(&base),
+        Some(base) => !CLUSTER_WIDE_LISTENER_OPTIONS.contains(&base),
         None => definition(Scope::Broker, name)
             .is_some_and(|row| row.update_mode == UpdateMode::PerBroker),
     }
 }
 
-/// TLS options that Kafka changes at run time for one listener only.
+/// Whether `name` is a TLS option that can be changed at runtime only with a listener prefix.
 fn is_dynamic_security(name: &str) -> bool {
     matches!(
         name,

@@ -1,11 +1,12 @@
-//! Every option defined once: name, type, default, range, scope, documentation.
+//! Definitions, parsing and validation of all configuration options.
 //!
-//! `definitions.tsv` is the one table; everything else here reads it: parsing and validation of a
-//! `server.properties` ([`NodeConfig`]), of a topic's overrides ([`TopicConfig`]), of a group's and
-//! of a client-metrics subscription's, what DescribeConfigs answers ([`describe`]), and
-//! `docs/config.md`. Error messages are Kafka's. [`Text`] reads any file that people write.
+//! `definitions.tsv` defines each option once: name, type, default, range, scope and description.
+//! It drives the parsing of `server.properties` ([`NodeConfig`]), topic overrides
+//! ([`TopicConfig`]), group overrides and client metrics subscriptions, as well as DescribeConfigs
+//! responses ([`describe`]) and `docs/config.md`. Error messages match Kafka's. [`Text`] decodes
+//! user-written files.
 //!
-//! Sans-IO: text in, values out. Nothing here opens a file or reads the environment.
+//! The crate is sans-IO: it opens no files and reads no environment variables.
 
 mod client_metrics;
 mod definition;

@@ -21,7 +21,7 @@ impl ListenerName {
         Ok(Self(text.to_uppercase()))
     }
 
-    /// The text.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -33,7 +33,7 @@ impl fmt::Display for ListenerName {
     }
 }
 
-/// How a listener protects its connections.
+/// A listener's security protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum SecurityProtocol {
     /// No encryption, no authentication.
@@ -47,10 +47,10 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// All of them.
+    /// All security protocols.
     pub const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
-    /// Kafka's name.
+    /// The protocol's name in Kafka's configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",
@@ -75,7 +75,7 @@ impl SecurityProtocol {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients log in.
+    /// Whether clients authenticate with SASL.
     pub fn has_login(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -94,9 +94,9 @@ impl SecurityProtocol {
 /// A host and a port.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct HostPort {
-    /// Name or address, without brackets.
+    /// The host name or IP address, without brackets.
     pub host: String,
-    /// Port; 0 asks for any free one.
+    /// The port. 0 selects any free port.
     pub port: u16,
 }
 
@@ -119,7 +119,7 @@ impl HostPort {
 }
 
 impl HostPort {
-    /// Whether only programs of the same machine reach it.
+    /// Whether the host is a loopback address.
     pub fn is_local(&self) -> bool {
         is_loopback(&self.host)
     }
@@ -135,22 +135,22 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// A place to listen at, or to be reached at.
+/// A listener's name, security protocol and bind or advertised address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
-    /// Its name.
+    /// The listener name.
     pub name: ListenerName,
-    /// Its protocol.
+    /// The security protocol.
     pub protocol: SecurityProtocol,
-    /// Name or address; `None` is every interface (to listen at) or the machine's own name (to be
-    /// reached at).
+    /// The host name or IP address. `None` binds all interfaces, or advertises the machine's host
+    /// name.
     pub host: Option<String>,
-    /// Port; 0 asks for any free one.
+    /// The port. 0 selects any free port.
     pub port: u16,
 }
 
 impl Listener {
-    /// Whether only programs of the same machine reach it.
+    /// Whether the host is a loopback address.
     pub fn is_local(&self) -> bool {
         self.host.as_deref().is_some_and(is_loopback)
     }
@@ -163,7 +163,7 @@ impl fmt::Display for Listener {
     }
 }
 
-/// Reads `NAME://host:port` entries, with the protocols of their names.
+/// Parses `NAME://host:port` entries and looks up each name's security protocol.
 pub(crate) fn parse_listeners(
     entries: &[String],
     protocols: &BTreeMap<ListenerName, SecurityProtocol>,
@@ -263,7 +263,7 @@ fn is_ipv4(listener: &Listener) -> Option<bool> {
     host.parse::<IpAddr>().ok().map(|address| address.is_ipv4())
 }
 
-/// Whether only programs of the same machine reach a listener at this host.
+/// Whether `host` is `localhost` or a loopback address.
 fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }

@@ -1,21 +1,21 @@
-//! A node's configuration, typed: what `server.properties` and dynamic options amount to.
+//! A node's typed configuration, built from `server.properties` and dynamic options.
 
 mod audit;
 mod authorization;
-mod changes;
 mod cleaner;
 mod delegation;
 mod directories;
+mod dynamic_update;
 mod listeners;
 mod otlp;
 mod pipes;
-mod protection;
 mod quorum;
 mod quotas;
 mod replication;
 mod roles;
 mod rules;
 mod sections;
+mod security;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,7 +29,6 @@ pub use cleaner::CleanerConfig;
 pub use delegation::DelegationConfig;
 pub use otlp::OtlpConfig;
 pub use pipes::PipesConfig;
-pub use protection::ProtectionConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig};
 pub use quotas::{QuotaConfig, QuotaWindow};
 pub use replication::{ReplicationConfig, ThrottleConfig};
@@ -40,6 +39,7 @@ pub use sections::{
     StateTopicConfig, StreamsGroupDefaults, TopicCreationConfig, TransactionConfig,
 };
 pub(crate) use sections::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
+pub use security::ProtectionConfig;
 
 use crate::definition::Scope;
 use crate::error::ConfigError;
@@ -51,7 +51,7 @@ use crate::support::Warning;
 use crate::topic::{TopicConfig, broker_defaults};
 use crate::value::{Kind, Value};
 
-/// Everything a node needs to know, checked: the rules of `node/rules.rs` hold.
+/// A node's complete configuration. It satisfies all rules in `node/rules.rs`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NodeConfig {
     /// `node.id`, the same as `broker.id`.
@@ -62,86 +62,88 @@ pub struct NodeConfig {
     pub rack: Option<String>,
     /// Every listener, controllers' included, in the order given.
     pub listeners: Vec<Listener>,
-    /// What clients are told to connect to; broker listeners only.
+    /// The advertised addresses of the broker listeners.
     pub advertised_listeners: Vec<Listener>,
-    /// What other nodes are told to reach the controller at.
+    /// The advertised addresses of the controller listeners.
     pub advertised_controller_listeners: Vec<Listener>,
     /// `controller.listener.names`.
     pub controller_listener_names: Vec<ListenerName>,
-    /// The listener that brokers use among themselves.
+    /// The listener for inter-broker traffic.
     pub inter_broker_listener_name: ListenerName,
-    /// How connections are protected.
+    /// TLS and SASL settings.
     pub protection: ProtectionConfig,
     /// `log.dirs`, else `log.dir`.
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, else the first of `log_dirs`.
     pub metadata_log_dir: PathBuf,
-    /// Whether `metadata.log.dir` names it.
+    /// Whether `metadata.log.dir` is set explicitly.
     pub is_metadata_log_dir_named: bool,
     /// Directories that get no new partitions.
     pub cordoned_log_dirs: Vec<PathBuf>,
-    /// The quorum.
+    /// KRaft quorum settings.
     pub quorum: QuorumConfig,
-    /// The metadata log.
+    /// Metadata log settings.
     pub metadata_log: MetadataLogConfig,
-    /// What a topic has where it overrides nothing.
+    /// The configuration of a topic without overrides.
     pub topic_defaults: TopicConfig,
-    /// The same as texts by topic option, for describing and for laying overrides over them.
+    /// The topic defaults as strings by topic option name, for DescribeConfigs and for merging
+    /// overrides.
     pub topic_default_values: BTreeMap<String, String>,
-    /// The logs as a whole.
+    /// Log manager settings.
     pub log: LogManagerConfig,
-    /// Compaction.
+    /// Log cleaner settings.
     pub cleaner: CleanerConfig,
-    /// How topics come into being.
+    /// Topic creation and deletion settings.
     pub topics: TopicCreationConfig,
     /// Sockets and connections.
     pub socket: SocketConfig,
-    /// Bounds of requests.
+    /// Request size limits and timeouts.
     pub limits: RequestLimits,
-    /// Groups.
+    /// Group coordinator defaults and bounds.
     pub groups: GroupDefaults,
-    /// Committed offsets.
+    /// Offset storage settings.
     pub offsets: OffsetsConfig,
-    /// Producers and transactions.
+    /// Producer ID and transaction settings.
     pub transactions: TransactionConfig,
-    /// Share groups.
+    /// Share group and share coordinator settings.
     pub share: ShareConfig,
-    /// Replication.
+    /// Replication settings.
     pub replication: ReplicationConfig,
-    /// Who may do what; `None` where everybody may do everything.
+    /// Authorizer settings. `None` if there is no authorizer and all operations are allowed.
     pub authorization: Option<AuthorizationConfig>,
-    /// Delegation tokens.
+    /// Delegation token settings.
     pub delegation: DelegationConfig,
-    /// What the audit log tells, and where; `None` where there is none.
+    /// Audit log settings. `None` if auditing is off.
     pub audit: Option<AuditConfig>,
-    /// Quotas of clients.
+    /// Client quota windows.
     pub quotas: QuotaConfig,
-    /// Health and metrics.
+    /// The HTTP listeners for health checks and metrics.
     pub http: HttpConfig,
-    /// The schema registry.
+    /// The Schema Registry's HTTP listeners.
     pub registry: HttpConfig,
-    /// Kafka Connect's interface.
+    /// The Kafka Connect REST API's listeners.
     pub connect: HttpConfig,
-    /// Pipes.
+    /// Settings of pipes, the built-in connectors.
     pub pipes: PipesConfig,
-    /// Metrics and traces for OpenTelemetry.
+    /// OpenTelemetry export settings.
     pub otlp: OtlpConfig,
-    /// The console.
+    /// Web console settings.
     pub console: ConsoleConfig,
-    /// `keld.log.format` is `json`.
+    /// Whether `keld.log.format` is `json`.
     pub log_as_json: bool,
     /// `keld.log.level`.
     pub log_level: String,
-    /// `keld.log.slow.requests.ms`: from so long on requests are logged.
+    /// `keld.log.slow.requests.ms`: the latency from which requests are logged.
     pub log_slow_requests: Option<Duration>,
-    /// What to tell the operator.
+    /// Configuration warnings to log at startup.
     pub warnings: Vec<Warning>,
 }
 
 impl NodeConfig {
-    /// Checks and types a configuration. The error is the first one, in Kafka's words.
+    /// Validates and parses a node's properties. Returns the first error, with Kafka's message.
     pub fn from_properties(given: &Properties) -> Result<Self, ConfigError> {
-        // Before the other name gets its value: the message must have the one of the file.
+        // Check before one ID is copied to the other, so that the error names the option that was
+        // set.
         for name in ["node.id", "broker.id"] {
             given.get(name).map(|id| Value::parse(name, id, Kind::Int)).transpose()?;
         }
@@ -245,7 +247,7 @@ impl NodeConfig {
     }
 }
 
-/// `broker.id` and `node.id` are one: each fills the other in.
+/// Copies `broker.id` to `node.id`, or the reverse, if only one is set.
 pub(crate) fn with_node_id(mut properties: Properties) -> Properties {
     for (from, to) in [("broker.id", "node.id"), ("node.id", "broker.id")] {
         if let (Some(id), false) = (properties.get(from), properties.contains(to)) {

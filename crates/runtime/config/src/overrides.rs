@@ -1,4 +1,4 @@
-//! A topic's overrides over its node: what they amount to, and which are taken.
+//! Resolution and validation of topic config overrides.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,10 @@ use crate::table::{definition, definitions_of};
 use crate::topic::TopicConfig;
 
 impl TopicConfig {
-    /// A topic's configuration on a node: `overrides` win over the node's options. Overrides that
-    /// are not known or not valid are left out: they were checked when they were set, perhaps by
-    /// another version, and a log must open all the same.
+    /// Applies a topic's `overrides` to the node's defaults.
+    ///
+    /// Unknown or invalid overrides are skipped. Another version may have accepted them, and the
+    /// log must still open.
     pub fn resolve(node: &NodeConfig, overrides: &BTreeMap<String, String>) -> Self {
         let mut values = node.topic_default_values.clone();
         for (name, value) in overrides {
@@ -27,8 +28,8 @@ impl TopicConfig {
     }
 }
 
-/// Checks a topic's complete new set of overrides, as CreateTopics and AlterConfigs do.
-/// `existing` are the overrides before the change (empty for a new topic).
+/// Validates a topic's complete new set of overrides, as CreateTopics and AlterConfigs do.
+/// `existing` holds the overrides before the change, and is empty for a new topic.
 pub fn validate_topic_override(
     node: &NodeConfig,
     existing: &BTreeMap<String, String>,

@@ -1,4 +1,4 @@
-//! All values of one scope, parsed and checked one by one.
+//! The parsed and individually validated values of one config scope.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::table::{definition, definitions_of};
 use crate::validator::Validator;
 use crate::value::Value;
 
-/// Values by name; null where there is none.
+/// Parsed option values by name. `None` is a null value.
 #[derive(Clone, Debug)]
 pub(crate) struct Parsed {
     values: BTreeMap<&'static str, Option<Value>>,
@@ -17,12 +17,12 @@ pub(crate) struct Parsed {
 }
 
 impl Parsed {
-    /// Parses and checks every option of `scope`, defaults where `given` has none.
+    /// Parses and validates every option of `scope`, using defaults for those not in `given`.
     pub(crate) fn new(scope: Scope, given: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
         Self::of(definitions_of(scope), given)
     }
 
-    /// The same over a choice of options.
+    /// Like `new`, for the options in `definitions`.
     pub(crate) fn of(
         definitions: impl Iterator<Item = &'static Definition>,
         given: &BTreeMap<String, String>,
@@ -57,8 +57,8 @@ impl Parsed {
         Value::List(unique)
     }
 
-    /// A value by name; asking for an unknown name or a wrong type is a mistake in this crate,
-    /// which building any `NodeConfig` or `TopicConfig` in a test shows.
+    /// Returns an option's value. An unknown name or a wrong type is a bug in this crate and
+    /// panics, which any test that builds a `NodeConfig` or `TopicConfig` would reveal.
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {
         match self.values.get(name) {
             Some(value) => value.as_ref(),
@@ -124,7 +124,7 @@ impl Parsed {
         }
     }
 
-    /// A text that is not shown to anybody.
+    /// Returns the value of a password option.
     pub(crate) fn secret(&self, name: &str) -> Option<&str> {
         match self.get(name) {
             Some(Value::Password(value)) => Some(value),
@@ -146,7 +146,7 @@ impl Parsed {
     }
 }
 
-/// Parses and checks one value given for a known option, so that its printed form is Kafka's.
+/// Normalizes a known option's value to the form that Kafka prints.
 pub(crate) fn normal_form(scope: Scope, name: &str, text: &str) -> String {
     definition(scope, name)
         .and_then(|row| Value::parse(name, text, row.kind).ok())

@@ -1,13 +1,13 @@
-//! A properties file in Java's syntax: what `java.util.Properties.load` reads.
+//! A parser for Java properties files (`java.util.Properties.load`).
 //!
-//! Lines end at `\n`, `\r` or `\r\n`; `#` and `!` begin comments; a backslash at the end of a line
-//! continues it, leading blanks of the next line dropped; the key ends at the first unescaped `=`,
-//! `:` or blank; `\t \n \r \f \uXXXX` are escapes and any other escaped letter stands for itself.
-//! Of two values for one key the later one wins.
+//! Lines end at `\n`, `\r` or `\r\n`. `#` and `!` start comments. A trailing backslash continues a
+//! line and drops the next line's leading whitespace. The key ends at the first unescaped `=`, `:`
+//! or whitespace. `\t \n \r \f \uXXXX` are escapes, and any other escaped character stands for
+//! itself. The last value of a duplicate key wins.
 //!
-//! Java reads such files as Latin-1. Here they are UTF-8 or what their mark says, comments may be in
-//! any encoding, and a name or value of which that leaves a doubt is refused: read wrongly, it would
-//! be another folder.
+//! Java reads these files as Latin-1. Keld reads UTF-8, or the encoding of a byte-order mark.
+//! Comments may use any encoding, but a key or value with an uncertain encoding is rejected,
+//! because a misread path would name a different directory.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ use crate::text::{InvalidText, Text, is_invisible};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Properties(BTreeMap<String, String>);
 
-/// A properties file that cannot be read. Lines are counted from 1.
+/// An error from parsing a properties file. Line numbers start at 1.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidProperties {
     /// The whole file is unreadable.
     #[error(transparent)]
     Text(#[from] InvalidText),
-    /// A `\u` lacks its digits.
+    /// A `\u` escape lacks its four hex digits.
     #[error("line {line}: malformed \\uxxxx encoding in `{text}`")]
     Escape {
         /// Where the logical line begins.
@@ -31,7 +31,7 @@ pub enum InvalidProperties {
         /// The logical line.
         text: String,
     },
-    /// A name or value in an encoding that nothing tells.
+    /// A key or value is not valid UTF-8.
     #[error(
         "line {line}: {name} is not in UTF-8 but in another encoding: save the file as UTF-8, or \
          write \\u00e9 for é"
@@ -39,10 +39,10 @@ pub enum InvalidProperties {
     Encoding {
         /// Where the logical line begins.
         line: usize,
-        /// The name, as far as it can be read.
+        /// The key, decoded as far as possible.
         name: String,
     },
-    /// A name that looks like another one.
+    /// A key contains an invisible character.
     #[error(
         "line {line}: the name `{}` has a letter that nobody sees: type the name anew",
         name.escape_debug()
@@ -50,31 +50,31 @@ pub enum InvalidProperties {
     Invisible {
         /// Where the logical line begins.
         line: usize,
-        /// The name.
+        /// The offending key.
         name: String,
     },
 }
 
 impl Properties {
-    /// No properties.
+    /// Creates an empty set of properties.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Reads a file's bytes, however it was saved.
+    /// Detects a file's encoding and parses it.
     pub fn read(bytes: Vec<u8>) -> Result<Self, InvalidProperties> {
         let text = Text::decode(bytes)?;
         Self::from_lines(&text.text, &text.guessed_lines)
     }
 
-    /// Reads a file's text.
+    /// Parses properties from text.
     pub fn parse(text: &str) -> Result<Self, InvalidProperties> {
         Self::from_lines(text, &[])
     }
 
     fn from_lines(text: &str, guessed_lines: &[usize]) -> Result<Self, InvalidProperties> {
         let mut properties = BTreeMap::new();
-        for Logical { lines, text } in logical_lines(text) {
+        for LogicalLine { lines, text } in logical_lines(text) {
             let line = *lines.start();
             let (key, value) = split(&text);
             if guessed_lines.iter().any(|guessed| lines.contains(guessed)) {
@@ -97,17 +97,17 @@ impl Properties {
         self.0.get(key).map(String::as_str)
     }
 
-    /// The key is there.
+    /// Whether `key` is set.
     pub fn contains(&self, key: &str) -> bool {
         self.0.contains_key(key)
     }
 
-    /// Sets a value; the earlier one is lost.
+    /// Sets a value, replacing any previous one.
     pub fn set(&mut self, key: impl Into<String>, value: impl Into<String>) {
         self.0.insert(key.into(), value.into());
     }
 
-    /// Removes a key and gives its value.
+    /// Removes a key and returns its value.
     pub fn remove(&mut self, key: &str) -> Option<String> {
         self.0.remove(key)
     }
@@ -124,7 +124,7 @@ impl Properties {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// As a map.
+    /// Returns the properties as a map.
     pub fn as_map(&self) -> &BTreeMap<String, String> {
         &self.0
     }
@@ -144,19 +144,19 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
 
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
-/// A line with those that continue it.
-struct Logical {
+/// A logical line: a physical line joined with its continuation lines.
+struct LogicalLine {
     lines: std::ops::RangeInclusive<usize>,
     text: String,
 }
 
 /// Joins continued lines; drops comments and empty lines.
-fn logical_lines(text: &str) -> Vec<Logical> {
+fn logical_lines(text: &str) -> Vec<LogicalLine> {
     let text = text.replace("\r\n", "\n");
     let mut lines = (1..).zip(text.split(['\n', '\r']));
     let mut logical = Vec::new();
     while let Some((first, line)) = lines.next() {
-        // Of files that were put together the later ones keep their marks.
+        // Concatenated files can have a byte-order mark at the start of any line.
         let line = line.trim_start_matches('\u{feff}').trim_start_matches(BLANKS);
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
@@ -168,17 +168,17 @@ fn logical_lines(text: &str) -> Vec<Logical> {
             line.push_str(next.trim_start_matches(BLANKS));
             last = number;
         }
-        logical.push(Logical { lines: first..=last, text: line });
+        logical.push(LogicalLine { lines: first..=last, text: line });
     }
     logical
 }
 
-/// The line ends in an odd number of backslashes.
+/// Whether the line ends in an odd number of backslashes.
 fn is_continued(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// Key and value, still escaped.
+/// Splits a logical line into its key and value, both still escaped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     for (at, letter) in line.char_indices() {
@@ -285,7 +285,7 @@ mod tests {
             let read = Properties::read(bytes.to_vec());
             read.map(|read| read.get("d").map(str::to_owned)).map_err(|error| error.to_string())
         };
-        // Latin-1, and Chinese as Windows writes it; the value beside them stays UTF-8.
+        // Comments in Latin-1 and in a Chinese Windows code page. The value is still read as UTF-8.
         let file = b"# Jos\xe9\n! \xb3\xa6\nd=/data/Jos\xc3\xa9\n";
         assert_eq!(read(file), Ok(Some("/data/José".to_owned())));
         for file in [&b"a=1\nd=/data/Jos\xe9\n"[..], b"a=1\nd=/data,\\\n  # Jos\xe9"] {

@@ -1,5 +1,4 @@
-//! How connections are protected: the options `ssl.*` and `sasl.*` of listeners, between nodes, and of
-//! clients' property files.
+//! TLS and SASL options (`ssl.*`, `sasl.*`) for listeners, inter-node connections and clients.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,17 +11,17 @@ use crate::parsed::Parsed;
 use crate::properties::Properties;
 use crate::table::definitions_of;
 
-/// A property of Java's in Kafka: what identity providers may be asked.
+/// The allowlist of OAuth provider URLs. In Kafka this is a Java system property.
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
-/// Where a token names the groups of its owner.
+/// The option that names the JWT claim holding the user's groups.
 const GROUPS_CLAIM: &str = "keld.oauthbearer.groups.claim.name";
 
-/// A text that no log, error or answer shows.
+/// A secret string that is redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The text.
+    /// Returns the secret in clear text.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -40,12 +39,12 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Certificates and keys, in a file or in the options themselves.
+/// A keystore or truststore, given as a file or as inline PEM.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StoreOptions {
-    /// `….location`
+    /// `ssl.keystore.location` or `ssl.truststore.location`
     pub location: Option<PathBuf>,
-    /// `….password`
+    /// `ssl.keystore.password` or `ssl.truststore.password`
     pub password: Option<Secret>,
     /// `ssl.keystore.certificate.chain`, `ssl.truststore.certificates`
     pub certificates: Option<Secret>,
@@ -56,38 +55,38 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// Whether nothing says where it is.
+    /// Whether neither a file nor inline contents are configured.
     pub fn is_empty(&self) -> bool {
         self.location.is_none() && self.certificates.is_none() && self.key.is_none()
     }
 }
 
-/// Whether those who connect show a certificate.
+/// `ssl.client.auth`: whether clients must present a certificate (mTLS).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ClientAuth {
-    /// They are not asked for one.
+    /// No client certificate is requested.
     #[default]
     None,
-    /// They may.
+    /// A client certificate is optional.
     Requested,
-    /// They must.
+    /// A client certificate is required.
     Required,
 }
 
-/// TLS, of either side.
+/// TLS options of a client or a listener.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SslOptions {
-    /// Who this side is.
+    /// This side's certificate and private key.
     pub keystore: StoreOptions,
-    /// Whose certificates count.
+    /// The trusted CA certificates.
     pub truststore: StoreOptions,
     /// `ssl.client.auth`
     pub client_auth: ClientAuth,
     /// `ssl.enabled.protocols`
     pub protocols: Vec<String>,
-    /// `ssl.cipher.suites`; all that are safe when empty.
+    /// `ssl.cipher.suites`. Empty enables all safe suites.
     pub cipher_suites: Vec<String>,
-    /// `ssl.endpoint.identification.algorithm` is not empty.
+    /// Whether host names are verified (`ssl.endpoint.identification.algorithm` is not empty).
     pub checks_host_names: bool,
 }
 
@@ -127,7 +126,7 @@ impl SslOptions {
     }
 }
 
-/// Which tokens of an identity provider count.
+/// Options for validating OAUTHBEARER tokens (JWTs).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TokenOptions {
     /// `sasl.oauthbearer.jwks.endpoint.url`
@@ -156,38 +155,38 @@ pub struct TokenOptions {
     pub clock_skew_seconds: i32,
 }
 
-/// How clients of a listener log in.
+/// A listener's SASL options.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SaslOptions {
     /// `sasl.enabled.mechanisms`
     pub mechanisms: Vec<String>,
     /// `<mechanism>.sasl.jaas.config`, by mechanism.
     pub logins: BTreeMap<String, Secret>,
-    /// `connections.max.reauth.ms`, by mechanism; 0 where a login has no end.
+    /// `connections.max.reauth.ms`, by mechanism. 0 disables reauthentication.
     pub reauth_max_ms: BTreeMap<String, i64>,
     /// `sasl.server.max.receive.size`
     pub receive_bytes_max: i32,
-    /// For OAUTHBEARER.
+    /// Token validation options for OAUTHBEARER.
     pub tokens: TokenOptions,
 }
 
-/// What the clients of one listener go through.
+/// A listener's TLS and SASL settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListenerProtection {
-    /// TLS, if it has it.
+    /// The TLS options, if the listener uses TLS.
     pub ssl: Option<SslOptions>,
-    /// A login, if it has one.
+    /// The SASL options, if the listener uses SASL.
     pub sasl: Option<SaslOptions>,
     /// `ssl.principal.mapping.rules`
     pub mapping_rules: String,
 }
 
-/// How a connection is protected that this process opens.
+/// The TLS and SASL settings of an outgoing connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectionProtection {
-    /// `security.protocol`, or the listener's.
+    /// `security.protocol`, or the target listener's protocol for inter-node connections.
     pub protocol: SecurityProtocol,
-    /// TLS.
+    /// The TLS options.
     pub ssl: SslOptions,
     /// `sasl.mechanism`
     pub mechanism: String,
@@ -198,7 +197,7 @@ pub struct ConnectionProtection {
 }
 
 impl Default for ConnectionProtection {
-    /// None.
+    /// Plaintext, without authentication.
     fn default() -> Self {
         Self {
             protocol: SecurityProtocol::Plaintext,
@@ -211,7 +210,7 @@ impl Default for ConnectionProtection {
 }
 
 impl ConnectionProtection {
-    /// Reads a client's settings, by Kafka's names for them.
+    /// Reads the security settings from Kafka client properties.
     pub fn from_properties(given: &Properties) -> Result<Self, ConfigError> {
         let protocol = given.get("security.protocol").unwrap_or("PLAINTEXT").trim();
         let protocol = SecurityProtocol::parse(protocol, "security.protocol")?;
@@ -237,15 +236,15 @@ impl ConnectionProtection {
     }
 }
 
-/// The options of one listener: its own (`listener.name.<name>.<option>`) over the node's.
-pub(crate) struct OfListener {
+/// One listener's security options: `listener.name.<name>.<option>` overrides the node's.
+pub(crate) struct ListenerSecurityOptions {
     protocol: SecurityProtocol,
     parsed: Parsed,
-    /// Its own, without the prefix.
+    /// The listener-specific options, without their prefix.
     own: BTreeMap<String, String>,
 }
 
-impl OfListener {
+impl ListenerSecurityOptions {
     pub(crate) fn new(
         name: &str,
         protocol: SecurityProtocol,
@@ -263,18 +262,19 @@ impl OfListener {
         Ok(Self { protocol, parsed: parse(both)?, own })
     }
 
-    /// An option of one mechanism: `listener.name.<name>.<mechanism>.<option>`.
+    /// Returns a per-mechanism option: `listener.name.<name>.<mechanism>.<option>`.
     fn of_mechanism(&self, mechanism: &str, option: &str) -> Option<&str> {
         let name = format!("{}.{option}", mechanism.to_lowercase());
         self.own.get(&name).map(|value| value.trim())
     }
 
     pub(crate) fn protection(&self) -> Result<ListenerProtection, ConfigError> {
-        self.check_java()?;
+        self.reject_custom_classes()?;
         let parsed = &self.parsed;
         let ssl = self.protocol.has_tls().then(|| {
             let mut ssl = SslOptions::new(parsed);
-            // Who logs in shows a certificate only where the listener itself says so (KIP-684).
+            // SASL listeners request a client certificate only if set with the listener prefix
+            // (KIP-684).
             if self.protocol.has_login() && !self.own.contains_key("ssl.client.auth") {
                 ssl.client_auth = ClientAuth::None;
             }
@@ -287,8 +287,8 @@ impl OfListener {
         })
     }
 
-    /// Java code that decides who gets in cannot be left out without a word.
-    fn check_java(&self) -> Result<(), ConfigError> {
+    /// Rejects custom Java authentication classes, which would be unsafe to ignore silently.
+    fn reject_custom_classes(&self) -> Result<(), ConfigError> {
         let of_tls = ["ssl.engine.factory.class"];
         let of_logins =
             ["sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"];
@@ -350,20 +350,20 @@ impl OfListener {
         })
     }
 
-    /// How this node speaks to the same listener of others.
-    pub(crate) fn to_others(&self, mechanism: &str) -> ConnectionProtection {
+    /// The settings for connecting to this listener on other nodes.
+    pub(crate) fn outgoing(&self, mechanism: &str) -> ConnectionProtection {
         let login = self.of_mechanism(mechanism, "sasl.jaas.config");
         ConnectionProtection::new(self.protocol, mechanism.to_owned(), login, &self.parsed)
     }
 }
 
-/// The options of this file among others; a later one wins.
+/// Parses the TLS and SASL options in `given`. The last value of a duplicate wins.
 fn parse<'a>(given: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Parsed, ConfigError> {
     let given = given.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     Parsed::of(definitions_of(Scope::Broker).filter(|row| is_protection(row.name)), &given)
 }
 
-/// Whether what a class of Kafka's own does is done here without it.
+/// Whether Keld has a built-in equivalent of this Kafka OAuth class.
 pub(crate) fn is_built_in(class: &str) -> bool {
     let class = class.trim().strip_prefix("org.apache.kafka.common.security.oauthbearer.");
     let class = class.map(|class| class.strip_prefix("secured.").unwrap_or(class));
@@ -377,7 +377,7 @@ pub(crate) fn is_built_in(class: &str) -> bool {
     class.is_some_and(|class| known.contains(&class))
 }
 
-/// Whether an option is one of those that single listeners may have for themselves.
+/// Whether `name` is a security option, which can be overridden per listener.
 pub(crate) fn is_protection(name: &str) -> bool {
     name.starts_with("ssl.")
         || name.starts_with("sasl.")
@@ -397,7 +397,7 @@ mod tests {
                     listener.name.inner.plain.connections.max.reauth.ms=8";
         let given = Properties::parse(text).expect("syntax");
         let of = |name, protocol| {
-            let listener = OfListener::new(name, protocol, &given).expect("valid");
+            let listener = ListenerSecurityOptions::new(name, protocol, &given).expect("valid");
             listener.protection().expect("valid")
         };
         let outer = of("OUTER", SecurityProtocol::Ssl);

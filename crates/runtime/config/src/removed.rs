@@ -1,9 +1,9 @@
-//! Options that Kafka had before 4.0, and what to write instead.
+//! Options that Kafka removed in or before 4.0, and their replacements.
 
 use crate::error::ConfigError;
 use crate::properties::Properties;
 
-/// What became of an option of brokers or topics; `None` when Kafka never had it, or has it still.
+/// Returns migration advice for a removed broker or topic option, or `None` for any other name.
 pub fn removed(name: &str) -> Option<&'static str> {
     Some(match name {
         "host.name" | "port" => {
@@ -50,7 +50,7 @@ pub fn removed(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Refuses a file from ZooKeeper's time, with what to write into it.
+/// Rejects a ZooKeeper-mode configuration and lists the KRaft options to set instead.
 pub(crate) fn check_zookeeper(given: &Properties) -> Result<(), ConfigError> {
     let mut of_zookeeper = given.iter().filter(|(name, _)| name.starts_with("zookeeper."));
     let found = given.get("zookeeper.connect").map(|value| ("zookeeper.connect", value));

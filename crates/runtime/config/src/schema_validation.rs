@@ -1,31 +1,31 @@
-//! What a topic asks of the schemas of its records.
+//! Per-topic settings for broker-side schema validation.
 
 use crate::parsed::Parsed;
 
-/// `keld.schema.validation` with the strategies that belong to it.
+/// `keld.schema.validation` and its subject name strategies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SchemaValidation {
-    /// Whether records must decode by their schemas (`structure`), or only name them (`id`).
+    /// Whether records must decode with their schema (`structure`) or only carry a valid ID (`id`).
     pub is_decoded: bool,
-    /// `keld.key.subject.name.strategy`; `None`: keys may be anything.
+    /// `keld.key.subject.name.strategy`. `None` disables validation of keys.
     pub key: Option<SubjectNaming>,
-    /// `keld.value.subject.name.strategy`, likewise.
+    /// `keld.value.subject.name.strategy`. `None` disables validation of values.
     pub value: Option<SubjectNaming>,
 }
 
-/// Which subject a serializer registers a schema under.
+/// A subject name strategy: how a serializer derives the subject for a schema.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SubjectNaming {
-    /// `orders-value`
+    /// By topic, such as `orders-value`.
     Topic,
-    /// `shop.Order`
+    /// By record name, such as `shop.Order`.
     Record,
-    /// `orders-shop.Order`
+    /// By topic and record name, such as `orders-shop.Order`.
     TopicRecord,
 }
 
 impl SchemaValidation {
-    /// Reads the options; `None` where nothing is asked.
+    /// Reads the options. Returns `None` if validation is off.
     pub(crate) fn new(parsed: &Parsed) -> Option<Self> {
         let is_decoded = match parsed.text("keld.schema.validation") {
             "id" => false,

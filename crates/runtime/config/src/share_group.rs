@@ -1,4 +1,4 @@
-//! What a group's configuration says of the records that its members share.
+//! Per-group settings of share groups.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,18 +9,18 @@ use crate::node::NodeConfig;
 use crate::table::definition;
 use keld_types::TopicName;
 
-/// Where a new share group begins.
+/// `share.auto.offset.reset`: where a new share group starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShareOffsetReset {
-    /// At the end.
+    /// At the end of the log.
     Latest,
-    /// At the start.
+    /// At the log start offset.
     Earliest,
-    /// At the first record that is no older.
+    /// At the first record that is at most this old.
     ByDuration(Duration),
 }
 
-/// A group's options for sharing, within the broker's bounds.
+/// A share group's effective settings, clamped to the broker's bounds.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShareGroupConfig {
     /// `share.record.lock.duration.ms`.
@@ -35,20 +35,21 @@ pub struct ShareGroupConfig {
     pub offset_reset: ShareOffsetReset,
     /// `share.renew.acknowledge.enable`.
     pub allows_renewal: bool,
-    /// `errors.deadletterqueue.topic.name`: where it is told of records that are given up.
+    /// `errors.deadletterqueue.topic.name`: the topic that receives dead-letter records.
     pub dead_letters: Option<TopicName>,
-    /// `errors.deadletterqueue.copy.record.enable`: they are copied there.
+    /// `errors.deadletterqueue.copy.record.enable`: dead-letter records include a copy of the
+    /// original.
     pub copies_dead_letters: bool,
-    /// `share.retry.backoff.ms`: the pause after the first delivery that came to nothing.
+    /// `share.retry.backoff.ms`: the redelivery backoff after the first failed delivery.
     pub retry_backoff: Duration,
-    /// `share.ordering`: at most one record of a key is with a member.
+    /// `share.ordering`: at most one record per key is acquired at a time.
     pub orders_by_key: bool,
-    /// `share.deliver.at.enable`: records may name a time before which nobody gets them.
+    /// `share.deliver.at.enable`: records may specify their earliest delivery time.
     pub delivers_at: bool,
 }
 
 impl ShareGroupConfig {
-    /// What holds for a group with these overrides.
+    /// Resolves the settings of a group with these overrides.
     pub fn resolve(node: &NodeConfig, overrides: &BTreeMap<String, String>) -> Self {
         let text = |name: &str| {
             let own = overrides.get(name).map(String::as_str);
@@ -81,7 +82,7 @@ impl ShareGroupConfig {
     }
 }
 
-/// `PnDTnHnMn.nS`; `None` for anything else.
+/// Parses an ISO 8601 duration (`PnDTnHnMn.nS`).
 fn iso_duration(text: &str) -> Option<Duration> {
     let mut seconds = 0.0;
     let mut number = String::new();

@@ -1,12 +1,14 @@
-//! The option that somebody meant who wrote another name.
+//! "Did you mean" suggestions for unknown option names.
 
 use crate::definition::Scope;
 use crate::synonyms::{Conversion, group_synonym, topic_synonyms};
 use crate::table::{definition, definitions_of};
 
-/// What to write for `name` in `scope`, which does not have it: the option of the same meaning that
-/// it has instead (`retention.ms` of a topic for a broker's `log.retention.ms`), else the nearest
-/// name. The value is added where it is another one, as hours are to milliseconds.
+/// Suggests an option for a `name` that does not exist in `scope`.
+///
+/// Prefers the equivalent option of this scope (topic `retention.ms` for broker
+/// `log.retention.ms`), and otherwise the closest spelling. Includes the converted value if the
+/// units differ.
 pub fn meant(scope: Scope, name: &str, value: &str) -> Option<String> {
     if definition(scope, name).is_some() {
         return None;
@@ -37,8 +39,8 @@ pub fn meant(scope: Scope, name: &str, value: &str) -> Option<String> {
     }
 }
 
-/// The candidate nearest to `given` by edit distance (insert, delete, replace, swap), if it is near
-/// enough to be meant: at most a third of the letters wrong. Ties go to the first.
+/// Returns the candidate with the smallest edit distance (insert, delete, replace, transpose) to
+/// `given`. The distance may be a third of its length, and at most 4. Ties go to the first.
 pub fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let given: Vec<char> = given.chars().take(LENGTH_MAX).collect();
     let limit = (given.len() / 3).clamp(1, 4);
@@ -53,7 +55,7 @@ pub fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -
         .map(|(_, candidate)| candidate)
 }
 
-/// Names are short; longer input is compared by its head only, so that work stays bounded.
+/// Only this many leading characters are compared, which bounds the work.
 const LENGTH_MAX: usize = 128;
 
 fn distance(left: &[char], right: &[char]) -> usize {

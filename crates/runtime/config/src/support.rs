@@ -1,27 +1,27 @@
-//! What Keld does with an option that Kafka has: honour it, accept it with a warning, or refuse it.
+//! Keld's support level for each Kafka option: honoured, accepted with a warning, or refused.
 
-/// What Keld does with an option.
+/// Keld's support level for an option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Support {
-    /// It has an effect.
+    /// The option takes effect.
     Honoured,
-    /// It is accepted and has no effect; setting it is warned about with this reason.
+    /// The option has no effect. Setting it logs a warning with this reason.
     Accepted(&'static str),
     /// Setting it to anything but its default is an error with this reason.
     Refused(&'static str),
 }
 
-/// A thing to tell the operator at start; never an error.
+/// A configuration warning to log at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Warning {
-    /// The option it is about.
+    /// The option that the warning concerns.
     pub name: String,
-    /// What to know or do.
+    /// The warning text, which follows the option name.
     pub message: String,
 }
 
 impl Support {
-    /// Reads the column of the table.
+    /// Parses the support column of `definitions.tsv`.
     pub(crate) fn from_column(text: &'static str) -> Option<Self> {
         match text.split_once(':') {
             None if text == "honoured" => Some(Self::Honoured),
@@ -32,7 +32,7 @@ impl Support {
     }
 }
 
-/// The reasons, by their key in the table.
+/// Maps a reason key in `definitions.tsv` to its text.
 fn reason(key: &str) -> Option<&'static str> {
     Some(match key {
         "java" => "it names Java code, which Keld cannot load",

@@ -1,9 +1,9 @@
-//! Options that mean the same thing under several names, in the order in which they win.
+//! Config synonyms: options that set the same value under different names, in order of precedence.
 
-/// How a synonym's value becomes the value of the option it stands for.
+/// The unit conversion from a synonym's value to the option's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Conversion {
-    /// As it is.
+    /// No conversion.
     Same,
     /// Minutes to milliseconds.
     Minutes,
@@ -12,7 +12,7 @@ pub enum Conversion {
 }
 
 impl Conversion {
-    /// Converts a value; text that is no integer counts as 0, as in Kafka.
+    /// Converts a value. A non-integer counts as 0, as in Kafka.
     pub fn apply(self, text: &str) -> String {
         let scale = match self {
             Self::Same => return text.to_owned(),
@@ -23,7 +23,7 @@ impl Conversion {
     }
 }
 
-/// The broker options that give a topic option its default, strongest first.
+/// The broker options that provide a topic option's default, highest precedence first.
 pub fn topic_synonyms(name: &str) -> &'static [(&'static str, Conversion)] {
     use Conversion::{Hours, Minutes, Same};
     match name {
@@ -96,8 +96,8 @@ pub fn group_synonym(name: &str) -> Option<&'static str> {
     })
 }
 
-/// The broker options that set the same thing as `name`, strongest first, `name` among them.
-/// With `match_listener`, `listener.name.X.option` also has `option`.
+/// The synonyms of a broker option, including `name`, highest precedence first. With
+/// `match_listener`, `option` is a synonym of `listener.name.X.option`.
 pub fn broker_synonyms(name: &str, match_listener: bool) -> Vec<&str> {
     const ROLL: [&str; 2] = ["log.roll.ms", "log.roll.hours"];
     const JITTER: [&str; 2] = ["log.roll.jitter.ms", "log.roll.jitter.hours"];
@@ -113,7 +113,7 @@ pub fn broker_synonyms(name: &str, match_listener: bool) -> Vec<&str> {
     }
     match listener_base_name(name) {
         Some(base) if match_listener => {
-            const OF_MECHANISM: [&str; 5] = [
+            const MECHANISM_OPTIONS: [&str; 5] = [
                 "sasl.jaas.config",
                 "sasl.login.callback.handler.class",
                 "sasl.login.class",
@@ -121,14 +121,14 @@ pub fn broker_synonyms(name: &str, match_listener: bool) -> Vec<&str> {
                 "connections.max.reauth.ms",
             ];
             let base =
-                OF_MECHANISM.iter().find(|end| base.ends_with(**end)).copied().unwrap_or(base);
+                MECHANISM_OPTIONS.iter().find(|end| base.ends_with(**end)).copied().unwrap_or(base);
             vec![name, base]
         }
         _ => vec![name],
     }
 }
 
-/// `option` of `listener.name.X.option`.
+/// Strips the `listener.name.X.` prefix from an option name.
 pub(crate) fn listener_base_name(name: &str) -> Option<&str> {
     name.strip_prefix("listener.name.")?.split_once('.').map(|(_, base)| base)
 }

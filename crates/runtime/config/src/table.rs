@@ -1,4 +1,4 @@
-//! Reads `definitions.tsv`, which is part of the program.
+//! Parses the embedded `definitions.tsv`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -10,7 +10,7 @@ use crate::value::Kind;
 
 const TABLE: &str = include_str!("../definitions.tsv");
 
-/// Every option: brokers', topics', groups', client metrics', links', each scope sorted by name.
+/// All option definitions (broker, topic, group, client metrics, link), sorted by name per scope.
 pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     TABLE
         .lines()

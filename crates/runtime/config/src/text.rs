@@ -1,38 +1,37 @@
-//! A file's bytes as text, whoever saved it.
+//! Text encoding detection for user-written files.
 //!
-//! What a file says of itself is believed: a byte-order mark, and the zero bytes that UTF-16 puts
-//! beside every Latin letter. Anything else is UTF-8. A line that is not comes from another code
-//! page, which nothing tells; it is read as Windows-1252 and its number kept, so that a comment or
-//! a line of a log may have it and a value that matters is refused.
+//! A byte-order mark, or the zero bytes of UTF-16 Latin text, determines the encoding. Anything
+//! else is UTF-8. A line that is not valid UTF-8 is decoded as Windows-1252 and its number is
+//! recorded, so that callers can accept it in a comment or log but reject it in a value.
 
-/// A text, and what had to be guessed in it.
+/// Decoded text, with the lines whose encoding had to be guessed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Text {
-    /// All of it, without a byte-order mark.
+    /// The text, without a byte-order mark.
     pub text: String,
     /// The lines that are not UTF-8, counted from 1; they end at `\n`, `\r` or `\r\n`.
     pub guessed_lines: Vec<usize>,
 }
 
-/// Bytes that are no text, or text of which it is not certain what it says.
+/// An error for input that is not text or whose encoding is uncertain.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidText {
-    /// Something else than text, by its first bytes.
+    /// The magic bytes identify a binary format or an unsupported encoding.
     #[error("the file is {0}, no plain text")]
     Other(&'static str),
-    /// The mark says one encoding, the bytes another.
+    /// The contents do not match the byte-order mark.
     #[error("the file begins with the mark of {0}, and is not in {0} throughout: save it as UTF-8")]
     Broken(&'static str),
-    /// A line of another code page.
+    /// A line is not valid UTF-8.
     #[error("line {line} is not in UTF-8 but in another encoding: save the file as UTF-8")]
     Guessed {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
 }
 
-/// How files begin that people name by mistake, and what they are.
-const OTHERS: [(&[u8], &str); 8] = [
+/// The magic bytes and descriptions of formats that users pass by mistake.
+const NON_TEXT_FORMATS: [(&[u8], &str); 8] = [
     (b"\x1f\x8b", "compressed by gzip"),
     (b"\x28\xb5\x2f\xfd", "compressed by zstd"),
     (b"\xfd7zXZ\0", "compressed by xz"),
@@ -47,9 +46,10 @@ const OTHERS: [(&[u8], &str); 8] = [
 pub const UTF_8_MARK: [u8; 3] = [0xef, 0xbb, 0xbf];
 
 impl Text {
-    /// Reads a whole file.
+    /// Detects a file's encoding and decodes it.
     pub fn decode(mut bytes: Vec<u8>) -> Result<Self, InvalidText> {
-        if let Some(&(_, what)) = OTHERS.iter().find(|(head, _)| bytes.starts_with(head)) {
+        if let Some(&(_, what)) = NON_TEXT_FORMATS.iter().find(|(head, _)| bytes.starts_with(head))
+        {
             return Err(InvalidText::Other(what));
         }
         if let Some((order, length)) = ByteOrder::of_head(&bytes) {
@@ -63,7 +63,8 @@ impl Text {
         Ok(Self::of_bytes(bytes))
     }
 
-    /// Reads a part of a text in which each Latin letter is known to have one byte.
+    /// Decodes a fragment of text in an ASCII-compatible encoding, without looking for a byte-order
+    /// mark.
     pub fn of_bytes(bytes: Vec<u8>) -> Self {
         match String::from_utf8(bytes) {
             Ok(text) => Self { text, guessed_lines: Vec::new() },
@@ -71,7 +72,7 @@ impl Text {
         }
     }
 
-    /// The text if nothing was guessed.
+    /// Returns the text, or an error if the encoding of any line was guessed.
     pub fn certain(self) -> Result<String, InvalidText> {
         match self.guessed_lines.first() {
             None => Ok(self.text),
@@ -80,17 +81,17 @@ impl Text {
     }
 }
 
-/// Which byte of UTF-16's units comes first.
+/// The byte order of UTF-16 text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ByteOrder {
-    /// The less significant one, as Windows writes.
+    /// Little-endian, as written by Windows.
     Little,
-    /// The more significant one.
+    /// Big-endian.
     Big,
 }
 
 impl ByteOrder {
-    /// What a byte-order mark says.
+    /// Recognizes a UTF-16 byte-order mark.
     pub fn of_mark(bytes: [u8; 2]) -> Option<Self> {
         match bytes {
             [0xff, 0xfe] => Some(Self::Little),
@@ -99,13 +100,13 @@ impl ByteOrder {
         }
     }
 
-    /// Whether a file that begins so is UTF-16, and the length of its mark.
+    /// Detects UTF-16 from a file's first bytes. Returns the byte order and the mark's length.
     pub fn of_head(bytes: &[u8]) -> Option<(Self, usize)> {
         let head = bytes.first_chunk::<2>()?;
         if let Some(order) = Self::of_mark(*head) {
             return Some((order, 2));
         }
-        // No mark: two Latin letters have their zero bytes at the same side.
+        // Without a mark, two Latin characters have their zero bytes on the same side.
         match bytes.first_chunk::<4>()? {
             [1..=255, 0, 1..=255, 0] => Some((Self::Little, 0)),
             [0, 1..=255, 0, 1..=255] => Some((Self::Big, 0)),
@@ -113,7 +114,7 @@ impl ByteOrder {
         }
     }
 
-    /// A unit of two bytes.
+    /// Decodes one UTF-16 code unit.
     pub fn unit(self, bytes: [u8; 2]) -> u16 {
         match self {
             Self::Little => u16::from_le_bytes(bytes),
@@ -149,7 +150,7 @@ fn by_line(bytes: &[u8]) -> Text {
     read
 }
 
-/// Latin-1, with what Windows has between its two halves.
+/// Decodes a Windows-1252 byte: Latin-1, except for 0x80 to 0x9F.
 fn windows_1252(byte: u8) -> char {
     const BETWEEN: [char; 32] = [
         '€', '\u{fffd}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{fffd}', 'Ž',
@@ -160,8 +161,8 @@ fn windows_1252(byte: u8) -> char {
     between.copied().unwrap_or(char::from(byte))
 }
 
-/// A letter that nobody sees and that is no plain blank: it comes with text copied from a page or a
-/// document, and makes another name or path of what looks right.
+/// Whether a character is invisible and not a plain space. Such characters come from text pasted
+/// from web pages or documents, and silently change a name or path.
 pub(crate) fn is_invisible(letter: char) -> bool {
     letter.is_control()
         || (letter.is_whitespace() && letter != ' ')

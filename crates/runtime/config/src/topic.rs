@@ -1,4 +1,4 @@
-//! A topic's configuration: its overrides over the broker's options over the defaults.
+//! A topic's typed configuration: overrides, then broker options, then built-in defaults.
 
 use std::collections::BTreeMap;
 
@@ -10,25 +10,25 @@ use crate::synonyms::topic_synonyms;
 use crate::table::definitions_of;
 use keld_types::{BrokerId, PartitionIndex};
 
-/// How old records go.
+/// `cleanup.policy`: how old records are removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CleanupPolicy {
-    /// By age and size of the log.
+    /// Delete segments by age and log size.
     pub delete: bool,
-    /// By newer records of the same key.
+    /// Compact the log, keeping the latest record per key.
     pub compact: bool,
 }
 
-/// Whose time a record carries.
+/// `message.timestamp.type`: the source of record timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer's timestamp.
     CreateTime,
-    /// The broker's, at the append.
+    /// The broker's time at the append.
     LogAppendTime,
 }
 
-/// How the broker stores batches.
+/// `compression.type`: the codec with which the broker stores batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TopicCompression {
     /// As the producer sent them.
@@ -45,30 +45,30 @@ pub enum TopicCompression {
     Zstd(i32),
 }
 
-/// When a record is safe enough to be acknowledged to acks=all and shown to consumers
-/// (`keld.durability`).
+/// `keld.durability`: when a record is durable enough to be acknowledged with `acks=all` and shown
+/// to consumers.
 ///
-/// What Kafka's `flush.messages` and `flush.ms` ask for is done in every mode.
+/// `flush.messages` and `flush.ms` apply in every mode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Durability {
-    /// Once it is on stable storage here.
+    /// After it is fsynced on this replica.
     Fsync,
-    /// Once it is in the page cache here, as in Kafka; synced in the background.
+    /// Once it is in this replica's page cache, as in Kafka. It is synced in the background.
     Replicated,
-    /// Once it is in the page cache; synced at a clean stop only.
+    /// Once it is in the page cache. It is synced only at a clean shutdown.
     Memory,
 }
 
-/// Replicas that are copied at the throttled rate.
+/// The replicas to which the replication throttle applies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ThrottledReplicas {
-    /// Every one (`*`).
+    /// All replicas (`*`).
     All,
-    /// These, each a partition and a broker; perhaps none.
+    /// The listed partition and broker pairs. May be empty.
     Listed(Vec<(PartitionIndex, BrokerId)>),
 }
 
-/// Everything about one topic's partitions, typed and checked.
+/// A topic's validated, effective configuration.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicConfig {
     /// `cleanup.policy`.
@@ -148,7 +148,7 @@ impl TopicConfig {
         Self::new(&parsed)
     }
 
-    /// Types a complete set of values.
+    /// Validates and parses a complete set of topic options.
     pub(crate) fn from_values(values: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
         Ok(Self::new(&Parsed::new(Scope::Topic, values)?))
     }
@@ -218,7 +218,7 @@ fn durability(parsed: &Parsed) -> Durability {
     }
 }
 
-/// Reads a list that the validator has let through: `*`, or `partition:broker` each.
+/// Parses an already validated list: `*`, or `partition:broker` pairs.
 fn throttled_replicas(items: &[String]) -> ThrottledReplicas {
     if items.iter().any(|item| item.trim() == "*") {
         return ThrottledReplicas::All;
@@ -249,7 +249,7 @@ pub(crate) fn broker_retention_ms(broker: &Parsed) -> i64 {
     ms.max(-1)
 }
 
-/// The topic options that a broker's options determine, with their values.
+/// The topic defaults that the broker's options provide, by topic option name.
 pub(crate) fn broker_defaults(broker: &Parsed) -> BTreeMap<String, String> {
     let mut values: BTreeMap<String, String> = definitions_of(Scope::Topic)
         .filter_map(|row| {

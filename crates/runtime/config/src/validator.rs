@@ -1,4 +1,4 @@
-//! Which values an option takes: the checks of Kafka's `ConfigDef`, with its messages.
+//! Value validators, with the checks and messages of Kafka's `ConfigDef`.
 
 use crate::error::ConfigError;
 use crate::listener::HostPort;
@@ -21,15 +21,15 @@ pub enum Validator {
     },
     /// gzip's levels: 1 to 9, or −1.
     GzipLevel,
-    /// One of the texts.
+    /// One of these strings.
     OneOf(Vec<&'static str>),
-    /// One of the texts, in any case.
+    /// One of these strings, ignoring case.
     OneOfAnyCase(Vec<&'static str>),
-    /// A list.
+    /// A list that satisfies the rule.
     List(ListRule),
-    /// Text that is not empty.
+    /// A non-empty string.
     NonEmpty,
-    /// Any text, but it must be there.
+    /// Any value except null.
     NonNull,
     /// `partition:broker` pairs or `*`.
     ThrottledReplicas,
@@ -39,23 +39,23 @@ pub enum Validator {
     Endpoints,
     /// `host:port` entries of the HTTP listener.
     HttpEndpoints,
-    /// Where a share group starts.
+    /// A share group's offset reset strategy.
     OffsetReset,
 }
 
-/// What a list may hold.
+/// The constraints on a list value.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ListRule {
-    /// The allowed items; any when empty.
+    /// The allowed items. Empty allows any.
     pub items: Vec<&'static str>,
-    /// The empty list is valid.
+    /// Whether an empty list is valid.
     pub empty_allowed: bool,
-    /// No list at all is valid.
+    /// Whether null is valid.
     pub null_allowed: bool,
 }
 
 impl Validator {
-    /// Reads the column of the table; `None` when it is not understood.
+    /// Parses the validator column of `definitions.tsv`.
     pub(crate) fn from_column(text: &'static str) -> Option<Self> {
         let split = |items: &'static str| items.split(", ").collect::<Vec<_>>();
         if let Some(items) = text.strip_prefix("one of: ") {
@@ -302,7 +302,7 @@ fn check_offset_reset(name: &str, value: Option<&Value>) -> Result<(), ConfigErr
     ))
 }
 
-/// `PnDTnHnMn.nS` without a sign, at least one part.
+/// Whether `text` is an unsigned `PnDTnHnMn.nS` duration with at least one component.
 fn is_positive_iso_duration(text: &str) -> bool {
     let Some(rest) = text.strip_prefix(['P', 'p']) else { return false };
     let upper = rest.to_ascii_uppercase();

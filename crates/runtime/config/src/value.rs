@@ -1,4 +1,4 @@
-//! The types of values, a parsed value, and its text as Kafka prints it.
+//! Config value types, parsing and Kafka-compatible formatting.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ pub enum Kind {
     Long,
     /// Floating point number.
     Double,
-    /// Comma separated texts.
+    /// A comma-separated list of strings.
     List,
     /// The name of a Java class.
     Class,
@@ -74,7 +74,7 @@ pub enum Value {
     Long(i64),
     /// Floating point number.
     Double(f64),
-    /// List of texts.
+    /// A list of strings.
     List(Vec<String>),
     /// Java class name.
     Class(String),
@@ -112,7 +112,7 @@ impl Value {
         })
     }
 
-    /// The number as a floating point one, for range checks; `None` for other types.
+    /// The value as an `f64` for range checks, or `None` if it is not a number.
     pub(crate) fn as_number(&self) -> Option<f64> {
         match self {
             Self::Int(number) => Some(f64::from(*number)),

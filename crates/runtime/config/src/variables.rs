@@ -1,10 +1,9 @@
-//! Values from outside the file: Kafka's config providers for the environment, files and folders.
+//! Variable substitution with Kafka's environment, file and directory config providers.
 //!
-//! `${PROVIDER:KEY}` and `${PROVIDER:PATH:KEY}` in a value are replaced once by what the provider of
-//! that name gives. `config.providers` lists the names, `config.providers.NAME.class` says which kind
-//! each is, by the name of Kafka's class, and `config.providers.NAME.param.*` may narrow it. Where
-//! Kafka leaves the text as it is because there is nothing to put there, this is an error: the text
-//! would become the name of a folder.
+//! `${PROVIDER:KEY}` and `${PROVIDER:PATH:KEY}` in a value are replaced once. `config.providers`
+//! lists the provider names, `config.providers.NAME.class` selects the provider by its Kafka class
+//! name, and `config.providers.NAME.param.*` restricts it. Kafka leaves an unresolved variable in
+//! place. Keld reports an error, because the literal text could become a directory name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,23 +15,23 @@ use crate::error::ConfigError;
 use crate::properties::Properties;
 use crate::text::Text;
 
-/// Whether an option belongs to providers: the names are the file's own.
-pub(crate) fn is_of_provider(name: &str) -> bool {
+/// Whether `name` configures a provider. Provider names are user-defined.
+pub(crate) fn is_provider_option(name: &str) -> bool {
     name.starts_with("config.providers.")
 }
 
-/// What providers ask of the process.
+/// The process and file system access that config providers need.
 #[derive(Clone, Copy, Debug)]
 pub struct Surroundings {
-    /// A variable of the environment.
+    /// Reads an environment variable.
     pub variable: fn(&str) -> Option<String>,
-    /// The content of a file.
+    /// Reads a file.
     pub file: fn(&Path) -> io::Result<Vec<u8>>,
-    /// The path without links and dots.
+    /// Canonicalizes a path, resolving symbolic links.
     pub real_path: fn(&Path) -> io::Result<PathBuf>,
 }
 
-/// Replaces the variables of all values.
+/// Substitutes the provider variables in all values.
 pub fn resolve(
     properties: &Properties,
     surroundings: &Surroundings,
@@ -43,7 +42,7 @@ pub fn resolve(
     }
     properties
         .iter()
-        .map(|(name, text)| match is_of_provider(name) {
+        .map(|(name, text)| match is_provider_option(name) {
             true => Ok((name.to_owned(), text.to_owned())),
             false => Ok((name.to_owned(), fill(name, text, &providers, surroundings)?)),
         })
@@ -56,7 +55,7 @@ pub(crate) fn variable(text: &str) -> Option<&str> {
     from.get(..=from.find('}')?)
 }
 
-/// What to do about a variable that nothing replaces.
+/// The error hint for a variable that no configured provider resolves.
 pub(crate) fn advice(variable: &str) -> String {
     let inner = variable.trim_start_matches("${").trim_end_matches('}');
     let (provider, name) = inner.split_once(':').unwrap_or(("env", inner));
@@ -76,7 +75,7 @@ pub(crate) fn advice(variable: &str) -> String {
     )
 }
 
-/// Where a provider looks.
+/// The kind of a config provider.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
     Environment,
@@ -90,7 +89,7 @@ struct Provider {
     allowed_paths: Option<Vec<PathBuf>>,
 }
 
-/// Kafka's classes.
+/// The Kafka class names of the built-in providers.
 const CLASSES: [(&str, Source); 3] = [
     ("org.apache.kafka.common.config.provider.EnvVarConfigProvider", Source::Environment),
     ("org.apache.kafka.common.config.provider.FileConfigProvider", Source::File),
@@ -151,7 +150,7 @@ fn allowed_paths(
         .collect()
 }
 
-/// A value with what its variables stand for.
+/// Substitutes the variables in one value.
 fn fill(
     option: &str,
     text: &str,
@@ -183,7 +182,7 @@ fn fill(
 }
 
 impl Provider {
-    /// The value of `KEY` or `PATH:KEY`, or why there is none.
+    /// Resolves `KEY` or `PATH:KEY`, or returns the reason why it cannot.
     fn get(&self, key: &str, surroundings: &Surroundings) -> Result<String, String> {
         let Some((path, name)) = key.split_once(':') else {
             return match self.source {
@@ -218,7 +217,7 @@ impl Provider {
             .ok_or_else(|| format!("the environment has no variable {name}"))
     }
 
-    /// The path, if it lies in one of those allowed.
+    /// Checks `path` against `allowed.paths`.
     fn permitted(&self, path: &Path, surroundings: &Surroundings) -> Result<PathBuf, String> {
         let Some(allowed) = &self.allowed_paths else { return Ok(path.to_owned()) };
         let real = (surroundings.real_path)(path)

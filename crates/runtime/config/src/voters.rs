@@ -1,4 +1,4 @@
-//! Where controllers are: the voters of a quorum, and the addresses that a node asks first.
+//! Parsers for `controller.quorum.voters` and `controller.quorum.bootstrap.servers`.
 
 use std::collections::BTreeMap;
 

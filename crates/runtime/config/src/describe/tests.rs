@@ -1,4 +1,4 @@
-//! Tests of what DescribeConfigs answers.
+//! Tests of DescribeConfigs entries.
 
 use super::*;
 use crate::layers::validate_broker_override;

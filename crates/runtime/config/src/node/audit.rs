@@ -1,28 +1,28 @@
-//! What the audit log tells, and where it goes.
+//! Audit log settings: destinations and event types.
 
 use std::path::PathBuf;
 
 use crate::parsed::Parsed;
 
-/// An audit log that somebody wants.
+/// The settings of an enabled audit log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuditConfig {
     /// `keld.audit.file`.
     pub file: Option<PathBuf>,
     /// `keld.audit.topic.enable`.
     pub to_topic: bool,
-    /// Requests that change something.
+    /// Whether to log requests that change cluster state.
     pub changes: bool,
-    /// What somebody had no right to.
+    /// Whether to log denied operations.
     pub refusals: bool,
-    /// Who got in, and who did not.
+    /// Whether to log successful and failed authentications.
     pub logins: bool,
-    /// Who reads and writes what.
+    /// Whether to log which principals read and write which resources.
     pub uses: bool,
 }
 
 impl AuditConfig {
-    /// `None` where it would go nowhere.
+    /// Returns `None` if no destination is configured.
     pub(super) fn new(parsed: &Parsed) -> Option<Self> {
         let file = parsed.text("keld.audit.file").trim();
         let file = (!file.is_empty()).then(|| PathBuf::from(file));

@@ -1,4 +1,4 @@
-//! Whether it is asked who may do what, and what holds beside the ACLs.
+//! Authorizer settings.
 
 use crate::error::ConfigError;
 use crate::parsed::Parsed;
@@ -6,19 +6,19 @@ use crate::properties::Properties;
 use crate::support::Warning;
 use keld_types::Principal;
 
-/// The option that switches it on.
+/// The option that enables authorization.
 const AUTHORIZER: &str = "authorizer.class.name";
-/// The one authorizer there is, by the name of Kafka's class.
+/// The Kafka class name of the only supported authorizer.
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
-/// What the authorizer is told; without one everybody may do everything.
+/// The authorizer's settings. Without an authorizer, all operations are allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuthorizationConfig {
-    /// They may do everything.
+    /// `super.users`: principals that bypass ACL checks.
     pub super_users: Vec<Principal>,
-    /// What no ACL is about is everybody's.
+    /// `allow.everyone.if.no.acl.found`: resources without any ACL are open to all.
     pub allow_everyone_if_no_acl_found: bool,
 }
 
@@ -57,7 +57,7 @@ fn principal(text: &str) -> Result<Principal, ConfigError> {
     Ok(Principal::new(kind, name))
 }
 
-/// Whoever names super users thinks that others are held back.
+/// Warns if authorizer options are set without an authorizer, since nothing is then restricted.
 pub(super) fn advice(given: &Properties) -> Option<Warning> {
     let is_set = |name| given.get(name).is_some_and(|value| !value.trim().is_empty());
     let name = [SUPER_USERS, ALLOW_EVERYONE].into_iter().find(|name| is_set(name))?;

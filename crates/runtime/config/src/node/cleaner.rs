@@ -1,24 +1,24 @@
-//! The log cleaner: what compacts topics with `cleanup.policy=compact`.
+//! Log cleaner settings, for topics with `cleanup.policy=compact`.
 
 use crate::error::ConfigError;
 use crate::parsed::Parsed;
 
-/// How logs are compacted.
+/// Log compaction settings (`log.cleaner.*`).
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct CleanerConfig {
-    /// Compaction runs at all.
+    /// Whether the log cleaner is enabled.
     pub enable: bool,
-    /// How many logs are compacted at the same time.
+    /// The number of logs compacted concurrently.
     pub threads: i32,
-    /// Memory for keys, of all together.
+    /// The total size of the deduplication buffers of all threads, in bytes.
     pub dedupe_buffer_size: i64,
-    /// How full that memory gets, 0 to 1.
+    /// The maximum load factor of the deduplication buffer, from 0 to 1.
     pub io_buffer_load_factor: f64,
-    /// Memory for reading and writing, of all together.
+    /// The total size of the I/O buffers of all threads, in bytes.
     pub io_buffer_size: i32,
-    /// Bytes read and written a second, of all together.
+    /// The limit on the combined read and write throughput of all threads.
     pub io_max_bytes_per_second: f64,
-    /// Pause when there is nothing to compact.
+    /// The sleep time when there is nothing to compact.
     pub backoff_ms: i64,
 }
 
@@ -35,12 +35,12 @@ impl CleanerConfig {
         }
     }
 
-    /// Whether anything is compacted.
+    /// Whether the cleaner is enabled and has at least one thread.
     pub fn runs(&self) -> bool {
         self.enable && self.threads > 0
     }
 
-    /// How far the number of threads may jump while running.
+    /// Checks a dynamic change of the thread count, which may at most halve or double.
     pub(super) fn check_change(&self, old: &Self) -> Result<(), ConfigError> {
         let (before, after) = (i64::from(old.threads), i64::from(self.threads));
         let refused = if after == before {

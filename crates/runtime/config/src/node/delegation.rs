@@ -1,12 +1,12 @@
-//! Delegation tokens: how long they live, and the key that all nodes share.
+//! Delegation token settings.
 
 use crate::parsed::Parsed;
 use crate::protection::Secret;
 
-/// See the module.
+/// Delegation token lifetimes and the secret key that all nodes share.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DelegationConfig {
-    /// `delegation.token.secret.key`; without it there are no tokens.
+    /// `delegation.token.secret.key`. Tokens are disabled without it.
     pub secret: Option<Secret>,
     /// `delegation.token.max.lifetime.ms`
     pub lifetime_max_ms: i64,

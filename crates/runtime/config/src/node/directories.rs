@@ -1,7 +1,7 @@
-//! The directories of a node, and names that nobody means as one.
+//! A node's data directories, and detection of mistyped paths.
 //!
-//! A folder that does not exist is made by the formatter. What a shell, Windows or a document would
-//! have read otherwise must therefore be refused here: it would become a new and empty folder.
+//! Formatting creates missing directories. Paths that rely on shell expansion, quotes or Windows
+//! syntax are therefore rejected, or they would silently become new, empty directories.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use crate::error::ConfigError;
 use crate::parsed::Parsed;
 use crate::text::is_invisible;
 
-/// Where the data lies.
+/// A node's log and metadata directories.
 pub(super) struct Directories {
     /// `log.dirs`, else `log.dir`.
     pub(super) logs: Vec<PathBuf>,
@@ -41,14 +41,14 @@ impl Directories {
 }
 
 fn directory(option: &str, text: &str) -> Result<PathBuf, ConfigError> {
-    match doubt(text) {
+    match suspicious_path_reason(text) {
         None => Ok(PathBuf::from(text)),
         Some(reason) => Err(ConfigError::value(option, text.escape_debug(), reason)),
     }
 }
 
-/// Why a text is not the name of a folder, although it could be.
-fn doubt(text: &str) -> Option<&'static str> {
+/// Returns the reason why `text` is probably not the intended path, if there is one.
+fn suspicious_path_reason(text: &str) -> Option<&'static str> {
     let is_variable = |part: &str| {
         let name = part.strip_prefix('$');
         name.is_some_and(|name| name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'))

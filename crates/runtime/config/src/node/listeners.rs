@@ -1,4 +1,4 @@
-//! Listeners, what is advertised of them, and the rules between both and the roles.
+//! Listeners and advertised listeners, and their validation against the node's roles.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::properties::Properties;
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
-/// All there is about listeners.
+/// A node's parsed listener configuration.
 pub(super) struct Listeners {
     pub(super) all: Vec<Listener>,
     pub(super) advertised_broker: Vec<Listener>,
@@ -84,7 +84,7 @@ impl Listeners {
         Ok(listeners)
     }
 
-    /// Kafka's rules between listeners, roles and quorum.
+    /// Applies Kafka's consistency rules for listeners, roles and the quorum.
     pub(super) fn check(
         &self,
         parsed: &Parsed,
@@ -246,14 +246,14 @@ impl Listeners {
         Ok(())
     }
 
-    /// The protocol of a listener, of this node or of others.
+    /// The security protocol of a listener name, on this node or another.
     pub(super) fn protocol(&self, name: &ListenerName) -> SecurityProtocol {
         self.protocols.get(name).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 }
 
-/// `listener.security.protocol.map`, with controllers' listeners as PLAINTEXT where it is not given
-/// and no listener asks for protection.
+/// Parses `listener.security.protocol.map`. If it is unset and no listener uses TLS or SASL,
+/// controller listeners default to `PLAINTEXT`.
 fn protocol_map(
     parsed: &Parsed,
     given: &Properties,
@@ -325,7 +325,7 @@ pub(super) fn parse_map(name: &str, text: &str) -> Result<Vec<(String, String)>,
         .collect()
 }
 
-/// Kafka's `require`.
+/// Fails with Kafka's "requirement failed" error unless `holds`.
 pub(super) fn require(holds: bool, message: impl FnOnce() -> String) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError::Requirement(message())) }
 }

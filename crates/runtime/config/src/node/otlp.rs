@@ -1,4 +1,4 @@
-//! Where metrics and traces go by OTLP. What is not set here is asked of the environment.
+//! OTLP export settings for metrics and traces.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::parsed::Parsed;
 use crate::properties::Properties;
 use crate::protection::Secret;
 
-/// See the module.
+/// OpenTelemetry export settings. Unset options fall back to environment variables.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct OtlpConfig {
     /// `keld.otlp.endpoint`

@@ -1,4 +1,4 @@
-//! Pipes that this broker runs.
+//! Settings of the pipes (built-in connectors) that a broker runs.
 
 use std::path::PathBuf;
 
@@ -6,16 +6,17 @@ use crate::error::ConfigError;
 use crate::listener::SecurityProtocol;
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::{OfListener, SslOptions};
+use crate::protection::{ListenerSecurityOptions, SslOptions};
 
-/// See the module.
+/// The settings for running pipes inside a broker (`keld.pipes.*`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PipesConfig {
     /// `keld.pipes.enable`
     pub is_enabled: bool,
     /// `keld.pipes.folders`
     pub folders: Vec<PathBuf>,
-    /// TLS of what they listen at by `https://` and `tls://`: as for all that is served over HTTP.
+    /// The TLS options of pipes that listen on `https://` or `tls://`, shared with all HTTPS
+    /// listeners.
     pub https: Option<SslOptions>,
 }
 
@@ -27,7 +28,9 @@ impl PipesConfig {
         Ok(Self {
             is_enabled: true,
             folders: parsed.list("keld.pipes.folders").iter().map(PathBuf::from).collect(),
-            https: OfListener::new("https", SecurityProtocol::Ssl, given)?.protection()?.ssl,
+            https: ListenerSecurityOptions::new("https", SecurityProtocol::Ssl, given)?
+                .protection()?
+                .ssl,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The quorum's options (`controller.quorum.*`) and the metadata log's.
+//! KRaft quorum (`controller.quorum.*`) and metadata log settings.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::listener::HostPort;
 use crate::parsed::Parsed;
 use crate::voters::{parse_bootstrap_servers, parse_voters};
 
-/// Who forms the quorum and how patient it is.
+/// The KRaft quorum's members and timeouts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuorumConfig {
     /// `controller.quorum.voters`: a static quorum; empty for a dynamic one.
@@ -18,21 +18,21 @@ pub struct QuorumConfig {
     pub bootstrap_servers: Vec<HostPort>,
     /// How long a candidate waits for votes.
     pub election_timeout_ms: i32,
-    /// Longest random wait before another election.
+    /// The maximum random backoff before a new election.
     pub election_backoff_max_ms: i32,
-    /// How long without the leader before an election.
+    /// The time without contact to the leader after which a voter starts an election.
     pub fetch_timeout_ms: i32,
-    /// How long records wait for company before they are written.
+    /// How long the leader accumulates records before it writes them.
     pub append_linger_ms: i32,
     /// How long a request to another voter may take.
     pub request_timeout_ms: i32,
-    /// Wait between two tries.
+    /// The backoff between request retries.
     pub retry_backoff_ms: i32,
-    /// Join the quorum by itself.
+    /// Whether the controller adds itself to the voters automatically.
     pub auto_join_enable: bool,
-    /// Most bytes of one fetch.
+    /// The maximum size of a fetch response, in bytes.
     pub fetch_max_bytes: i32,
-    /// Most bytes of one piece of a snapshot.
+    /// The maximum size of a snapshot chunk, in bytes.
     pub fetch_snapshot_max_bytes: i32,
 }
 
@@ -60,13 +60,13 @@ impl QuorumConfig {
 /// The metadata log: segments, snapshots, retention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetadataLogConfig {
-    /// Size of a segment; `internal.metadata.log.segment.bytes` wins.
+    /// The segment size in bytes. `internal.metadata.log.segment.bytes` takes precedence.
     pub segment_bytes: i32,
-    /// Age of a segment.
+    /// The age at which a segment is rolled.
     pub segment_ms: i64,
-    /// Bytes of old records and snapshots to keep.
+    /// The combined size of log and snapshots to retain.
     pub retention_bytes: i64,
-    /// Age of old records and snapshots to keep.
+    /// How long old records and snapshots are retained.
     pub retention_ms: i64,
     /// Bytes of new records after which a snapshot is taken.
     pub max_record_bytes_between_snapshots: i64,
@@ -74,9 +74,9 @@ pub struct MetadataLogConfig {
     pub max_snapshot_interval_ms: i64,
     /// How often the active controller writes a record when idle; 0 for never.
     pub max_idle_interval_ms: i32,
-    /// Most bytes of one batch.
+    /// The maximum batch size, in bytes.
     pub max_batch_bytes: i32,
-    /// How long a deleted file stays.
+    /// The delay before a deleted file is removed from disk.
     pub delete_delay_ms: i64,
 }
 

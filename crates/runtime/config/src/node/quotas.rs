@@ -1,22 +1,22 @@
-//! Over which time quotas of clients are measured.
+//! The measurement windows of client quotas.
 
 use crate::parsed::Parsed;
 
-/// The windows of quotas.
+/// The sampling windows over which quotas are measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaConfig {
-    /// Of bytes, time and connections.
+    /// The window for byte-rate, request-time and connection quotas.
     pub clients: QuotaWindow,
-    /// Of changes that the controller makes.
+    /// The window for controller mutation quotas.
     pub controller: QuotaWindow,
 }
 
-/// A window of samples.
+/// A sliding window of fixed-length samples.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaWindow {
-    /// How many; at least one.
+    /// The number of samples, at least 1.
     pub samples: u32,
-    /// Length of one.
+    /// The length of each sample, in seconds.
     pub sample_seconds: u32,
 }
 

@@ -1,72 +1,73 @@
-//! Replication, the broker's lease, and the throttles of what is copied.
+//! Settings for replication, broker heartbeats and replication throttles.
 
 use crate::parsed::Parsed;
 
-/// The option that names what sends consumers to replicas.
+/// The option that selects the replica from which consumers fetch.
 pub(super) const REPLICA_SELECTOR: &str = "replica.selector.class";
-/// The one selector there is: a replica of the consumer's rack, by the name of Kafka's class.
-pub(super) const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+/// The Kafka class name of the only supported replica selector, which prefers the consumer's rack.
+pub(super) const RACK_AWARE_SELECTOR: &str =
+    "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// Whether consumers are to be sent to a replica of their rack.
-pub(super) fn is_by_rack(selector: &str) -> bool {
-    selector.trim() == BY_RACK
+/// Whether `selector` names the rack-aware replica selector.
+pub(super) fn is_rack_aware(selector: &str) -> bool {
+    selector.trim() == RACK_AWARE_SELECTOR
 }
 
-/// Replication and the broker's lease.
+/// Replication and broker heartbeat settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicationConfig {
-    /// How often the broker renews its lease.
+    /// The interval between a broker's heartbeats to the controller.
     pub broker_heartbeat_interval_ms: i32,
-    /// How long a lease lasts.
+    /// The time without a heartbeat after which a broker is fenced.
     pub broker_session_timeout_ms: i32,
-    /// How long a first registration may take.
+    /// The timeout for a broker's initial registration with the controller.
     pub initial_broker_registration_timeout_ms: i32,
-    /// How often high watermarks are written down.
+    /// The interval between high watermark checkpoints.
     pub high_watermark_checkpoint_interval_ms: i64,
-    /// A follower this far behind in time leaves the ISR.
+    /// The lag time after which a follower is removed from the ISR.
     pub replica_lag_time_max_ms: i64,
-    /// Bytes of one partition in a follower's fetch.
+    /// The per-partition size limit of a follower fetch.
     pub replica_fetch_max_bytes: i32,
-    /// Bytes of a follower's fetch.
+    /// The total size limit of a follower fetch response.
     pub replica_fetch_response_max_bytes: i32,
-    /// Fewest bytes of a follower's fetch before its wait ends.
+    /// The bytes that a leader waits for before it responds to a follower fetch.
     pub replica_fetch_min_bytes: i32,
-    /// Longest wait of a follower's fetch.
+    /// The maximum time that a leader holds a follower fetch.
     pub replica_fetch_wait_max_ms: i32,
-    /// How long a follower waits for an answer beyond the time that its leader may hold it.
+    /// A follower's fetch timeout, in addition to the time that the leader may hold the fetch.
     pub replica_socket_timeout_ms: i32,
-    /// Wait after a follower's failed fetch.
+    /// The backoff after a failed follower fetch.
     pub replica_fetch_backoff_ms: i32,
-    /// The broker hands leadership over before it stops.
+    /// Whether the broker transfers its leaderships before it shuts down.
     pub controlled_shutdown_enable: bool,
-    /// The controller moves leadership back to preferred replicas.
+    /// Whether the controller moves leadership back to preferred replicas.
     pub auto_leader_rebalance_enable: bool,
-    /// How often it does.
+    /// The interval between preferred leader checks.
     pub leader_imbalance_check_interval_seconds: i64,
-    /// How often leaderless partitions are looked at for an unclean election.
+    /// The interval between unclean election checks of leaderless partitions.
     pub unclean_leader_election_interval_ms: i64,
-    /// Consumers are sent to a replica of their rack.
+    /// Whether consumers are directed to a replica in their own rack.
     pub selects_replica_by_rack: bool,
-    /// Connections over which a broker copies from each other broker.
+    /// The number of fetcher connections to each leader broker.
     pub num_replica_fetchers: i32,
-    /// Replicas that move between log directories at once, where that was said.
+    /// The number of replicas that move between log directories concurrently, if set.
     pub num_replica_alter_log_dirs_threads: Option<i32>,
-    /// What leaders send to throttled replicas that are not in sync.
+    /// The leader-side throttle for throttled replicas that are out of sync.
     pub leader_throttle: ThrottleConfig,
-    /// What is fetched of throttled replicas that are not in sync.
+    /// The follower-side throttle for throttled replicas that are out of sync.
     pub follower_throttle: ThrottleConfig,
-    /// What is copied between log directories.
+    /// The throttle for moves between log directories.
     pub directory_throttle: ThrottleConfig,
 }
 
-/// A bound of bytes a second, and over which time it is held.
+/// A byte-rate limit and its measurement window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ThrottleConfig {
-    /// Bytes a second; `None` is unlimited.
+    /// The limit in bytes per second. `None` is unlimited.
     pub rate: Option<u64>,
-    /// How many samples.
+    /// The number of samples in the window.
     pub samples: u32,
-    /// Length of one.
+    /// The length of each sample, in seconds.
     pub sample_seconds: u32,
 }
 
@@ -104,7 +105,9 @@ impl ReplicationConfig {
             leader_imbalance_check_interval_seconds: parsed
                 .long("leader.imbalance.check.interval.seconds"),
             unclean_leader_election_interval_ms: parsed.long("unclean.leader.election.interval.ms"),
-            selects_replica_by_rack: parsed.text_or_null(REPLICA_SELECTOR).is_some_and(is_by_rack),
+            selects_replica_by_rack: parsed
+                .text_or_null(REPLICA_SELECTOR)
+                .is_some_and(is_rack_aware),
             num_replica_fetchers: parsed.int("num.replica.fetchers"),
             num_replica_alter_log_dirs_threads: parsed
                 .int_or_null("num.replica.alter.log.dirs.threads"),

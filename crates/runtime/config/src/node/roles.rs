@@ -3,8 +3,8 @@
 /// Which roles a node plays (`process.roles`); at least one is true.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessRoles {
-    /// Owns partitions and answers clients.
+    /// The node hosts partitions and serves clients.
     pub broker: bool,
-    /// Takes part in the metadata quorum.
+    /// The node takes part in the metadata quorum.
     pub controller: bool,
 }

@@ -1,12 +1,13 @@
-//! Rules between options, with Kafka's messages; and what is refused or only warned about.
+//! Cross-option validation with Kafka's messages, and checks for unsupported or suspicious options.
 
 use std::path::PathBuf;
 
 use super::listeners::require;
-use super::replication::{BY_RACK, REPLICA_SELECTOR, is_by_rack};
+use super::replication::{RACK_AWARE_SELECTOR, REPLICA_SELECTOR, is_rack_aware};
 use super::roles::ProcessRoles;
 use super::sections::{
-    CONSUMER_ASSIGNORS, GROUP_RANGES, OF_LISTENERS, STREAMS_ASSIGNOR, assignor, bound_names,
+    CONSUMER_ASSIGNORS, GROUP_RANGES, LISTENER_SOCKET_OPTIONS, STREAMS_ASSIGNOR, assignor,
+    bound_names,
 };
 use crate::definition::Scope;
 use crate::error::ConfigError;
@@ -19,19 +20,19 @@ use crate::support::{Support, Warning};
 use crate::synonyms::listener_base_name;
 use crate::table::{definition, definitions_of};
 use crate::value::Kind;
-use crate::variables::{advice as advice_on_variable, is_of_provider, variable};
+use crate::variables::{advice as advice_on_variable, is_provider_option, variable};
 
-/// The assignors of share groups.
+/// The option that lists the share group assignors.
 const SHARE_ASSIGNORS: &str = "group.share.assignors";
-/// And of streams groups.
+/// The option that lists the streams group assignors.
 const STREAMS_ASSIGNORS: &str = "group.streams.assignors";
 
-/// Options that Keld refuses are errors; ones without effect and unknown ones are warnings.
+/// Fails on refused options. Returns warnings for unknown options and those without effect.
 pub(super) fn check_support(given: &Properties) -> Result<Vec<Warning>, ConfigError> {
     let mut warnings = Vec::new();
-    for (name, value) in given.iter().filter(|(name, _)| !is_of_provider(name)) {
+    for (name, value) in given.iter().filter(|(name, _)| !is_provider_option(name)) {
         let base = listener_base_name(name).unwrap_or(name);
-        // `listener.name.X.MECHANISM.option` names its option by its end.
+        // In `listener.name.X.MECHANISM.option`, the option name is the suffix.
         let row = definition(Scope::Broker, base).or_else(|| {
             definitions_of(Scope::Broker).find(|row| {
                 base != name && base.strip_suffix(row.name).is_some_and(|rest| rest.ends_with('.'))
@@ -51,7 +52,8 @@ pub(super) fn check_support(given: &Properties) -> Result<Vec<Warning>, ConfigEr
             || (row.default.is_none() && value.trim().is_empty());
         match row.support {
             Support::Honoured
-                if base != name && (OF_LISTENERS.contains(&base) || is_protection(row.name)) => {}
+                if base != name
+                    && (LISTENER_SOCKET_OPTIONS.contains(&base) || is_protection(row.name)) => {}
             Support::Honoured if base != name => warnings.push(Warning {
                 name: name.to_owned(),
                 message:
@@ -92,7 +94,7 @@ fn unknown(name: &str, value: &str) -> Warning {
     Warning { name: name.to_owned(), message }
 }
 
-/// With `log.dirs` misspelt the data would go to the default folder, which the system may empty.
+/// Rejects a misspelt `log.dirs`, which would put data in the default, temporary directory.
 fn check_log_dirs(given: &Properties, name: &str, value: &str) -> Result<(), ConfigError> {
     let names = ["log.dirs", "log.dir"];
     let is_given = names.iter().any(|name| given.contains(name));
@@ -142,7 +144,7 @@ pub(super) fn check_groups(parsed: &Parsed) -> Result<(), ConfigError> {
     check_assignors(parsed)
 }
 
-/// Kafka loads whatever class is named here.
+/// Rejects custom assignor classes, which Kafka would load.
 fn check_assignors(parsed: &Parsed) -> Result<(), ConfigError> {
     let refuse = |option: &str, unknown: Option<&String>, built_in: &str| match unknown {
         None => Ok(()),
@@ -162,16 +164,18 @@ fn check_assignors(parsed: &Parsed) -> Result<(), ConfigError> {
     refuse(STREAMS_ASSIGNORS, unknown, "sticky is")
 }
 
-/// Kafka loads whatever class is named here.
+/// Rejects a custom replica selector class, which Kafka would load.
 fn check_replica_selector(parsed: &Parsed) -> Result<(), ConfigError> {
     let selector = parsed.text_or_null(REPLICA_SELECTOR).unwrap_or_default();
-    if selector.trim().is_empty() || is_by_rack(selector) {
+    if selector.trim().is_empty() || is_rack_aware(selector) {
         return Ok(());
     }
     Err(ConfigError::Refused {
         name: REPLICA_SELECTOR.to_owned(),
         value: selector.to_owned(),
-        reason: format!("it names Java code, which Keld cannot load; {BY_RACK} is built in"),
+        reason: format!(
+            "it names Java code, which Keld cannot load; {RACK_AWARE_SELECTOR} is built in"
+        ),
     })
 }
 
@@ -273,7 +277,7 @@ fn check_cordoned(parsed: &Parsed, log_dirs: &[PathBuf]) -> Result<(), ConfigErr
     })
 }
 
-/// Settings that work and are probably not meant.
+/// Warns about settings that are valid but probably unintended.
 pub(super) fn advice(parsed: &Parsed, given: &Properties, roles: ProcessRoles) -> Vec<Warning> {
     let mut advice = Vec::new();
     let mut warn = |name: &str, message: String| {
@@ -316,15 +320,15 @@ pub(super) fn advice(parsed: &Parsed, given: &Properties, roles: ProcessRoles) -
         warn("log.dirs", format!("is not set: the data goes to {place}, which may be emptied"));
     }
     for (name, value) in given.iter() {
-        if let Some(message) = part_of_value(name, value) {
+        if let Some(message) = stray_syntax_warning(name, value) {
             warn(name, message.to_owned());
         }
     }
     advice
 }
 
-/// What a text has that a properties file takes as a part of the value.
-fn part_of_value(name: &str, value: &str) -> Option<&'static str> {
+/// Detects quotes or a trailing comment, which a properties file treats as part of the value.
+fn stray_syntax_warning(name: &str, value: &str) -> Option<&'static str> {
     let row = definition(Scope::Broker, name)?;
     let is_text = matches!(row.kind, Kind::String | Kind::List | Kind::Class);
     if !is_text || row.support != Support::Honoured {

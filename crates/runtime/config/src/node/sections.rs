@@ -1,4 +1,4 @@
-//! The sections of a node's configuration, each the typed form of a family of options.
+//! The sections of `NodeConfig`, each the typed form of a family of options.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,28 +8,28 @@ use crate::error::ConfigError;
 use crate::listener::{HostPort, SecurityProtocol};
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::{ClientAuth, OfListener, SslOptions};
+use crate::protection::{ClientAuth, ListenerSecurityOptions, SslOptions};
 use crate::support::Warning;
 use crate::synonyms::listener_base_name;
 
-/// The logs as a whole: checks, flushes, checkpoints, recovery.
+/// Log manager settings: retention checks, flushes, checkpoints and recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogManagerConfig {
-    /// Threads a directory is recovered and closed with.
+    /// The threads per log directory for recovery at startup and closing at shutdown.
     pub num_recovery_threads_per_data_dir: i32,
     /// How often retention looks for segments to delete.
     pub retention_check_interval_ms: i64,
-    /// How often logs are looked at for a flush that is due.
+    /// The interval between checks for logs that are due for a flush.
     pub flush_scheduler_interval_ms: i64,
-    /// How often recovery points are written down.
+    /// The interval between recovery point checkpoints.
     pub flush_offset_checkpoint_interval_ms: i32,
-    /// How often log start offsets are written down.
+    /// The interval between log start offset checkpoints.
     pub flush_start_offset_checkpoint_interval_ms: i32,
-    /// Wait after the start before the first of these tasks.
+    /// The delay after startup before the periodic log tasks first run.
     pub initial_task_delay_ms: i64,
-    /// Space that records never fill on a log directory's volume.
+    /// The free space to keep on each log directory's volume, in bytes.
     pub disk_free_min_bytes: i64,
-    /// Many small syncs are made shorter by zeros behind the last batch.
+    /// Whether to zero-fill ahead of the last batch, which speeds up frequent small fsyncs.
     pub disk_zeros_ahead: bool,
     /// How long a failed directory may go unreported to the controller.
     pub dir_failure_timeout_ms: i64,
@@ -53,16 +53,16 @@ impl LogManagerConfig {
     }
 }
 
-/// How topics come into being and go.
+/// Topic creation and deletion settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicCreationConfig {
-    /// A topic that a producer or consumer names is created.
+    /// Whether a topic is created when a producer or consumer first uses it.
     pub auto_create_topics_enable: bool,
-    /// Partitions where a request leaves it open.
+    /// The default partition count of new topics.
     pub num_partitions: i32,
-    /// Replicas where a request leaves it open.
+    /// The default replication factor of new topics.
     pub default_replication_factor: i32,
-    /// Topics may be deleted.
+    /// Whether topics may be deleted.
     pub delete_topic_enable: bool,
 }
 
@@ -77,63 +77,64 @@ impl TopicCreationConfig {
     }
 }
 
-/// Sockets and connections.
+/// Socket settings and connection limits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SocketConfig {
-    /// Send buffer; −1 leaves it to the system.
+    /// The socket send buffer size. −1 uses the OS default.
     pub send_buffer_bytes: i32,
-    /// The algorithm of TCP congestion control; empty leaves it to the system.
+    /// The TCP congestion control algorithm. Empty uses the OS default.
     pub congestion_control: String,
-    /// Largest request.
+    /// The maximum request size, in bytes.
     pub request_max_bytes: i32,
-    /// Connections waiting to be accepted.
+    /// The listen backlog: connections waiting to be accepted.
     pub listen_backlog_size: i32,
-    /// Open connections of the whole node.
+    /// The maximum number of open connections on the node.
     pub max_connections: i32,
-    /// New connections a second.
+    /// The maximum number of new connections per second.
     pub max_connection_creation_rate: i32,
-    /// The same two of single listeners, by name in lower case.
+    /// Per-listener overrides, by lower-case listener name.
     pub listeners: BTreeMap<String, ListenerConnections>,
-    /// Open connections of one address.
+    /// The maximum number of open connections per IP address.
     pub max_connections_per_ip: i32,
-    /// Exceptions to that, by address or host name.
+    /// Overrides of the per-IP limit, by address or host name.
     pub max_connections_per_ip_overrides: BTreeMap<String, i32>,
-    /// Idle connections are closed after this; negative for never.
+    /// The idle time after which a connection is closed. Negative disables the timeout.
     pub connections_max_idle_ms: i64,
-    /// Longest time for TLS and a login together.
+    /// The timeout for the TLS handshake and SASL authentication together.
     pub handshake_timeout_ms: i32,
-    /// Connections at once that are at it.
+    /// The maximum number of concurrent handshakes.
     pub max_handshakes: i32,
-    /// Longest time in which a request must be whole or bring 64 KiB more.
+    /// The time within which a partly received request must complete or advance by 64 KiB.
     pub receive_timeout_ms: i32,
-    /// Open connections of one user.
+    /// The maximum number of open connections per principal.
     pub max_connections_per_principal: i32,
-    /// Memory of all requests together; a part of the machine's when it is not above 0.
+    /// The memory budget for all requests, in bytes. If not positive, a share of the machine's
+    /// memory.
     pub queued_max_request_bytes: i64,
-    /// Threads asked for; advice only.
+    /// `num.network.threads`. Advisory only.
     pub num_network_threads: i32,
-    /// Request handler threads asked for; advice only.
+    /// `num.io.threads`. Advisory only.
     pub num_io_threads: i32,
 }
 
-/// What one listener allows: `listener.name.<name>.<option>`.
+/// A listener's connection overrides (`listener.name.<name>.<option>`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListenerConnections {
-    /// Its open connections, where they are limited.
+    /// The maximum number of open connections, if limited.
     pub max_connections: Option<i32>,
-    /// Its new connections a second, where they are limited.
+    /// The maximum number of new connections per second, if limited.
     pub max_connection_creation_rate: Option<i32>,
-    /// Its algorithm of TCP congestion control.
+    /// The TCP congestion control algorithm, if overridden.
     pub congestion_control: Option<String>,
 }
 
-/// The options of single listeners that have an effect.
-pub(super) const OF_LISTENERS: [&str; 3] =
+/// The socket options that can be overridden per listener.
+pub(super) const LISTENER_SOCKET_OPTIONS: [&str; 3] =
     ["max.connections", "max.connection.creation.rate", CONGESTION_CONTROL];
 const CONGESTION_CONTROL: &str = "keld.tcp.congestion.control";
 
 impl SocketConfig {
-    /// Exceptions for hosts by name have no effect: names are not looked up.
+    /// Warns about per-IP overrides that use host names, which are not resolved.
     pub(super) fn unused_overrides(&self) -> impl Iterator<Item = Warning> {
         let hosts = self.max_connections_per_ip_overrides.keys();
         hosts.filter(|host| host.parse::<IpAddr>().is_err()).map(|host| Warning {
@@ -142,10 +143,11 @@ impl SocketConfig {
         })
     }
 
-    /// Reads the options of single listeners.
+    /// Reads the per-listener overrides.
     pub(super) fn read_listeners(&mut self, given: &Properties) -> Result<(), ConfigError> {
         for (name, value) in given.iter() {
-            let Some(base) = listener_base_name(name).filter(|base| OF_LISTENERS.contains(base))
+            let Some(base) =
+                listener_base_name(name).filter(|base| LISTENER_SOCKET_OPTIONS.contains(base))
             else {
                 continue;
             };
@@ -202,24 +204,24 @@ impl SocketConfig {
     }
 }
 
-/// Bounds of requests.
+/// Request size limits, timeouts and API version settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestLimits {
-    /// Most bytes of one fetch answer.
+    /// The maximum size of a fetch response, in bytes.
     pub fetch_max_bytes: i32,
-    /// Fetch sessions kept.
+    /// The maximum number of cached fetch sessions.
     pub max_incremental_fetch_session_cache_slots: i32,
-    /// What the ends of all partitions in memory may hold.
+    /// The total size of all partitions' in-memory tail caches, in bytes.
     pub tail_bytes_max: i32,
-    /// Most partitions of one DescribeTopicPartitions answer.
+    /// The maximum number of partitions in a DescribeTopicPartitions response.
     pub max_request_partition_size_limit: i32,
-    /// Longest wait for an answer between nodes.
+    /// The timeout of inter-node requests.
     pub request_timeout_ms: i32,
-    /// Most bytes of one push of client metrics.
+    /// The maximum size of a client metrics push, in bytes.
     pub telemetry_max_bytes: i32,
-    /// Versions that Kafka marks unstable are offered.
+    /// Whether API versions that Kafka marks unstable are offered.
     pub unstable_api_versions_enable: bool,
-    /// Feature levels that Kafka marks unstable are allowed.
+    /// Whether feature levels that Kafka marks unstable are allowed.
     pub unstable_feature_versions_enable: bool,
 }
 
@@ -239,18 +241,18 @@ impl RequestLimits {
     }
 }
 
-/// A default with the bounds that a group's override must keep.
+/// The default of a group option and the bounds for overrides.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupRange {
-    /// What a group has that overrides nothing.
+    /// The value for groups without an override.
     pub default: i32,
-    /// Smallest override.
+    /// The smallest allowed override.
     pub min: i32,
-    /// Largest override.
+    /// The largest allowed override.
     pub max: i32,
 }
 
-/// What groups have where they override nothing, and the bounds of overrides.
+/// Broker-level group defaults and the bounds for per-group overrides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupDefaults {
     /// Shortest session timeout of a classic member.
@@ -259,56 +261,56 @@ pub struct GroupDefaults {
     pub max_session_timeout_ms: i32,
     /// How long an empty classic group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// Most members of a classic group.
+    /// The maximum number of members in a classic group.
     pub max_size: i32,
-    /// Wait before coordinator records are written; −1 adapts to load.
+    /// How long coordinator records are accumulated before a write. −1 adapts to the load.
     pub append_linger_ms: i32,
-    /// Shards work on this many threads; advice only.
+    /// `group.coordinator.threads`. Advisory only.
     pub coordinator_threads: i32,
-    /// By group option (`consumer.session.timeout.ms`): default and bounds, from `group.*`.
+    /// The default and bounds of each group option, such as `consumer.session.timeout.ms`.
     pub ranges: BTreeMap<&'static str, GroupRange>,
-    /// Consumer groups.
+    /// Settings for KIP-848 consumer groups.
     pub consumer: ConsumerGroupDefaults,
-    /// Streams groups.
+    /// Settings for streams groups.
     pub streams: StreamsGroupDefaults,
 }
 
-/// What holds for all streams groups.
+/// Broker-level settings for streams groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsGroupDefaults {
-    /// Whether their protocol is offered.
+    /// Whether the streams protocol is enabled.
     pub is_offered: bool,
-    /// Most members.
+    /// The maximum number of members per group.
     pub max_size: i32,
-    /// Tags that members are asked for, where a group names none.
+    /// The default client tags for rack-aware assignment.
     pub rack_aware_tags: Vec<String>,
-    /// Records that a copy of a state may be behind to be as good as the state.
+    /// The lag in records up to which a standby counts as caught up.
     pub acceptable_recovery_lag: i64,
 }
 
-/// What holds for all consumer groups.
+/// Broker-level settings for KIP-848 consumer groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerGroupDefaults {
-    /// Whether their protocol is offered.
+    /// Whether the consumer protocol is enabled.
     pub is_offered: bool,
-    /// Most members.
+    /// The maximum number of members per group.
     pub max_size: i32,
     /// Names of assignors, the default first.
     pub assignors: Vec<&'static str>,
-    /// A classic group with members can become one.
+    /// Whether a non-empty classic group can be upgraded to a consumer group.
     pub allows_upgrade: bool,
-    /// One with members can become a classic group.
+    /// Whether a non-empty consumer group can be downgraded to a classic group.
     pub allows_downgrade: bool,
-    /// Longest time before patterns are matched again.
+    /// The maximum interval between refreshes of regex subscriptions.
     pub regex_refresh_interval_ms: i32,
 }
 
-/// The one assignor of streams groups.
+/// The only assignor for streams groups.
 pub(crate) const STREAMS_ASSIGNOR: &str = "sticky";
 
 pub(super) const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 
-/// The name of an assignor that is given by it, or by its class in Kafka.
+/// Resolves a consumer group assignor from its short name or Kafka class name.
 pub(super) fn assignor(text: &str) -> Option<&'static str> {
     match text {
         "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => {
@@ -335,7 +337,7 @@ impl ConsumerGroupDefaults {
     }
 }
 
-/// The group options that have bounds: option, prefix of the broker's options, end of their names.
+/// The bounded group options, as (option, broker option prefix, broker option suffix).
 pub(crate) const GROUP_RANGES: [(&str, &str, &str); 16] = [
     ("consumer.session.timeout.ms", "group.consumer.", "session.timeout.ms"),
     ("consumer.heartbeat.interval.ms", "group.consumer.", "heartbeat.interval.ms"),
@@ -355,7 +357,7 @@ pub(crate) const GROUP_RANGES: [(&str, &str, &str); 16] = [
     ("streams.num.warmup.replicas", "group.streams.", "num.warmup.replicas"),
 ];
 
-/// The broker options of a group option's bounds, where it has them.
+/// The names of the broker options that hold a group option's minimum and maximum, if any.
 pub(crate) fn bound_names(
     option: &str,
     prefix: &str,
@@ -401,33 +403,33 @@ impl GroupDefaults {
     }
 }
 
-/// An internal topic.
+/// The layout of a coordinator's internal topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StateTopicConfig {
-    /// Partitions.
+    /// The partition count.
     pub num_partitions: i32,
-    /// Replicas.
+    /// The replication factor.
     pub replication_factor: i16,
-    /// Size of a segment.
+    /// The segment size, in bytes.
     pub segment_bytes: i32,
 }
 
-/// Committed offsets.
+/// Settings for committed offset storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OffsetsConfig {
     /// `__consumer_offsets`.
     pub topic: StateTopicConfig,
-    /// Codec of its batches, by number (0 is none).
+    /// The compression codec ID of the offsets topic. 0 is none.
     pub topic_compression_codec: i32,
     /// Bytes read at once when a shard is loaded.
     pub load_buffer_size: i32,
-    /// Longest wait for a commit to be replicated.
+    /// The timeout for replicating an offset commit.
     pub commit_timeout_ms: i32,
-    /// Longest metadata of a commit.
+    /// The maximum size of an offset's metadata, in bytes.
     pub metadata_max_bytes: i32,
-    /// Offsets of a group without members are kept this long.
+    /// How long the offsets of an empty group are retained.
     pub retention_minutes: i32,
-    /// How often expired offsets are looked for.
+    /// The interval between checks for expired offsets.
     pub retention_check_interval_ms: i64,
 }
 
@@ -449,32 +451,32 @@ impl OffsetsConfig {
     }
 }
 
-/// Producers' state and transactions.
+/// Producer ID and transaction settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionConfig {
-    /// A producer that was silent this long is forgotten.
+    /// The inactivity time after which a producer ID expires.
     pub producer_id_expiration_ms: i32,
-    /// How often silent producers are looked for.
+    /// The interval between checks for expired producer IDs.
     pub producer_id_expiration_check_interval_ms: i32,
     /// `__transaction_state`.
     pub topic: StateTopicConfig,
-    /// Its `min.insync.replicas`.
+    /// The `min.insync.replicas` of `__transaction_state`.
     pub topic_min_isr: i32,
     /// Bytes read at once when a shard is loaded.
     pub load_buffer_size: i32,
-    /// Longest transaction.
+    /// The largest transaction timeout that a producer may request.
     pub max_timeout_ms: i32,
-    /// Transactions may be left for an outside coordinator to end, however long that takes.
+    /// Whether an external coordinator may keep transactions open indefinitely (two-phase commit).
     pub two_phase_commit_enable: bool,
-    /// How often transactions that take too long are looked for.
+    /// The interval between checks for timed-out transactions.
     pub timeout_check_interval_ms: i32,
-    /// A transactional id that was silent this long is forgotten.
+    /// The inactivity time after which a transactional ID expires.
     pub transactional_id_expiration_ms: i32,
-    /// How often such ids are looked for.
+    /// The interval between checks for expired transactional IDs.
     pub expiration_check_interval_ms: i32,
-    /// The first batch of a transaction in a partition is taken only if the coordinator knows of it.
+    /// Whether a transaction's first batch in a partition is verified with the coordinator.
     pub partition_verification_enable: bool,
-    /// How long a request waits for the transaction before it to end.
+    /// How long a request waits for the previous transaction to complete.
     pub retry_backoff_max_ms: i32,
 }
 
@@ -505,34 +507,34 @@ impl TransactionConfig {
     }
 }
 
-/// The share coordinator: the state of share groups.
+/// Share coordinator and share group settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareConfig {
     /// `__share_group_state`.
     pub topic: StateTopicConfig,
-    /// Its `min.insync.replicas`.
+    /// The `min.insync.replicas` of `__share_group_state`.
     pub topic_min_isr: i32,
-    /// Codec of what is written to it, by number.
+    /// The compression codec ID of `__share_group_state`.
     pub topic_compression_codec: i32,
     /// Bytes read at once when a shard is loaded.
     pub load_buffer_size: i32,
-    /// How long a write may take to be committed.
+    /// The timeout for committing a state write.
     pub write_timeout_ms: i32,
-    /// Updates of a share partition's state between two whole ones.
+    /// The number of update records between two snapshots of a share partition.
     pub updates_per_snapshot: i32,
-    /// How often states that stand still are written again.
+    /// The interval at which the snapshots of idle share partitions are rewritten.
     pub cold_snapshot_interval_ms: i32,
-    /// How often records are deleted that say nothing any more.
+    /// The interval at which obsolete state records are deleted.
     pub prune_interval_ms: i32,
-    /// Most members of a share group.
+    /// The maximum number of members per share group.
     pub max_group_size: i32,
-    /// The wait before the state of a share partition is initialised again.
+    /// The backoff before share partition initialization is retried.
     pub initialize_retry_interval_ms: i32,
-    /// Most share sessions.
+    /// The maximum number of share sessions.
     pub max_share_sessions: i32,
-    /// Whether a topic for dead letters is created when the first comes.
+    /// Whether a missing dead-letter topic is created on first use.
     pub dead_letters_auto_create: bool,
-    /// What the names of topics begin with that take dead letters.
+    /// The required name prefix of dead-letter topics.
     pub dead_letters_prefix: String,
 }
 
@@ -564,12 +566,12 @@ impl ShareConfig {
     }
 }
 
-/// The console in a browser.
+/// Web console settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsoleConfig {
     /// `keld.console.enable`
     pub is_enabled: bool,
-    /// `keld.console.hosts`: names by which it is reached, beside those of the listeners.
+    /// `keld.console.hosts`: allowed host names in addition to those of the listeners.
     pub hosts: Vec<String>,
 }
 
@@ -582,26 +584,28 @@ impl ConsoleConfig {
     }
 }
 
-/// Where something is served by HTTP.
+/// The address and TLS options of an HTTP listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpListener {
-    /// The address.
+    /// The address to bind.
     pub at: HostPort,
-    /// TLS, for `https://`.
+    /// The TLS options, for `https://` listeners.
     pub ssl: Option<SslOptions>,
 }
 
-/// Addresses of something that is served by HTTP.
+/// The listeners of one HTTP service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpConfig {
-    /// Where to listen; nowhere when empty.
+    /// The listeners. The service is off if there are none.
     pub listeners: Vec<HttpListener>,
-    /// The option was set: a port in use is then an error, else only a warning.
+    /// Whether the option was set explicitly. If so, a port in use is an error instead of a
+    /// warning.
     pub explicit: bool,
 }
 
 impl HttpConfig {
-    /// Listeners of `https://` have the options `ssl.*`, and over them `listener.name.https.ssl.*`.
+    /// Parses the listener option `name`. HTTPS listeners use `ssl.*`, overridden by
+    /// `listener.name.https.ssl.*`.
     pub(super) fn new(
         parsed: &Parsed,
         given: &Properties,
@@ -612,7 +616,9 @@ impl HttpConfig {
             let Some(at) = HostPort::parse(text) else { continue };
             let scheme = text.split("://").next().unwrap_or_default();
             let ssl = if scheme.eq_ignore_ascii_case("https") {
-                OfListener::new("https", SecurityProtocol::Ssl, given)?.protection()?.ssl
+                ListenerSecurityOptions::new("https", SecurityProtocol::Ssl, given)?
+                    .protection()?
+                    .ssl
             } else {
                 None
             };
@@ -621,7 +627,7 @@ impl HttpConfig {
         Ok(Self { listeners, explicit: given.contains(name) })
     }
 
-    /// What is open to whom, where it is probably not meant.
+    /// Warns about non-loopback listeners that do not require a client certificate.
     pub(super) fn advice(&self, name: &str) -> Vec<Warning> {
         let is_open = |listener: &&HttpListener| {
             let client_auth = listener.ssl.as_ref().map(|ssl| ssl.client_auth);

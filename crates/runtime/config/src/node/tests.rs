@@ -259,7 +259,7 @@ fn warned(more: &str) -> Vec<String> {
     warnings.map(|warning| format!("{} {}", warning.name, warning.message)).collect()
 }
 
-/// A listener `OUTER` beside those for this machine.
+/// Adds a listener `OUTER` to the loopback ones.
 fn outer(protocol: &str, host: &str) -> String {
     format!(
         "listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093,OUTER://{host}:9094\n\
@@ -319,7 +319,7 @@ fn http_that_is_open_beyond_this_machine_starts_with_a_warning_that_names_the_ri
 fn plain_and_the_interfaces_without_a_login_are_off_unless_they_are_named() {
     let config = read(&outer("SASL_PLAINTEXT", "node")).expect("valid");
     let logins = config.protection.listeners.values().filter_map(|own| own.sasl.as_ref());
-    // Kafka's default, with which a node does not start.
+    // GSSAPI is Kafka's default. A node does not start with it.
     assert_eq!(logins.flat_map(|sasl| &sasl.mechanisms).collect::<Vec<_>>(), ["GSSAPI"]);
     assert!(config.connect.listeners.is_empty() && config.registry.listeners.is_empty());
 }

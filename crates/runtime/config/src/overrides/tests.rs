@@ -1,4 +1,4 @@
-//! Tests of topics' configuration.
+//! Tests of topic config overrides.
 
 use keld_types::{BrokerId, PartitionIndex};
 

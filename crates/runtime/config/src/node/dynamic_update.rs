@@ -1,4 +1,4 @@
-//! Rules that hold between a running configuration and the one to come.
+//! Validation of dynamic changes against the running configuration.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use crate::error::ConfigError;
 use crate::listener::{Listener, ListenerName};
 
 impl NodeConfig {
-    /// Whether a node that runs with `old` may go on with this one.
+    /// Checks that a node running with `old` may switch to this configuration.
     pub(crate) fn check_change_from(&self, old: &Self) -> Result<(), ConfigError> {
         check_change(old, self)
     }
 }
 
-/// What may not change while the node runs.
+/// Rejects changes that are not allowed at runtime.
 fn check_change(old: &NodeConfig, new: &NodeConfig) -> Result<(), ConfigError> {
     for (name, before, after) in [
         ("num.io.threads", old.socket.num_io_threads, new.socket.num_io_threads),

@@ -1,4 +1,4 @@
-//! How the connections of a node are protected: those of its listeners, and those to other nodes.
+//! A node's TLS and SASL settings, for its listeners and its connections to other nodes.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,24 @@ use crate::error::ConfigError;
 use crate::listener::{Listener, ListenerName, SecurityProtocol};
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::{ClientAuth, ConnectionProtection, ListenerProtection, OfListener};
+use crate::protection::{
+    ClientAuth, ConnectionProtection, ListenerProtection, ListenerSecurityOptions,
+};
 use crate::support::Warning;
 
-/// See the module.
+/// A node's TLS and SASL settings, for incoming and inter-node connections.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ProtectionConfig {
-    /// Of listeners that are not PLAINTEXT.
+    /// The settings of each listener that is not `PLAINTEXT`.
     pub listeners: BTreeMap<ListenerName, ListenerProtection>,
-    /// Of connections to brokers.
+    /// The settings for connections to brokers.
     pub to_brokers: ConnectionProtection,
-    /// Of connections to controllers.
+    /// The settings for connections to controllers.
     pub to_controllers: ConnectionProtection,
     /// `connection.failed.authentication.delay.ms`
     pub failure_delay_ms: i32,
-    /// Everybody who reaches this node may do everything, and no `listeners` says that this is meant.
+    /// Whether `listeners` is unset, so that the node exposes an unauthenticated listener by
+    /// default.
     pub is_open_unasked: bool,
 }
 
@@ -34,15 +37,16 @@ impl ProtectionConfig {
         let mut protected = BTreeMap::new();
         for listener in &listeners.all {
             if listener.protocol != SecurityProtocol::Plaintext {
-                let options = OfListener::new(listener.name.as_str(), listener.protocol, given)?;
+                let options =
+                    ListenerSecurityOptions::new(listener.name.as_str(), listener.protocol, given)?;
                 protected.insert(listener.name.clone(), options.protection()?);
             }
         }
         let to = |name: Option<&ListenerName>, mechanism: &str| {
             let Some(name) = name else { return Ok(ConnectionProtection::default()) };
             let protocol = listeners.protocol(name);
-            let options = OfListener::new(name.as_str(), protocol, given)?;
-            Ok::<_, ConfigError>(options.to_others(parsed.text(mechanism)))
+            let options = ListenerSecurityOptions::new(name.as_str(), protocol, given)?;
+            Ok::<_, ConfigError>(options.outgoing(parsed.text(mechanism)))
         };
         let controllers = listeners.controller_names.first();
         Ok(Self {
@@ -57,7 +61,7 @@ impl ProtectionConfig {
         })
     }
 
-    /// What is open to whom, where it is probably not meant.
+    /// Warns about non-loopback listeners without authentication or with unencrypted SASL.
     pub(super) fn advice(&self, listeners: &[Listener]) -> Vec<Warning> {
         let mut advice = Vec::new();
         for listener in listeners.iter().filter(|listener| !listener.is_local()) {
