@@ -1,13 +1,14 @@
-//! Avro schemas: what Java's library makes of them, to the byte.
+//! Avro schemas, with canonical text that is byte-identical to that of the Apache Avro Java
+//! library.
 //!
-//! A schema is an arena of types: whoever refers to a named type holds its place, so a recursive
-//! schema is a graph without owners, and two types are the same if their places are.
+//! A schema is an arena of types that refer to each other by index. Recursive schemas therefore
+//! need no shared ownership, and two types are identical if their indexes are.
 
 mod compatibility;
 mod data;
-mod normal;
+mod normalize;
 mod parse;
-mod valid;
+mod validate;
 mod write;
 
 pub use compatibility::incompatibilities;
@@ -17,32 +18,33 @@ use crate::json::{Json, Object};
 use crate::tags::Visit;
 use std::collections::BTreeSet;
 
-/// How deep a schema may define types in each other: what is written of it must be readable.
+/// The maximum nesting depth of type definitions, so that the canonical text can be parsed again.
 const NESTING_MAX: usize = 60;
 
-/// A type's place in its schema.
+/// The index of a type in its schema's arena.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TypeId(usize);
 
-/// A schema with everything that it refers to.
+/// A parsed Avro schema, including the types of its references.
 #[derive(Clone, Debug)]
 pub struct AvroSchema {
     types: Vec<Type>,
     root: TypeId,
-    /// Named types that references define: their definitions are not part of this schema's text.
+    /// The named types defined by references. Their definitions are omitted from this schema's
+    /// text.
     referenced: BTreeSet<TypeId>,
 }
 
-/// A type.
+/// An Avro type with its custom properties.
 #[derive(Clone, Debug)]
 pub struct Type {
-    /// What it is.
+    /// The kind of type and its definition.
     pub kind: Kind,
-    /// Attributes that Avro gives no meaning to, and logical types.
+    /// Custom attributes and logical type attributes.
     pub properties: Object,
 }
 
-/// What a type is.
+/// The kinds of Avro types.
 #[derive(Clone, Debug)]
 pub enum Kind {
     /// `null`
@@ -75,77 +77,79 @@ pub enum Kind {
     Fixed(Named, usize),
 }
 
-/// What all types with a name have.
+/// The attributes shared by named types: records, enums and fixed types.
 #[derive(Clone, Debug)]
 pub struct Named {
-    /// By which others refer to it.
+    /// The type's name and namespace.
     pub name: Name,
-    /// For people.
+    /// The `doc` attribute.
     pub doc: Option<String>,
-    /// Names that it had.
+    /// Alternative names, used in schema resolution.
     pub aliases: Vec<Name>,
 }
 
-/// A name and where it belongs.
+/// An Avro name with its namespace.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Name {
-    /// The last part.
+    /// The simple name, without the namespace.
     pub name: String,
-    /// What stands before the last dot.
+    /// The namespace: the part of the full name before the last dot.
     pub namespace: Option<String>,
 }
 
-/// Fields in their order.
+/// The definition of an Avro record.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// `error` instead of `record`.
+    /// Whether the type is declared as `error` instead of `record`.
     pub is_error: bool,
-    /// The fields.
+    /// The fields, in declaration order.
     pub fields: Vec<Field>,
 }
 
 /// A field of a record.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// Its name.
+    /// The field name.
     pub name: String,
-    /// Its type.
+    /// The field's type.
     pub of: TypeId,
-    /// For people.
+    /// The `doc` attribute.
     pub doc: Option<String>,
-    /// What readers take where writers have no such field.
+    /// The value that a reader uses if the writer's schema lacks the field.
     pub default: Option<Json>,
-    /// How records are sorted by it.
+    /// The field's sort order.
     pub order: Order,
-    /// Names that it had.
+    /// Alternative names, used in schema resolution.
     pub aliases: Vec<String>,
-    /// Attributes that Avro gives no meaning to.
+    /// Custom attributes that Avro does not interpret.
     pub properties: Object,
 }
 
-/// How records are sorted by a field.
+/// A field's effect on the sort order of records (the `order` attribute).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Order {
-    /// Upwards, which is not written.
+    /// Ascending. The default, omitted from the schema text.
     Ascending,
-    /// Downwards.
+    /// Descending.
     Descending,
-    /// Not at all.
+    /// The field is ignored when sorting.
     Ignore,
 }
 
-/// Symbols in their order.
+/// The definition of an Avro enum.
 #[derive(Clone, Debug)]
 pub struct Enum {
-    /// The symbols.
+    /// The symbols, in declaration order.
     pub symbols: Vec<String>,
-    /// What readers take for a symbol that they do not know.
+    /// The symbol that a reader substitutes for an unknown one.
     pub default: Option<String>,
 }
 
 impl AvroSchema {
-    /// Reads a schema after the texts that it refers to, each of which may refer to earlier ones.
-    /// `checks_defaults` is for new schemas: older servers let wrong defaults pass.
+    /// Parses a schema after its `references`, each of which may refer to earlier ones.
+    ///
+    /// Set `checks_defaults` for new schemas only, because older registries accepted invalid
+    /// defaults.
     pub fn parse(
         text: &str,
         references: &[&str],
@@ -154,23 +158,23 @@ impl AvroSchema {
         parse::parse(text, references, checks_defaults)
     }
 
-    /// The text that Java's library writes.
+    /// Returns the schema text as the Java library prints it.
     pub fn canonical(&self) -> String {
         write::canonical(self)
     }
 
-    /// The same with the definitions of everything that it refers to.
+    /// Returns the canonical text with the definitions of referenced types inlined.
     pub fn resolved(&self) -> String {
         write::canonical(&Self { referenced: BTreeSet::new(), ..self.clone() })
     }
 
-    /// A text that does not depend on the order of attributes.
+    /// Returns a normalized text that is independent of attribute order.
     pub fn normalized(&self) -> String {
-        normal::normalized(self)
+        normalize::normalized(self)
     }
 
-    /// Shows the records and fields that are not of a reference.
-    pub(crate) fn visit_places(&mut self, visit: &mut Visit<'_>) {
+    /// Visits the records and fields that this schema itself defines.
+    pub(crate) fn visit_taggables(&mut self, visit: &mut Visit<'_>) {
         for (place, Type { kind, properties }) in self.types.iter_mut().enumerate() {
             let Kind::Record(named, record) = kind else { continue };
             if self.referenced.contains(&TypeId(place)) {
@@ -188,14 +192,14 @@ impl AvroSchema {
         }
     }
 
-    /// Where to begin.
+    /// Returns the top-level type.
     pub fn root(&self) -> TypeId {
         self.root
     }
 
-    /// A type of this schema.
+    /// Returns the type with the given ID.
     pub fn get(&self, id: TypeId) -> &Type {
-        // Places are made by the parser of this very schema.
+        // IDs come from this schema's parser, so they are in range.
         &self.types[id.0]
     }
 
@@ -206,7 +210,7 @@ impl AvroSchema {
 }
 
 impl Kind {
-    /// The word for it in a schema.
+    /// Returns the type's keyword in schema text, such as `record`.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -227,7 +231,7 @@ impl Kind {
         }
     }
 
-    /// What named types have.
+    /// Returns the name, doc and aliases of a named type.
     pub fn named(&self) -> Option<&Named> {
         match self {
             Self::Record(named, _) | Self::Enum(named, _) | Self::Fixed(named, _) => Some(named),
@@ -251,7 +255,7 @@ impl Kind {
 }
 
 impl Name {
-    /// Reads `name`, or `space.name`, which wins over `namespace`.
+    /// Parses a simple or full name. The namespace of a full name overrides `namespace`.
     fn new(text: &str, namespace: Option<&str>) -> Self {
         let (namespace, name) = match text.rsplit_once('.') {
             Some((namespace, name)) => (Some(namespace), name),
@@ -261,7 +265,7 @@ impl Name {
         Self { name: name.to_owned(), namespace }
     }
 
-    /// Namespace and name.
+    /// Returns the full name, `namespace.name`.
     pub fn full(&self) -> String {
         match &self.namespace {
             Some(namespace) => format!("{namespace}.{}", self.name),
@@ -269,10 +273,10 @@ impl Name {
         }
     }
 
-    /// As it is written where `namespace` is the default.
+    /// The name as written inside the enclosing `namespace`.
     fn within(&self, namespace: Option<&str>) -> String {
         let is_default = self.namespace.is_none() || self.namespace.as_deref() == namespace;
-        // A type called like a primitive one could not be told from it.
+        // A simple name equal to a primitive type's name would be ambiguous.
         if is_default && Kind::primitive(&self.name).is_none() {
             self.name.clone()
         } else {

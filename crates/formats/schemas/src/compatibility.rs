@@ -1,24 +1,24 @@
-//! What may change between the versions of a subject, and how it is told when too much did.
+//! Compatibility levels, the rules that a schema change can violate, and the check across versions.
 
 use crate::Schema;
 use std::fmt;
 
-/// Which versions must be able to read which.
+/// A Schema Registry compatibility level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
-    /// Anything goes.
+    /// No compatibility check.
     None,
-    /// The new version reads what the last one wrote: upgrade consumers first.
+    /// The new schema can read data written with the latest version. Upgrade consumers first.
     Backward,
-    /// The new version reads what any earlier one wrote.
+    /// The new schema can read data written with any earlier version.
     BackwardTransitive,
-    /// The last version reads what the new one writes: upgrade producers first.
+    /// The latest version can read data written with the new schema. Upgrade producers first.
     Forward,
-    /// Every earlier version reads what the new one writes.
+    /// Every earlier version can read data written with the new schema.
     ForwardTransitive,
-    /// Both ways with the last version.
+    /// Backward and forward compatible with the latest version.
     Full,
-    /// Both ways with every earlier version.
+    /// Backward and forward compatible with every earlier version.
     FullTransitive,
 }
 
@@ -34,12 +34,12 @@ const LEVELS: [(Level, &str); 7] = [
 ];
 
 impl Level {
-    /// Reads a name, in capitals or not.
+    /// Parses a level name, ignoring case.
     pub fn parse(name: &str) -> Option<Self> {
         LEVELS.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(level, _)| *level)
     }
 
-    /// The name in configurations.
+    /// Returns the level's name, such as `BACKWARD`.
     pub fn name(self) -> &'static str {
         LEVELS.iter().find(|(level, _)| *level == self).map_or("", |(_, name)| name)
     }
@@ -49,110 +49,110 @@ impl Level {
         LEVELS.iter().map(|(level, _)| *level)
     }
 
-    /// Whether the new version must read what was written.
+    /// Whether the new schema must be able to read old data.
     pub fn is_backward(self) -> bool {
         !matches!(self, Self::None | Self::Forward | Self::ForwardTransitive)
     }
 
-    /// Whether earlier versions must read what will be written.
+    /// Whether earlier versions must be able to read new data.
     pub fn is_forward(self) -> bool {
         !matches!(self, Self::None | Self::Backward | Self::BackwardTransitive)
     }
 
-    /// Whether every earlier version counts, not only the last.
+    /// Whether all earlier versions are checked, not only the latest.
     pub fn is_transitive(self) -> bool {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
 }
 
-/// How strictly documents of JSON Schema are held to what they might contain.
+/// The JSON Schema compatibility policy for undeclared properties.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum Policy {
-    /// A property that a schema does not speak of may hold anything.
+    /// Existing data may hold any value in an undeclared property.
     #[default]
     Strict,
-    /// Nobody writes properties that their schema does not speak of.
+    /// Producers are assumed not to write undeclared properties.
     Lenient,
 }
 
-/// Who could not read whom.
+/// The direction in which a compatibility check failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Direction {
-    /// The new schema does not read what the earlier one wrote.
+    /// The new schema cannot read data written with the earlier one.
     Backward,
-    /// The earlier schema does not read what the new one writes.
+    /// The earlier schema cannot read data written with the new one.
     Forward,
 }
 
-/// A rule that a change breaks. The names of Avro's rules are those of Apache Avro.
+/// A compatibility rule that a schema change violates. Avro rules use Apache Avro's names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Rule {
-    /// A schema of another format.
+    /// The schemas have different formats.
     FormatChanged,
-    /// The comparison was given up.
+    /// The comparison exceeded its depth or step limit.
     TooComplex,
 
-    /// Avro: types that do not become each other.
+    /// Avro: the writer's type cannot be promoted to the reader's.
     TypeMismatch,
-    /// Avro: a record, enum or fixed of another name.
+    /// Avro: a record, enum or fixed type has a different name.
     NameMismatch,
-    /// Avro: a fixed type of another size.
+    /// Avro: a fixed type has a different size.
     FixedSizeMismatch,
-    /// Avro: symbols that readers do not know.
+    /// Avro: the reader's enum lacks some of the writer's symbols.
     MissingEnumSymbols,
-    /// Avro: a union that lacks a branch.
+    /// Avro: the reader's union has no branch for a writer's type.
     MissingUnionBranch,
-    /// Avro: a field that is not written and has no default.
+    /// Avro: a reader's field is missing from the writer and has no default.
     FieldWithoutDefault,
 
-    /// JSON: another type.
+    /// JSON: the type changed.
     TypeChanged,
-    /// JSON: fewer types.
+    /// JSON: fewer types are allowed.
     TypeNarrowed,
-    /// JSON: fewer values.
+    /// JSON: fewer values are allowed.
     ValuesNarrowed,
-    /// JSON: a bound that excludes more.
+    /// JSON: a limit became stricter.
     LimitTightened,
-    /// JSON: a property named where others were allowed.
+    /// JSON: a property was added to an open content model.
     PropertyAdded,
-    /// JSON: a property no longer named where others are not allowed.
+    /// JSON: a property was removed from a closed content model.
     PropertyRemoved,
-    /// JSON: less is allowed for properties that are not named.
+    /// JSON: the schema for additional properties became stricter.
     OtherPropertiesNarrowed,
-    /// JSON: a property that must be there now.
+    /// JSON: a property became required.
     RequiredAdded,
-    /// JSON: alternatives that do not cover what was accepted.
+    /// JSON: `anyOf` or `oneOf` no longer covers all previously valid values.
     AlternativesNarrowed,
-    /// JSON: `not` that excludes more.
+    /// JSON: `not` excludes more values.
     NotExtended,
-    /// JSON: another condition.
+    /// JSON: an `if`, `then` or `else` was added or changed.
     ConditionChanged,
-    /// JSON: `false` where something was accepted.
+    /// JSON: a schema that accepted values became `false`.
     Forbidden,
 
-    /// Protobuf: a message that is gone.
+    /// Protobuf: a message was removed.
     MessageRemoved,
-    /// Protobuf: a field number with another encoding.
+    /// Protobuf: a field's wire encoding changed.
     FieldTypeChanged,
-    /// Protobuf: a number that was repeated, or is now.
+    /// Protobuf: a numeric field changed between singular and repeated.
     FieldLabelChanged,
-    /// Protobuf: a field that names another message.
+    /// Protobuf: a field's message type changed.
     FieldMessageChanged,
-    /// Protobuf: a required field that came or went.
+    /// Protobuf: a required field was added or removed.
     RequiredFieldChanged,
-    /// Protobuf: a field that left its oneof.
+    /// Protobuf: a field was removed from a oneof.
     OneofFieldRemoved,
-    /// Protobuf: fields that became alternatives of each other.
+    /// Protobuf: existing fields were moved into a oneof.
     FieldsMovedToOneof,
 }
 
 impl Rule {
-    /// The name in answers.
+    /// Returns the rule's name in API responses.
     pub fn name(self) -> &'static str {
         self.about().0
     }
 
-    /// What to do about it.
+    /// Returns advice on how to make the change compatible.
     pub fn remedy(self) -> &'static str {
         self.about().1
     }
@@ -225,14 +225,14 @@ impl Rule {
     }
 }
 
-/// One reason why data would not be read.
+/// One reason why a reader schema cannot read a writer schema's data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Incompatibility {
     /// The rule that is broken.
     pub rule: Rule,
-    /// The place in the reader's schema.
+    /// The location in the reader's schema.
     pub path: String,
-    /// What is wrong there.
+    /// A description of the problem.
     pub reason: String,
 }
 
@@ -250,18 +250,19 @@ impl fmt::Display for Incompatibility {
     }
 }
 
-/// A reason with the version and the direction it is about.
+/// An incompatibility, with the earlier version and the direction that it concerns.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
-    /// The place of the earlier schema among those that were given.
+    /// The index of the conflicting schema in the `earlier` argument of [`check`].
     pub earlier: usize,
-    /// Who cannot read whom.
+    /// The direction that failed.
     pub direction: Direction,
-    /// Why.
+    /// The violated rule and its location.
     pub incompatibility: Incompatibility,
 }
 
-/// Holds a new schema against the earlier ones, oldest first; nothing is found if it may follow.
+/// Checks a new schema against earlier versions, given oldest first. An empty result means
+/// compatible.
 pub fn check(new: &Schema, earlier: &[&Schema], level: Level, policy: Policy) -> Vec<Finding> {
     let first = if level.is_transitive() { 0 } else { earlier.len().saturating_sub(1) };
     let mut findings = Vec::new();

@@ -1,19 +1,19 @@
-//! JSON as Java's Jackson reads and writes it: schemas are shared by their text, so the text of a
-//! number or of an escape decides whether a schema gets a second id.
+//! A JSON parser and printer that match Java's Jackson. Schemas are deduplicated by their text, so
+//! the spelling of a number or an escape decides whether a schema gets a new ID.
 //!
-//! Integers keep all their digits, other numbers are doubles, keys keep their order, and the last of
-//! equal keys counts.
+//! Integers keep all their digits, other numbers are doubles, keys keep their order, and the last
+//! duplicate key wins.
 
 use indexmap::IndexMap;
 use std::fmt::Write as _;
 
-/// How deep arrays and objects may be in each other: what walks a value calls itself.
+/// The maximum nesting depth of arrays and objects. It bounds all recursion over values.
 pub const DEPTH_MAX: usize = 200;
 
-/// An object's members in their order.
+/// A JSON object, with its keys in insertion order.
 pub type Object = IndexMap<String, Json>;
 
-/// A value.
+/// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Json {
     /// `null`
@@ -24,28 +24,28 @@ pub enum Json {
     Integer(String),
     /// Any other number.
     Double(f64),
-    /// Text.
+    /// A string.
     String(String),
-    /// Values in order.
+    /// An array.
     Array(Vec<Json>),
-    /// Values by name.
+    /// An object.
     Object(Object),
 }
 
-/// Why a text is not JSON.
+/// A JSON syntax error and its position.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line}, column {column}: {reason}")]
 pub struct JsonError {
-    /// From 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// In characters, from 1.
+    /// The column in characters, starting at 1.
     pub column: usize,
-    /// What is wrong.
+    /// A description of the error.
     pub reason: String,
 }
 
 impl Json {
-    /// Reads a text, which may begin with a byte-order mark.
+    /// Parses JSON text, ignoring a leading byte-order mark.
     pub fn parse(text: &str) -> Result<Self, JsonError> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut reader = Reader { text, at: 0 };
@@ -58,14 +58,14 @@ impl Json {
         }
     }
 
-    /// The value without any white space.
+    /// Returns compact JSON text, without whitespace.
     pub fn to_text(&self) -> String {
         let mut out = String::new();
         self.write(&mut out);
         out
     }
 
-    /// Writes what [`to_text`](Self::to_text) gives.
+    /// Appends the output of [`to_text`](Self::to_text) to `out`.
     pub fn write(&self, out: &mut String) {
         match self {
             Self::Null => out.push_str("null"),
@@ -98,7 +98,7 @@ impl Json {
         }
     }
 
-    /// The same value with the members of every object in the order of their names.
+    /// Returns a copy with the keys of every object sorted.
     #[must_use]
     pub fn sorted(&self) -> Self {
         match self {
@@ -113,12 +113,12 @@ impl Json {
         }
     }
 
-    /// A member of an object.
+    /// Returns the value of key `name`, if this is an object that has it.
     pub fn get(&self, name: &str) -> Option<&Self> {
         self.as_object()?.get(name)
     }
 
-    /// The members, if it is an object.
+    /// Returns the object, if this is one.
     pub fn as_object(&self) -> Option<&Object> {
         match self {
             Self::Object(members) => Some(members),
@@ -126,7 +126,7 @@ impl Json {
         }
     }
 
-    /// The values, if it is an array.
+    /// Returns the elements, if this is an array.
     pub fn as_array(&self) -> Option<&[Self]> {
         match self {
             Self::Array(values) => Some(values),
@@ -134,7 +134,7 @@ impl Json {
         }
     }
 
-    /// The text, if it is one.
+    /// Returns the string, if this is one.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::String(text) => Some(text),
@@ -142,7 +142,7 @@ impl Json {
         }
     }
 
-    /// The truth value, if it is one.
+    /// Returns the boolean, if this is one.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Self::Bool(value) => Some(*value),
@@ -150,7 +150,7 @@ impl Json {
         }
     }
 
-    /// The number, perhaps rounded, if it is one.
+    /// Returns a number as an `f64`, possibly rounded.
     pub fn as_f64(&self) -> Option<f64> {
         match self {
             Self::Integer(digits) => digits.parse().ok(),
@@ -159,7 +159,7 @@ impl Json {
         }
     }
 
-    /// The number, if it is a whole one of 64 bits.
+    /// Returns an integer that fits in an `i64`.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             Self::Integer(digits) => digits.parse().ok(),
@@ -167,7 +167,7 @@ impl Json {
         }
     }
 
-    /// Whether two values mean the same: 1 and 1.0 do, and the order of members does not matter.
+    /// Semantic equality: 1 equals 1.0, and key order is ignored.
     pub fn means(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Integer(a), Self::Integer(b)) => a == b,
@@ -198,7 +198,7 @@ impl From<i64> for Json {
     }
 }
 
-/// Writes a text with Jackson's escapes: only what must be escaped, in capital hexadecimal.
+/// Writes a JSON string as Jackson does: only mandatory escapes, with upper-case hex digits.
 pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
     for character in text.chars() {
@@ -211,7 +211,7 @@ pub fn write_string(text: &str, out: &mut String) {
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
             control if control < ' ' => {
-                // Writing to a text cannot fail.
+                // Writing to a `String` cannot fail.
                 let _ = write!(out, "\\u{:04X}", u32::from(control));
             }
             other => out.push(other),
@@ -220,11 +220,11 @@ pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// A double as Java prints it: plain from a thousandth to ten million, else with an exponent, always
-/// with a point.
+/// Formats a double as Java does: plain from 10^-3 up to 10^7, otherwise with an exponent, and
+/// always with a decimal point.
 fn double_text(value: f64) -> String {
     if value.is_nan() || value.is_infinite() {
-        // No number of JSON reads as such; too large ones were refused.
+        // The parser never produces these, because it rejects numbers that overflow.
         return "null".to_owned();
     }
     if value == 0.0 {

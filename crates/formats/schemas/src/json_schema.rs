@@ -12,18 +12,18 @@ use crate::SchemaError;
 use crate::json::Json;
 use documents::{Documents, Node};
 
-/// Which keywords there are and what they mean.
+/// A JSON Schema draft, which determines the keywords and their meaning.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Draft {
-    /// `exclusiveMaximum` is a truth value, the id is `id`.
+    /// Draft 4: `exclusiveMaximum` is a boolean, and the ID keyword is `id`.
     Four,
-    /// `const`, `contains`, `propertyNames`; a schema may be a truth value.
+    /// Draft 6: adds `const`, `contains`, `propertyNames` and boolean schemas.
     Six,
-    /// `if`, `then`, `else`; what a schema means that names none.
+    /// Draft 7: adds `if`, `then` and `else`. The default if `$schema` is absent.
     Seven,
-    /// `$defs`, `dependentRequired`, `unevaluatedProperties`; `$ref` stands beside others.
+    /// 2019-09: adds `$defs`, `dependentRequired`, `unevaluatedProperties` and siblings of `$ref`.
     Draft2019,
-    /// `prefixItems`.
+    /// 2020-12: adds `prefixItems`.
     Draft2020,
 }
 
@@ -34,7 +34,7 @@ pub struct JsonSchema {
 }
 
 impl JsonSchema {
-    /// Reads a schema; `references` are other schemas by the URI or name that `$ref` has for them.
+    /// Parses a schema. `references` maps the URIs or names used in `$ref` to schema texts.
     pub fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
         let read = |text: &str| Json::parse(text).map_err(|error| SchemaError::at("", error));
         let root = read(text)?;
@@ -47,22 +47,22 @@ impl JsonSchema {
         Ok(Self { documents })
     }
 
-    /// The same text without white space.
+    /// Returns the schema text without whitespace.
     pub fn canonical(&self) -> String {
         self.documents.root().to_text()
     }
 
-    /// The same with the members of objects in the order of their names.
+    /// Returns the canonical text with all object keys sorted.
     pub fn normalized(&self) -> String {
         self.documents.root().sorted().to_text()
     }
 
-    /// What the schema calls itself, if it does.
+    /// Returns the schema's `title`, if it has one.
     pub fn name(&self) -> Option<String> {
         self.documents.root().get("title")?.as_str().map(str::to_owned)
     }
 
-    /// Why a value breaks the schema, with its place; nothing if it does not.
+    /// Validates `value`. Returns the first violation with its path, or `None` if it is valid.
     pub fn problem(&self, value: &Json) -> Option<String> {
         validate::problem(self.node(), value)
     }
@@ -73,7 +73,7 @@ impl JsonSchema {
 }
 
 impl Draft {
-    /// By `$schema`; 7 where nothing or something unknown is said.
+    /// Detects the draft from `$schema`. Defaults to draft 7 if that is absent or unknown.
     fn of(document: &Json) -> Self {
         let Some(uri) = document.get("$schema").and_then(Json::as_str) else { return Self::Seven };
         let known = [
@@ -89,7 +89,7 @@ impl Draft {
             .map_or(Self::Seven, |(_, draft)| draft)
     }
 
-    /// The keyword that names a schema.
+    /// The keyword that holds a schema's ID.
     fn id(self) -> &'static str {
         if self == Self::Four { "id" } else { "$id" }
     }

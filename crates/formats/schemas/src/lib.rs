@@ -1,20 +1,20 @@
-//! Schemas of records: Avro, JSON Schema and Protobuf.
+//! Record schemas: Avro, JSON Schema and Protobuf.
 //!
-//! Reads a schema with those that it refers to, gives the one text by which it is shared, and says
-//! which schemas read each other's data, and if not, where, why and what to do about it. Knows no
-//! registry, no file and no network; every recursion and every size has a bound.
+//! Parses a schema with its references, produces its canonical text and checks compatibility,
+//! reporting the location, reason and remedy of each violation. The crate does no I/O, and all
+//! recursion and sizes are bounded.
 
 pub mod avro;
 pub mod base64;
 mod compatibility;
-mod framed;
 pub mod json;
 pub mod json_schema;
+mod payload;
 pub mod protobuf;
 mod tags;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
-pub use framed::message_indexes;
+pub use payload::message_indexes;
 pub use tags::{TagChange, Tagged};
 
 use avro::AvroSchema;
@@ -22,13 +22,13 @@ use json_schema::JsonSchema;
 use protobuf::ProtobufSchema;
 use std::fmt;
 
-/// The longest schema that is read.
+/// The maximum size of a schema and its references, in bytes.
 pub const TEXT_BYTES_MAX: usize = 8 << 20;
 
-/// A format.
+/// A schema format.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum Format {
-    /// Apache Avro, which is meant where nothing is said.
+    /// Apache Avro, the default.
     #[default]
     Avro,
     /// JSON Schema.
@@ -38,12 +38,12 @@ pub enum Format {
 }
 
 impl Format {
-    /// Reads a name of the registry's API.
+    /// Parses a `schemaType` of the registry API.
     pub fn parse(name: &str) -> Option<Self> {
         [Self::Avro, Self::Json, Self::Protobuf].into_iter().find(|format| format.name() == name)
     }
 
-    /// The name in the registry's API.
+    /// Returns the format's `schemaType` in the registry API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",
@@ -59,12 +59,12 @@ impl fmt::Display for Format {
     }
 }
 
-/// Why a text is no schema.
+/// An invalid schema, or data that does not match its schema.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SchemaError {
-    /// The place: of a field, or as line and column.
+    /// The error's location: a field path, or a line and column.
     pub path: String,
-    /// What is wrong there.
+    /// A description of the error.
     pub reason: String,
 }
 
@@ -92,9 +92,9 @@ impl std::error::Error for SchemaError {}
 /// A schema that another refers to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reference<'a> {
-    /// By which the other refers to it: a full name, a URI, or the path of an import.
+    /// The name that the referring schema uses: a full name, a URI or an import path.
     pub name: &'a str,
-    /// Its text.
+    /// The referenced schema's text.
     pub text: &'a str,
 }
 
@@ -110,8 +110,7 @@ pub enum Schema {
 }
 
 impl Schema {
-    /// Reads a new schema. References come with those that they refer to themselves, each after
-    /// what it refers to.
+    /// Parses a new schema. `references` must include transitive references, dependencies first.
     pub fn parse(
         format: Format,
         text: &str,
@@ -120,7 +119,8 @@ impl Schema {
         Self::read(format, text, references, true)
     }
 
-    /// Reads a schema that was accepted before, perhaps by a server that looked less closely.
+    /// Parses an already registered schema, leniently, because an older registry may have accepted
+    /// it.
     pub fn parse_stored(
         format: Format,
         text: &str,
@@ -158,7 +158,7 @@ impl Schema {
         }
     }
 
-    /// Its format.
+    /// Returns the schema's format.
     pub fn format(&self) -> Format {
         match self {
             Self::Avro(_) => Format::Avro,
@@ -167,7 +167,7 @@ impl Schema {
         }
     }
 
-    /// The text by which the schema is shared: the same for texts that differ in white space only.
+    /// Returns the canonical text that identifies the schema. It is independent of whitespace.
     pub fn canonical(&self) -> String {
         match self {
             Self::Avro(schema) => schema.canonical(),
@@ -176,7 +176,7 @@ impl Schema {
         }
     }
 
-    /// A text that is the same for schemas that differ in the order of what has none.
+    /// Returns a normalized text, which is also independent of insignificant ordering.
     pub fn normalized(&self) -> String {
         match self {
             Self::Avro(schema) => schema.normalized(),
@@ -185,7 +185,7 @@ impl Schema {
         }
     }
 
-    /// The record's name, as subjects may be named after it.
+    /// Returns the record name, as used by subject name strategies.
     pub fn name(&self) -> Option<String> {
         match self {
             Self::Avro(schema) => schema.name(),
@@ -194,7 +194,7 @@ impl Schema {
         }
     }
 
-    /// Why this schema cannot read what was written with `writer`; nothing if it can.
+    /// Lists why this schema cannot read data written with `writer`. Empty if it can.
     pub fn incompatibilities(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
         match (self, writer) {
             (Self::Avro(reader), Self::Avro(writer)) => avro::incompatibilities(reader, writer),

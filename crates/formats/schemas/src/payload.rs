@@ -1,11 +1,11 @@
-//! Data as serializers write it behind the id of its schema.
+//! The payload that follows the schema ID in the Confluent wire format.
 //!
 //! ```text
 //! Avro, JSON Schema   value
-//! Protobuf            places of the message and those around it in the file, value
+//! Protobuf            message indexes, value
 //! ```
 //!
-//! Where the id stands in a header, the places follow it there.
+//! If the schema ID is in a record header, the message indexes follow it there.
 
 use crate::json::Json;
 use crate::{Schema, SchemaError};
@@ -13,9 +13,13 @@ use crate::{Schema, SchemaError};
 const NO_INDEXES: &str = "the places of the message in its file are broken";
 
 impl Schema {
-    /// Says why data is not as this schema has it, if it is not. `places` is what followed the id in
-    /// a header.
-    pub fn check_data(&self, places: Option<&[u8]>, data: &[u8]) -> Result<(), SchemaError> {
+    /// Validates a payload against this schema. `header_indexes` holds the bytes after the schema ID, if
+    /// that was in a record header.
+    pub fn check_data(
+        &self,
+        header_indexes: Option<&[u8]>,
+        data: &[u8],
+    ) -> Result<(), SchemaError> {
         match self {
             Self::Avro(schema) => schema.check_data(data),
             Self::Json(schema) => {
@@ -23,14 +27,14 @@ impl Schema {
                 schema.problem(&value).map_or(Ok(()), |problem| Err(SchemaError::new("", problem)))
             }
             Self::Protobuf(schema) => {
-                let found = message(places, data);
+                let found = message(header_indexes, data);
                 let (indexes, message) = found.ok_or_else(|| SchemaError::new("", NO_INDEXES))?;
                 schema.check_data(&indexes, message)
             }
         }
     }
 
-    /// Data as JSON, by what this schema calls its parts.
+    /// Decodes a payload to JSON.
     pub fn read_data(&self, data: &[u8]) -> Result<Json, SchemaError> {
         match self {
             Self::Avro(schema) => schema.read(data),
@@ -47,7 +51,7 @@ impl Schema {
         }
     }
 
-    /// The data of a value that is given as JSON; in Protobuf it is the first message of the file.
+    /// Encodes a JSON value as a payload. Protobuf uses the file's first message.
     pub fn write_data(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         match self {
             Self::Avro(schema) => schema.write(value),
@@ -59,25 +63,27 @@ impl Schema {
         }
     }
 
-    /// The full name of what data is, as subjects may be named after it; a Protobuf file has several.
-    pub fn name_of_data(&self, places: Option<&[u8]>, data: &[u8]) -> Option<String> {
+    /// Returns the full name of the payload's record type, for subject name strategies. For
+    /// Protobuf it depends on the message indexes.
+    pub fn name_of_data(&self, header_indexes: Option<&[u8]>, data: &[u8]) -> Option<String> {
         match self {
-            Self::Protobuf(schema) => schema.name_of(&message(places, data)?.0).ok(),
+            Self::Protobuf(schema) => schema.name_of(&message(header_indexes, data)?.0).ok(),
             Self::Avro(_) | Self::Json(_) => self.name(),
         }
     }
 }
 
-fn message<'a>(places: Option<&[u8]>, data: &'a [u8]) -> Option<(Vec<usize>, &'a [u8])> {
-    match places {
-        Some(places) => Some((message_indexes(places)?.0, data)),
+fn message<'a>(header_indexes: Option<&[u8]>, data: &'a [u8]) -> Option<(Vec<usize>, &'a [u8])> {
+    match header_indexes {
+        Some(header_indexes) => Some((message_indexes(header_indexes)?.0, data)),
         None => message_indexes(data),
     }
 }
 
-/// The places of a message and those around it in a Protobuf file, and what follows them.
+/// Parses the Protobuf message indexes, which locate a message in its file, and returns the
+/// remaining bytes.
 ///
-/// They are zigzag numbers after their count; a count of 0 stands for the first message.
+/// They are zigzag varints after a count. A count of 0 means the first message.
 pub fn message_indexes(data: &[u8]) -> Option<(Vec<usize>, &[u8])> {
     let mut rest = data;
     let mut next = || {
@@ -87,7 +93,7 @@ pub fn message_indexes(data: &[u8]) -> Option<(Vec<usize>, &[u8])> {
             rest = left;
             value |= usize::from(byte & 127) << shift;
             if byte & 128 == 0 {
-                // Zigzag, and never below 0.
+                // Zigzag-encoded, and must not be negative.
                 return (value & 1 == 0).then_some(value >> 1);
             }
         }

@@ -1,13 +1,13 @@
-//! Protobuf schemas: `.proto` files of proto2 and proto3, or the descriptors that `protoc` makes.
+//! Protobuf schemas: proto2 and proto3 `.proto` files, or serialized file descriptors.
 
 mod compatibility;
 mod data;
 mod descriptor;
-mod known;
 mod names;
 mod parse;
 mod tags;
-mod valid;
+mod validate;
+mod well_known;
 pub mod wire;
 mod write;
 
@@ -16,23 +16,23 @@ pub use compatibility::incompatibilities;
 use crate::SchemaError;
 use names::Names;
 
-/// A file with those that it imports.
+/// A parsed `.proto` file with its imports.
 #[derive(Clone, Debug)]
 pub struct ProtobufSchema {
     file: File,
-    /// What may be imported, by path: the references, then the well-known files that are needed.
+    /// The importable files by path: the references, then the well-known files in use.
     imported: Vec<(String, File)>,
 }
 
 /// A `.proto` file. Comments are not kept.
 #[derive(Clone, PartialEq, Debug, Default)]
 struct File {
-    /// `proto2` or `proto3`, if it says so.
+    /// `proto2` or `proto3`, if declared.
     syntax: Option<String>,
     package: Option<String>,
     imports: Vec<String>,
     public_imports: Vec<String>,
-    options: Vec<Setting>,
+    options: Vec<ProtoOption>,
     types: Vec<Definition>,
     extends: Vec<Extend>,
     services: Vec<Service>,
@@ -47,11 +47,11 @@ enum Definition {
 #[derive(Clone, PartialEq, Debug, Default)]
 struct Message {
     name: String,
-    /// It was written as a group, where its field is.
+    /// Whether the message was declared inline as a proto2 group.
     is_group: bool,
     reserved: Vec<Vec<Reserved>>,
-    options: Vec<Setting>,
-    /// But those of oneofs.
+    options: Vec<ProtoOption>,
+    /// The fields outside of oneofs.
     fields: Vec<Field>,
     oneofs: Vec<Oneof>,
     extensions: Vec<Vec<Reserved>>,
@@ -65,7 +65,7 @@ struct Field {
     of: FieldType,
     name: String,
     number: i32,
-    options: Vec<Setting>,
+    options: Vec<ProtoOption>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,14 +86,14 @@ enum FieldType {
 #[derive(Clone, PartialEq, Debug)]
 struct Oneof {
     name: String,
-    options: Vec<Setting>,
+    options: Vec<ProtoOption>,
     fields: Vec<Field>,
 }
 
-/// Numbers or names that may not be used, or that extensions may use.
+/// An entry of a `reserved` or `extensions` statement.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Reserved {
-    /// Both ends belong to it.
+    /// An inclusive range of field numbers.
     Numbers(i32, i32),
     Name(String),
 }
@@ -102,7 +102,7 @@ enum Reserved {
 struct Enum {
     name: String,
     reserved: Vec<Vec<Reserved>>,
-    options: Vec<Setting>,
+    options: Vec<ProtoOption>,
     constants: Vec<Constant>,
 }
 
@@ -110,7 +110,7 @@ struct Enum {
 struct Constant {
     name: String,
     number: i32,
-    options: Vec<Setting>,
+    options: Vec<ProtoOption>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -122,44 +122,44 @@ struct Extend {
 #[derive(Clone, PartialEq, Debug)]
 struct Service {
     name: String,
-    options: Vec<Setting>,
+    options: Vec<ProtoOption>,
     methods: Vec<Method>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
 struct Method {
     name: String,
-    takes: String,
-    gives: String,
-    takes_stream: bool,
-    gives_stream: bool,
-    options: Vec<Setting>,
+    input_type: String,
+    output_type: String,
+    client_streaming: bool,
+    server_streaming: bool,
+    options: Vec<ProtoOption>,
 }
 
 /// An option with its value: `java_package`, `(my.option).part`.
 #[derive(Clone, PartialEq, Debug)]
-struct Setting {
+struct ProtoOption {
     name: String,
     value: Value,
 }
 
 #[derive(Clone, PartialEq, Debug)]
 enum Value {
-    /// A number, a truth value or the name of a constant.
+    /// A number, a boolean or an enum constant.
     Word(String),
     Text(String),
     Members(Vec<(String, Value)>),
     List(Vec<Value>),
 }
 
-/// The types that a field has without a definition.
+/// Protobuf's scalar type names.
 const SCALARS: [&str; 15] = [
     "double", "float", "int64", "uint64", "int32", "fixed64", "fixed32", "bool", "string", "bytes",
     "uint32", "sfixed32", "sfixed64", "sint32", "sint64",
 ];
 
 impl ProtobufSchema {
-    /// Reads a file, or a descriptor in base64; `references` are others by the path of their import.
+    /// Parses a `.proto` file or a base64 file descriptor. `references` maps import paths to files.
     pub fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
         let file = read(text)?;
         let mut imported: Vec<(String, File)> = Vec::new();
@@ -174,7 +174,7 @@ impl ProtobufSchema {
             if imported.iter().any(|(known, _)| *known == path) {
                 continue;
             }
-            let Some(text) = known::text(&path) else {
+            let Some(text) = well_known::text(&path) else {
                 let reason = "the import is neither well-known nor among the references";
                 return Err(SchemaError::new(&path, reason));
             };
@@ -187,17 +187,17 @@ impl ProtobufSchema {
         Ok(schema)
     }
 
-    /// The file in the one layout, without comments.
+    /// Returns the file in canonical layout, without comments.
     pub fn canonical(&self) -> String {
         write::text(&self.file)
     }
 
-    /// The same with full names, and in order of numbers and names where order has no meaning.
+    /// Returns the canonical text with fully qualified names, sorted wherever order has no meaning.
     pub fn normalized(&self) -> String {
         write::text(&self.names().normalized(&self.file))
     }
 
-    /// The file as a descriptor in base64, as `protoc` makes it.
+    /// Returns the file as a base64 `FileDescriptorProto`, as `protoc` would produce it.
     pub fn serialized(&self) -> String {
         let bytes = descriptor::encode(&self.file, &self.names());
         crate::base64::encode(&bytes)
@@ -224,7 +224,7 @@ fn imports(file: &File) -> impl Iterator<Item = String> {
     file.imports.iter().chain(&file.public_imports).cloned()
 }
 
-/// A text, or what clients send whose library has only the descriptor.
+/// Parses `.proto` text, or a base64 descriptor from a client that has no source text.
 fn read(text: &str) -> Result<File, SchemaError> {
     let trimmed = text.trim_start_matches('\u{feff}').trim();
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte);
@@ -234,7 +234,7 @@ fn read(text: &str) -> Result<File, SchemaError> {
         let bytes = bytes.ok_or_else(|| SchemaError::new("", reason))?;
         let file = descriptor::decode(&bytes);
         let file = file.map_err(|error| SchemaError::at("descriptor", error))?;
-        // Names in it may be anything: what is kept must be a file.
+        // A descriptor can hold arbitrary names, so check that it prints as a valid file.
         return parse::parse(&write::text(&file));
     }
     parse::parse(trimmed)
@@ -251,7 +251,7 @@ impl Label {
 }
 
 impl Message {
-    /// Every field, also those of oneofs.
+    /// All fields, including those in oneofs.
     fn all_fields(&self) -> impl Iterator<Item = &Field> {
         self.fields.iter().chain(self.oneofs.iter().flat_map(|oneof| &oneof.fields))
     }

@@ -1,60 +1,60 @@
-//! Tags of records and fields, where they stand in a schema's own text.
+//! Reads and edits the tags embedded in a schema's records and fields.
 //!
-//! | format | where tags stand | the path of a record, and of a field |
+//! | format | tag location | record path, field path |
 //! |---|---|---|
 //! | Avro | the property `confluent:tags` | `shop.Order`, `shop.Order.id` |
 //! | JSON Schema | the keyword `confluent:tags` | `object`, `object.buyer.object.name` |
 //! | Protobuf | `tags` of `(confluent.message_meta)` or `(confluent.field_meta)` | `Order`, `Order.id` |
 //!
-//! A path may begin with a dot. Those of JSON Schema name each step that leads into another schema
-//! (`json_schema/tags.rs`); those of Protobuf leave the package out. What references define is not
-//! the schema's own.
+//! A path may start with a dot. JSON Schema paths name each step into a subschema (see
+//! `json_schema/tags.rs`). Protobuf paths omit the package. Types defined by references are
+//! excluded.
 
 use crate::json::{Json, Object};
 use crate::{Schema, SchemaError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest path of a place whose tags are changed.
+/// The maximum length of a path in a tag change, in bytes.
 const PATH_BYTES_MAX: usize = 10_000;
 
-/// The most that all paths of an answer may take: a deep schema could have paths that are far longer
-/// than its text.
+/// The maximum total size of the paths in a result. A deeply nested schema can have paths far
+/// longer than its text.
 const PATHS_BYTES_MAX: usize = 4 << 20;
 
-/// The attribute of Avro and JSON Schema.
+/// The attribute that holds tags in Avro and JSON Schema.
 const ATTRIBUTE: &str = "confluent:tags";
 
 /// A record or field with its tags.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tagged {
-    /// Where it is.
+    /// The path of the record or field.
     pub path: String,
-    /// Whether it is a field.
+    /// Whether the path names a field rather than a record.
     pub is_field: bool,
     /// The tags, in their order.
     pub tags: Vec<String>,
 }
 
-/// Tags that a place gets or loses.
+/// Tags to add to or remove from a record or field.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TagChange {
-    /// Whether it gets them.
+    /// `true` to add the tags, `false` to remove them.
     pub is_added: bool,
-    /// The place, with the tags that it gets or loses.
+    /// The record or field, and the tags to add or remove.
     pub of: Tagged,
 }
 
-/// What has tags in the text of a schema.
-pub(crate) trait Place {
+/// A schema element that can carry tags.
+pub(crate) trait Taggable {
     fn tags(&self) -> Vec<String>;
-    /// No tags leave nothing behind.
+    /// Replaces the tags. An empty list removes the attribute.
     fn set_tags(&mut self, tags: Vec<String>);
 }
 
-/// Is shown each place once, with its path and whether it is a field.
-pub(crate) type Visit<'a> = dyn FnMut(&str, bool, &mut dyn Place) + 'a;
+/// A visitor called once per taggable element, with its path and whether it is a field.
+pub(crate) type Visit<'a> = dyn FnMut(&str, bool, &mut dyn Taggable) + 'a;
 
-impl Place for Object {
+impl Taggable for Object {
     fn tags(&self) -> Vec<String> {
         let tags = self.get(ATTRIBUTE).and_then(Json::as_array).unwrap_or_default();
         tags.iter().filter_map(Json::as_str).map(str::to_owned).collect()
@@ -71,12 +71,12 @@ impl Place for Object {
 }
 
 impl Schema {
-    /// The one walk to the places, whether tags are read or changed.
+    /// The traversal shared by reading and editing tags.
     fn visit(&mut self, visit: &mut Visit<'_>) {
         match self {
-            Self::Avro(schema) => schema.visit_places(visit),
-            Self::Json(schema) => schema.visit_places(visit),
-            Self::Protobuf(schema) => schema.visit_places(visit),
+            Self::Avro(schema) => schema.visit_taggables(visit),
+            Self::Json(schema) => schema.visit_taggables(visit),
+            Self::Protobuf(schema) => schema.visit_taggables(visit),
         }
     }
 
@@ -97,7 +97,7 @@ impl Schema {
         Ok(found)
     }
 
-    /// Changes tags, one after the other. Gives the changes that found no place.
+    /// Applies tag changes in order. Returns the changes whose path does not exist.
     pub fn change_tags<'a>(&mut self, changes: &'a [TagChange]) -> Vec<&'a TagChange> {
         let mut of_records: BTreeMap<&str, Vec<&TagChange>> = BTreeMap::new();
         let mut of_fields = of_records.clone();
@@ -124,7 +124,7 @@ impl Schema {
     }
 }
 
-/// What becomes of tags; those that stay keep their order, and each is there once.
+/// Applies `changes` to a tag list, keeping its order and avoiding duplicates.
 fn changed(known: Vec<String>, changes: &[&TagChange]) -> Vec<String> {
     let mut tags = known;
     for change in changes {

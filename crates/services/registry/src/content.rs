@@ -1,46 +1,46 @@
-//! What versions share: a schema's text with all that belongs to it. Equal contents have one id in a
-//! context, and lie in memory once.
+//! Schema contents, shared between versions. Equal contents have one ID per context and are stored
+//! in memory once.
 
 use crate::md5::md5;
 use keld_schemas::Format;
 use serde_json::{Map, Value, json};
 use std::fmt;
 
-/// A schema that another refers to.
+/// A reference from one schema to a registered version of another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Reference {
-    /// By which the other refers to it.
+    /// The name by which the referring schema uses it.
     pub name: String,
-    /// Where it is registered, without a context if it is the same.
+    /// The referenced subject. Without a context prefix, it is in the referring schema's context.
     pub subject: String,
-    /// Which version.
+    /// The referenced version number.
     pub version: i32,
 }
 
-/// See the module's documentation.
+/// Everything that identifies a schema: its format, text, references, metadata and rules.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Content {
-    /// The format.
+    /// The schema format.
     pub format: Format,
     /// The canonical text.
     pub text: String,
-    /// In their order.
+    /// The schema's references, in order.
     pub references: Vec<Reference>,
-    /// Tags and properties, as the client gave them.
+    /// The schema's metadata (tags and properties), as the client sent it.
     pub metadata: Option<Value>,
-    /// Rules for clients, as the client gave them.
+    /// The data contract rules that clients execute, as the client sent them.
     pub rule_set: Option<Value>,
 }
 
-/// Names a content in every context and cluster.
+/// A hash that identifies a schema's content across contexts and clusters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Guid(pub [u8; 16]);
 
 impl Content {
-    /// The digest of all that makes the content what it is.
+    /// Computes the MD5-based GUID of the content.
     pub fn guid(&self) -> Guid {
         let mut bytes = self.text.as_bytes().to_vec();
-        // The text alone decides where there is nothing else.
+        // For a plain Avro schema, the GUID is the hash of the text alone.
         if self.format != Format::Avro {
             bytes.push(0);
             bytes.extend_from_slice(self.format.name().as_bytes());
@@ -56,8 +56,8 @@ impl Content {
         Guid(md5(&bytes))
     }
 
-    /// Adds the content's members as answers and records have them; those that say nothing are left
-    /// out. `names_avro` is for answers: records leave out the format that is meant anyway.
+    /// Adds the non-empty fields to a response or a `_schemas` record. Set `names_avro` for
+    /// responses, because records omit the default `schemaType`.
     pub(crate) fn write(&self, members: &mut Map<String, Value>, names_avro: bool) {
         members.insert("schema".to_owned(), json!(self.text));
         if names_avro || self.format != Format::Avro {
@@ -80,7 +80,7 @@ impl Reference {
         json!({ "name": self.name, "subject": self.subject, "version": self.version })
     }
 
-    /// Reads an array of references; `None` if it is none.
+    /// Parses a JSON array of references. Returns `None` if it is malformed.
     pub(crate) fn read_all(value: Option<&Value>) -> Option<Vec<Self>> {
         let Some(value) = value.filter(|value| !value.is_null()) else { return Some(Vec::new()) };
         let read = |value: &Value| {
@@ -95,7 +95,7 @@ impl Reference {
 }
 
 impl Guid {
-    /// Reads the form with hyphens.
+    /// Parses a GUID in UUID notation.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let digits: String = text.chars().filter(|next| *next != '-').collect();
         if digits.len() != 32 || !digits.is_ascii() {
@@ -118,7 +118,7 @@ impl fmt::Display for Guid {
     }
 }
 
-/// The same value with the members of objects in the order of their names.
+/// Returns `value` with the keys of all objects sorted.
 fn sorted(value: &Value) -> Value {
     match value {
         Value::Array(values) => Value::Array(values.iter().map(sorted).collect()),

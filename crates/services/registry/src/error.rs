@@ -1,64 +1,64 @@
-//! Why the registry does not do what it was asked, in the codes that its clients know.
+//! Registry API errors, with the error codes that Schema Registry clients expect.
 
 use std::fmt;
 
-/// A reason, by what the client does next.
+/// The kind of a registry API error, which determines its error code and HTTP status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reason {
-    /// The request cannot be read.
+pub enum RegistryErrorKind {
+    /// The request is malformed.
     BadRequest,
-    /// It comes from a page of another site.
+    /// The request is a cross-origin browser request.
     ForeignPage,
     /// There is no such path.
     NoSuchPath,
-    /// No version of the subject, not even a deleted one.
+    /// The subject does not exist.
     NoSubject,
-    /// The subject lacks the version.
+    /// The subject has no such version.
     NoVersion,
-    /// The schema is not there.
+    /// The schema does not exist.
     NoSchema,
-    /// The subject was deleted before, and only so.
+    /// The subject is already soft-deleted.
     SubjectDeleted,
-    /// The subject must be deleted before it is deleted for good.
+    /// The subject must be soft-deleted before it is permanently deleted.
     SubjectNotDeleted,
-    /// The version was deleted before, and only so.
+    /// The version is already soft-deleted.
     VersionDeleted,
-    /// The version must be deleted before it is deleted for good.
+    /// The version must be soft-deleted before it is permanently deleted.
     VersionNotDeleted,
-    /// The subject has no configuration of its own.
+    /// The subject has no subject-level config.
     NoConfig,
-    /// The subject has no mode of its own.
+    /// The subject has no subject-level mode.
     NoMode,
-    /// The schema may not follow the earlier ones.
+    /// The schema is incompatible with earlier versions.
     Incompatible,
-    /// The text is no schema, or what it refers to is not there.
+    /// The schema is invalid, or one of its references does not exist.
     InvalidSchema,
-    /// The version is no number from 1 and not `latest`.
+    /// The version is neither a positive integer nor `latest`.
     InvalidVersion,
     /// No such compatibility level or policy.
     InvalidCompatibility,
     /// No such mode.
     InvalidMode,
-    /// The mode does not allow it.
+    /// The current mode does not allow the operation.
     NotPermitted,
-    /// Others refer to the schema.
+    /// Other schemas reference this one.
     Referenced,
-    /// The subject's name cannot be one.
+    /// The subject name is invalid.
     InvalidSubject,
-    /// The record would be larger than the topic takes.
+    /// The request or the resulting record is too large.
     TooLarge,
-    /// The rules are none.
+    /// The rule set is invalid.
     InvalidRules,
-    /// Something is in the context.
+    /// The context still has subjects.
     ContextNotEmpty,
-    /// The log cannot be written or read.
+    /// The `_schemas` topic cannot be written or read.
     Store,
-    /// The log did not answer in time: the change may have been made.
+    /// Access to `_schemas` timed out. The change may or may not have been applied.
     Timeout,
 }
 
-impl Reason {
-    /// The code in the answer; its first three digits are the status.
+impl RegistryErrorKind {
+    /// Returns the response's `error_code`. Its first three digits are the HTTP status.
     pub fn code(self) -> u32 {
         match self {
             Self::BadRequest => 400,
@@ -73,7 +73,7 @@ impl Reason {
             Self::VersionNotDeleted => 40407,
             Self::NoConfig => 40408,
             Self::NoMode => 40409,
-            // Older servers and some clients know no other.
+            // Older servers and some clients know only this code.
             Self::Incompatible => 409,
             Self::InvalidSchema => 42201,
             Self::InvalidVersion => 42202,
@@ -90,7 +90,7 @@ impl Reason {
         }
     }
 
-    /// Whether another state could have said yes.
+    /// Whether the request could succeed against a more recent state.
     pub(crate) fn depends_on_state(self) -> bool {
         !matches!(
             self,
@@ -105,7 +105,7 @@ impl Reason {
         )
     }
 
-    /// The status of the answer.
+    /// Returns the HTTP status.
     pub fn status(self) -> u16 {
         let code = self.code();
         let status = if code < 1000 { code } else { code / 100 };
@@ -113,17 +113,17 @@ impl Reason {
     }
 }
 
-/// A refusal with what is to be said about it.
+/// A registry API error: its kind and message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refusal {
-    /// The reason.
-    pub reason: Reason,
-    /// For people.
+    /// The kind of error.
+    pub reason: RegistryErrorKind,
+    /// The human-readable message.
     pub message: String,
 }
 
 impl Refusal {
-    pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: RegistryErrorKind, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }
 }

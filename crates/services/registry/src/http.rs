@@ -1,8 +1,8 @@
-//! The registry over HTTP.
+//! The Schema Registry's HTTP handlers.
 
 use crate::api::{Answer, Call};
-use crate::refusal::{Reason, Refusal};
-use crate::role::Registry;
+use crate::error::{Refusal, RegistryErrorKind};
+use crate::service::Registry;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -14,13 +14,13 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What clients ask for first; all others of the API mean the same.
+/// The media type that clients prefer. The API's other media types are equivalent.
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
-/// The largest body: a schema of a few megabytes does not fit into a record anyway.
+/// The maximum request body size. A larger schema would not fit in a record anyway.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
-/// The routes of the registry.
+/// Returns the registry's HTTP router.
 pub fn routes(registry: Arc<Registry>) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
@@ -59,27 +59,27 @@ async fn call(State(registry): State<Arc<Registry>>, request: Request) -> Respon
     (status, [(header::CONTENT_TYPE, MEDIA_TYPE)], Body::from(body)).into_response()
 }
 
-/// Any page can make a browser send a schema here, even to this machine's own address; the browser then
-/// names the page by `Origin`. That the page is served from here, as by a proxy, is believed only of
-/// `Sec-Fetch-Site`: no page can set it, and none gets it whose name was merely made to mean this machine.
-fn refuse_foreign_page(headers: &HeaderMap) -> Result<(), Refusal> {
+/// Rejects cross-origin browser requests. Any web page can make a browser post a schema here, even
+/// to a loopback address, and the browser then sends `Origin`. Only `Sec-Fetch-Site` is trusted as
+/// proof of the same origin: pages cannot set it, and DNS-rebinding pages do not receive it.
+fn reject_cross_origin(headers: &HeaderMap) -> Result<(), Refusal> {
     let is_own = headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin");
     if is_own || !headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
     let message = "pages of other sites are not answered: serve the page and the registry at one \
                    address by https, or have the proxy leave out the header Origin";
-    Err(Refusal::new(Reason::ForeignPage, message))
+    Err(Refusal::new(RegistryErrorKind::ForeignPage, message))
 }
 
 async fn read(request: Request) -> Result<Call, Refusal> {
     let (head, body) = request.into_parts();
-    refuse_foreign_page(&head.headers)?;
+    reject_cross_origin(&head.headers)?;
     let parts = head.uri.path().split('/').filter(|part| !part.is_empty());
     let path = parts.map(|part| unescaped(part, false)).collect();
     let mut query: BTreeMap<String, String> = BTreeMap::new();
     for (name, value) in pairs(head.uri.query().unwrap_or_default()) {
-        // Only pairs of metadata come more than once.
+        // Only metadata key and value parameters are expected to repeat.
         query
             .entry(name)
             .and_modify(|all| {
@@ -90,7 +90,7 @@ async fn read(request: Request) -> Result<Call, Refusal> {
     }
     let body = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
         let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
-        Refusal::new(Reason::TooLarge, message)
+        Refusal::new(RegistryErrorKind::TooLarge, message)
     })?;
     Ok(Call { method: head.method.to_string(), path, query, body })
 }

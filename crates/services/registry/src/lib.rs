@@ -1,28 +1,27 @@
-//! The schema registry: what records mean, and which may follow them.
+//! The Schema Registry: stores schemas in the `_schemas` topic and enforces compatibility.
 //!
-//! `api` and `state` decide and touch nothing: a call and the state give an answer, or records to be
-//! appended to `_schemas`. What a registration found is true only as long as nobody else has written,
-//! so records are appended at the offset up to which the state was read, or not at all: `role` does
-//! it, and speaks to the brokers as any client could. `http` is how it is reached. `judge` says whether
-//! records are as their schemas have them.
+//! `api` and `state` do no I/O: a request and the state produce a response, or records to append. A
+//! decision is valid only while no other writer has appended, so `service` appends conditionally at
+//! the offset up to which the state was read. It talks to the brokers as an ordinary client. `http`
+//! serves the REST API, and `validation` validates records against their schemas.
 
 mod api;
 mod content;
+mod error;
 mod http;
-mod judge;
 mod md5;
 mod record;
-mod refusal;
-mod role;
+mod service;
 mod state;
 mod subject;
+mod validation;
 
-pub use api::{About, Answer, Call, Plan, handle};
+pub use api::{About, Answer, Call, RequestOutcome, handle};
 pub use content::{Content, Guid, Reference};
+pub use error::{Refusal, RegistryErrorKind};
 pub use http::routes;
-pub use judge::{Expected, Fault};
-pub use record::{Record, Unreadable};
-pub use refusal::{Reason, Refusal};
-pub use role::Registry;
+pub use record::{Record, UnreadableRecord};
+pub use service::Registry;
 pub use state::{Applied, State, Version};
 pub use subject::{DEFAULT_CONTEXT, Subject};
+pub use validation::{Expected, Fault};

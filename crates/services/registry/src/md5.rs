@@ -1,4 +1,4 @@
-//! MD5 (RFC 1321): names contents, and protects nothing.
+//! MD5 (RFC 1321). Used only to identify schema contents, not for security.
 
 /// Rotations, by round and step.
 const ROTATIONS: [[u32; 4]; 4] =
@@ -48,7 +48,7 @@ fn step(state: [u32; 4], words: &[u32; 16]) -> [u32; 4] {
     ]
 }
 
-/// The whole parts of 2³² · |sin(n)| for n from 1 to 64.
+/// The integer parts of 2³² · |sin(n)| for n from 1 to 64.
 fn constants() -> [u32; 64] {
     static CONSTANTS: std::sync::LazyLock<[u32; 64]> = std::sync::LazyLock::new(|| {
         let mut constants = [0; 64];

@@ -1,83 +1,84 @@
-//! Records of the topic `_schemas`: what keys and values mean, whoever wrote them.
+//! The record format of the `_schemas` topic.
 //!
-//! Keys and values are JSON. Compaction keeps the last record of each key by its bytes, so ours have
-//! one order of members, the one that other registries use. Others' keys may have further members or
-//! another order: they mean the same, and are remembered, for a deletion must reach each of them.
+//! Keys and values are JSON. Compaction compares keys byte for byte, so Keld writes key fields in
+//! the same order as other registries. Keys from other writers may have extra fields or another
+//! order. They mean the same, and are remembered because a deletion needs a tombstone for each
+//! spelling.
 
 use serde_json::{Map, Value, json};
 
-/// What a record is about.
+/// A parsed `_schemas` record key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Key {
     /// A version of a subject.
     Schema(String, i32),
-    /// The configuration of a subject, of a context (`:.dev:`), or of all (empty).
+    /// The config of a subject, of a context (`:.dev:`) or of the whole registry (empty).
     Config(String),
-    /// Their mode.
+    /// The mode of a subject, a context or the whole registry.
     Mode(String),
-    /// Deletion of a subject's versions up to one.
+    /// A soft delete of a subject's versions, up to a given version.
     DeleteSubject(String),
-    /// A subject's versions are to be forgotten.
+    /// A permanent delete of all versions of a subject.
     ClearSubject(String),
     /// A context exists.
     Context(String),
-    /// The highest id that a context gave out, kept when its last schema is gone.
+    /// The highest ID assigned in a context, kept after that schema is deleted.
     LastId(String),
-    /// Nothing: written to learn where the log ends.
+    /// A no-op that some registries write to find the end of the log.
     Noop,
 }
 
-/// A key and a value; without a value the key is to be forgotten.
+/// A serialized `_schemas` key and value. A value of `None` is a tombstone.
 pub type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// Why a record has no meaning here. It stays where it is.
+/// Why a `_schemas` record cannot be interpreted. Such records are skipped and stay in the log.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Unreadable {
+pub enum UnreadableRecord {
     /// There is no key.
     #[error("the record has no key")]
     NoKey,
     /// The key or the value is not JSON.
     #[error("the {0} is not a JSON object")]
     NotJson(&'static str),
-    /// A later release, or another program, knows what it is.
+    /// The `keytype` is unknown, perhaps from a later release or another registry.
     #[error("records of the type {0} are not known here")]
     UnknownType(String),
-    /// A member that every record of the type has is missing, or is something else.
+    /// A required field is missing or has the wrong type.
     #[error("{0} is missing or is something else")]
     Member(&'static str),
 }
 
 impl Key {
-    /// Reads a key.
-    pub(crate) fn read(bytes: Option<&[u8]>) -> Result<Self, Unreadable> {
-        let members = object(bytes.ok_or(Unreadable::NoKey)?, "key")?;
+    /// Parses a record key.
+    pub(crate) fn read(bytes: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
+        let members = object(bytes.ok_or(UnreadableRecord::NoKey)?, "key")?;
         let text = |name: &str| members.get(name).and_then(Value::as_str).map(str::to_owned);
-        let subject = || text("subject").ok_or(Unreadable::Member("subject"));
-        // The default context has one name, whether it is written or not.
+        let subject = || text("subject").ok_or(UnreadableRecord::Member("subject"));
+        // The default context's explicit prefix `:.:` is equivalent to none.
         let scope = || {
             let scope = text("subject").unwrap_or_default();
             scope.strip_prefix(":.:").map(str::to_owned).unwrap_or(scope)
         };
-        let kind = text("keytype").ok_or(Unreadable::Member("keytype"))?;
+        let kind = text("keytype").ok_or(UnreadableRecord::Member("keytype"))?;
         Ok(match kind.as_str() {
             "SCHEMA" => {
                 let version = members.get("version").and_then(Value::as_i64);
                 let version = version.and_then(|version| i32::try_from(version).ok());
                 let version = version.filter(|version| *version > 0);
-                Self::Schema(subject()?, version.ok_or(Unreadable::Member("version"))?)
+                Self::Schema(subject()?, version.ok_or(UnreadableRecord::Member("version"))?)
             }
             "CONFIG" => Self::Config(scope()),
             "MODE" => Self::Mode(scope()),
             "DELETE_SUBJECT" => Self::DeleteSubject(subject()?),
             "CLEAR_SUBJECT" => Self::ClearSubject(subject()?),
-            "CONTEXT" => Self::Context(text("context").ok_or(Unreadable::Member("context"))?),
-            // Others take no notice of what else a NOOP says.
+            "CONTEXT" => Self::Context(text("context").ok_or(UnreadableRecord::Member("context"))?),
+            // Other registries ignore the extra fields of a NOOP key.
             "NOOP" => text("context").map_or(Self::Noop, Self::LastId),
-            _ => return Err(Unreadable::UnknownType(kind)),
+            _ => return Err(UnreadableRecord::UnknownType(kind)),
         })
     }
 
-    /// The bytes that we write.
+    /// Serializes the key in the canonical field order.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let scope = |scope: &str| if scope.is_empty() { Value::Null } else { json!(scope) };
         let key = match self {
@@ -101,17 +102,20 @@ impl Key {
         key.to_string().into_bytes()
     }
 
-    /// A record with this key and a value.
+    /// Builds a record with this key and `value`.
     pub(crate) fn with(&self, value: &Value) -> Record {
         (self.to_bytes(), Some(value.to_string().into_bytes()))
     }
 }
 
-/// Reads a JSON object.
-pub(crate) fn object(bytes: &[u8], what: &'static str) -> Result<Map<String, Value>, Unreadable> {
+/// Parses a JSON object. `what` names it in the error.
+pub(crate) fn object(
+    bytes: &[u8],
+    what: &'static str,
+) -> Result<Map<String, Value>, UnreadableRecord> {
     match serde_json::from_slice(bytes) {
         Ok(Value::Object(members)) => Ok(members),
-        _ => Err(Unreadable::NotJson(what)),
+        _ => Err(UnreadableRecord::NotJson(what)),
     }
 }
 

@@ -1,20 +1,21 @@
-//! The registry as a role: follows `_schemas`, answers from memory, and writes what calls decide.
+//! The registry service: follows `_schemas`, serves reads from memory and writes changes.
 //!
-//! Every broker has one; none leads. A write is appended at the offset up to which this state was
-//! read. If somebody else was faster, whoever it was, the log refuses, the state catches up, and the
-//! call is decided anew. So two writers never give one id to two schemas.
+//! Each broker runs its own instance, and there is no leader. A write is appended conditionally, at
+//! the offset up to which the state was read. If another writer got there first, the append fails,
+//! the state catches up and the request is evaluated again. Two writers therefore never assign one
+//! ID to two schemas.
 //!
-//! | append | next |
+//! | append result | next step |
 //! |---|---|
-//! | written | wait until the state has it, answer |
-//! | the log has moved on | catch up, decide again |
-//! | no answer | catch up, look whether the records are there; if not, decide again |
+//! | written | wait until the state includes it, then respond |
+//! | conflict | catch up and evaluate again |
+//! | no response | catch up and check whether the records were written; if not, evaluate again |
 
-use crate::api::{About, Answer, Call, Plan, compare, handle};
-use crate::judge::{Expected, Fault, Parsed, find, judge};
+use crate::api::{About, Answer, Call, RequestOutcome, compare, handle};
+use crate::error::{Refusal, RegistryErrorKind};
 use crate::record::Record;
-use crate::refusal::{Reason, Refusal};
 use crate::state::{Applied, State};
+use crate::validation::{Expected, Fault, SchemaCache, find, validator};
 use keld_client::{
     Admin, Append, Client, ClientError, ConfigResource, ConfigResourceType, LogRead, NewTopic,
     SharedLog,
@@ -29,62 +30,62 @@ use tokio::sync::{Mutex, Notify, watch};
 /// The topic that all registries of a cluster share.
 const TOPIC: &str = "_schemas";
 
-/// Replicas of the topic, where there are as many brokers.
+/// The topic's replication factor, if the cluster has enough brokers.
 const REPLICAS: usize = 3;
 
-/// How long a read of the log may wait for records.
+/// The long-poll time of a log read.
 const READ_WAIT: Duration = Duration::from_secs(5);
 
-/// How long a call may take with all its attempts: clients give up after a minute.
+/// The timeout of a request, including retries. Clients give up after a minute.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause after a failure, and while a leader has records that are not committed.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The backoff after a failure, or while the leader has uncommitted records.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// See the module's documentation.
+/// A Schema Registry instance, backed by the cluster's `_schemas` topic.
 #[derive(Debug)]
 pub struct Registry {
     env: Env,
     client: Client,
     log: SharedLog,
-    held: RwLock<Held>,
-    /// What `held.next` is, for those who wait for it; `None` until the log was read once.
+    applied: RwLock<AppliedState>,
+    /// Publishes `applied.next`. `None` until the initial catch-up completes.
     position: watch::Sender<Option<Offset>>,
-    /// Ends the pause of a follower that found no topic.
+    /// Wakes the follower task, which sleeps while the topic does not exist.
     wanted: Notify,
-    /// One write at a time: each must know what the one before it did.
-    turn: Mutex<()>,
+    /// Serializes writes, because each depends on the result of the previous one.
+    write_lock: Mutex<()>,
     about: About,
     unreadable: AtomicU64,
     conflicts: AtomicU64,
-    parsed: Parsed,
-    /// The topic keeps the last record of each key, whatever its age.
+    parsed: SchemaCache,
+    /// Whether the topic's cleanup policy has been verified as `compact`.
     is_compacted: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Held {
+struct AppliedState {
     state: State,
-    /// The state has every record below.
+    /// The state includes every record below this offset.
     next: Offset,
 }
 
 impl Registry {
-    /// Begins to follow the log of the cluster that the client knows.
+    /// Starts a registry that follows `_schemas` in the client's cluster.
     pub fn start(env: &Env, client: Client, about: About) -> Arc<Self> {
         let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
         let registry = Arc::new(Self {
             env: env.clone(),
             log: SharedLog::new(&client, partition),
             client,
-            held: RwLock::new(Held { state: State::default(), next: Offset::ZERO }),
+            applied: RwLock::new(AppliedState { state: State::default(), next: Offset::ZERO }),
             position: watch::Sender::new(None),
             wanted: Notify::new(),
-            turn: Mutex::new(()),
+            write_lock: Mutex::new(()),
             about,
             unreadable: AtomicU64::new(0),
             conflicts: AtomicU64::new(0),
-            parsed: Parsed::default(),
+            parsed: SchemaCache::default(),
             is_compacted: AtomicBool::new(false),
         });
         let follow = Self::follow(registry.log.clone(), Arc::downgrade(&registry));
@@ -97,11 +98,11 @@ impl Registry {
         self.position.borrow().is_some()
     }
 
-    /// Gauges in the OpenMetrics text form.
+    /// Returns the registry's gauges in OpenMetrics text format.
     pub fn metrics(&self) -> String {
-        let held = self.held.read().unwrap_or_else(PoisonError::into_inner);
-        let subjects = held.state.subjects().count();
-        let versions: usize = held.state.subjects().map(|(_, versions)| versions.len()).sum();
+        let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
+        let subjects = applied.state.subjects().count();
+        let versions: usize = applied.state.subjects().map(|(_, versions)| versions.len()).sum();
         let gauges = [
             ("subjects", "Subjects, also deleted ones.", subjects as u64),
             ("versions", "Versions of all subjects.", versions as u64),
@@ -123,7 +124,7 @@ impl Registry {
         lines.concat() + "# EOF\n"
     }
 
-    /// Answers a call, after writing what it changes.
+    /// Handles a request, responding only after its changes are written. Times out after 30 s.
     pub async fn call(&self, call: &Call) -> Result<Answer, Refusal> {
         let deadline = self.env.clock.monotonic() + CALL_TIMEOUT;
         let call = self.answer(call);
@@ -133,12 +134,12 @@ impl Registry {
             answer = &mut call => answer,
             () = self.env.clock.sleep_until(deadline) => {
                 let message = format!("the topic {TOPIC} cannot be read or written; see the brokers' logs");
-                Err(Refusal::new(Reason::Timeout, message))
+                Err(Refusal::new(RegistryErrorKind::Timeout, message))
             }
         }
     }
 
-    /// What keeps two versions of a subject from reading each other's data.
+    /// Lists the incompatibilities, in both directions, between two versions of a subject.
     pub async fn compare(
         &self,
         subject: &str,
@@ -146,51 +147,52 @@ impl Registry {
         to: &str,
     ) -> Result<Vec<String>, Refusal> {
         let mut position = self.position.subscribe();
-        // The sender lives as long as this does.
+        // Cannot fail, because `self` owns the sender.
         let _ = position.wait_for(Option::is_some).await;
-        let held = self.held.read().unwrap_or_else(PoisonError::into_inner);
-        compare(&held.state, subject, from, to)
+        let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
+        compare(&applied.state, subject, from, to)
     }
 
-    /// Looks at the data of records, each with what the header for its schema says.
+    /// Returns a validator for record keys or values. It takes the data and the schema ID header,
+    /// if any.
     pub fn judge<'a>(
         &'a self,
         expected: Expected<'a>,
     ) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), Fault> + 'a {
-        judge(expected, move |framed| {
-            let held = self.held.read().unwrap_or_else(PoisonError::into_inner);
-            find(&held.state, &self.parsed, expected, framed)
+        validator(expected, move |framed| {
+            let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
+            find(&applied.state, &self.parsed, expected, framed)
         })
     }
 
     async fn answer(&self, call: &Call) -> Result<Answer, Refusal> {
         let mut position = self.position.subscribe();
-        // The sender lives as long as this does.
+        // Cannot fail, because `self` owns the sender.
         let _ = position.wait_for(Option::is_some).await;
         match self.decide(call).0 {
             Ok(plan) if plan.records.is_empty() => return Ok(plan.answer),
             Err(refusal) if !refusal.reason.depends_on_state() => return Err(refusal),
             Ok(_) | Err(_) => {}
         }
-        let _turn = self.turn.lock().await;
-        // What is missing here may just have been written elsewhere.
+        let _write_guard = self.write_lock.lock().await;
+        // Another instance may have just written what this state lacks.
         self.catch_up().await;
         loop {
             let (plan, at) = self.decide(call);
-            let Plan { records, answer } = plan?;
+            let RequestOutcome { records, answer } = plan?;
             if records.is_empty() || self.write(at, &records).await? {
                 return Ok(answer);
             }
         }
     }
 
-    /// What a call comes to now, and at which offset the log must end for it to be true.
-    fn decide(&self, call: &Call) -> (Result<Plan, Refusal>, Offset) {
-        let held = self.held.read().unwrap_or_else(PoisonError::into_inner);
-        (handle(&held.state, call, &self.about), held.next)
+    /// Evaluates a request. Also returns the log end offset at which the result is valid.
+    fn decide(&self, call: &Call) -> (Result<RequestOutcome, Refusal>, Offset) {
+        let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
+        (handle(&applied.state, call, &self.about), applied.next)
     }
 
-    /// Appends records at an offset. False if the call must be decided again.
+    /// Appends `records` at offset `at`. Returns `false` if the request must be evaluated again.
     async fn write(&self, at: Offset, records: &[Record]) -> Result<bool, Refusal> {
         self.check_topic().await?;
         let error = match self.log.append(at, records).await {
@@ -200,7 +202,7 @@ impl Registry {
             }
             Ok(Append::Moved) => {
                 if self.catch_up().await == at {
-                    // Another's records are there and not committed.
+                    // Another writer's records are in the log but not yet committed.
                     self.pause().await;
                 }
                 return Ok(false);
@@ -209,7 +211,7 @@ impl Registry {
         };
         if matches!(error, ClientError::Topic { .. }) {
             self.create_topic().await?;
-            // Brokers hear of it a moment later.
+            // The new topic takes a moment to reach the brokers.
             self.pause().await;
             return Ok(false);
         }
@@ -217,13 +219,13 @@ impl Registry {
             Some(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
                 let message =
                     format!("the schema is larger than max.message.bytes of {TOPIC} allows");
-                return Err(Refusal::new(Reason::TooLarge, message));
+                return Err(Refusal::new(RegistryErrorKind::TooLarge, message));
             }
             _ if error.is_retriable() => tracing::debug!(%error, "a write of {TOPIC} is uncertain"),
             _ => {
                 tracing::warn!(%error, "{TOPIC} cannot be written");
                 return Err(Refusal::new(
-                    Reason::Store,
+                    RegistryErrorKind::Store,
                     format!("{TOPIC} cannot be written: {error}"),
                 ));
             }
@@ -233,7 +235,7 @@ impl Registry {
         Ok(self.is_written(at, records).await)
     }
 
-    /// Whether these very records are what the log has at an offset.
+    /// Whether the log holds exactly these records at offset `at`.
     async fn is_written(&self, at: Offset, records: &[Record]) -> bool {
         let Ok(read) = self.log.read(at, Duration::ZERO).await else { return false };
         let found = read.records.iter().map(|record| (record.offset, &record.key, &record.value));
@@ -247,7 +249,8 @@ impl Registry {
             })
     }
 
-    /// Waits until the state has everything that is committed now, and gives the end of it.
+    /// Waits until the state includes all currently committed records. Returns the state's next
+    /// offset.
     pub async fn catch_up(&self) -> Offset {
         loop {
             match self.log.end().await {
@@ -255,7 +258,7 @@ impl Registry {
                     self.wanted.notify_one();
                     return self.reach(end).await;
                 }
-                // Nobody has written yet.
+                // The topic does not exist yet.
                 Err(ClientError::Topic { .. }) => return Offset::ZERO,
                 Err(error) => {
                     tracing::debug!(%error, "the end of {TOPIC} is not known");
@@ -265,7 +268,7 @@ impl Registry {
         }
     }
 
-    /// Waits until the state has every record below an offset, and gives the end of what it has.
+    /// Waits until the state includes every record below `end`. Returns the state's next offset.
     async fn reach(&self, end: Offset) -> Offset {
         let mut position = self.position.subscribe();
         let reached = position.wait_for(|next| next.is_some_and(|next| next >= end)).await;
@@ -274,10 +277,10 @@ impl Registry {
 
     async fn pause(&self) {
         let clock = &self.env.clock;
-        clock.sleep_until(clock.monotonic() + PAUSE).await;
+        clock.sleep_until(clock.monotonic() + RETRY_BACKOFF).await;
     }
 
-    /// A topic that deletes what is old would lose schemas: nothing is written there.
+    /// Refuses to write unless the topic is compacted, because retention would delete schemas.
     async fn check_topic(&self) -> Result<(), Refusal> {
         if self.is_compacted.load(Ordering::Relaxed) {
             return Ok(());
@@ -286,7 +289,7 @@ impl Registry {
         let admin = Admin::new(self.client.clone());
         let found = match admin.describe_config(&[topic], "cleanup.policy").await {
             Ok(found) => found.into_values().find_map(|entry| entry.value),
-            // It is not there yet, or the append will say what is wrong.
+            // The topic does not exist yet, or the append will report the real problem.
             Err(error) => {
                 tracing::debug!(%error, "the cleanup policy of {TOPIC} is not known");
                 None
@@ -298,7 +301,7 @@ impl Registry {
                 let message = format!(
                     "the topic {TOPIC} has cleanup.policy={policy}, by which schemas would be lost: set it to compact"
                 );
-                return Err(Refusal::new(Reason::Store, message));
+                return Err(Refusal::new(RegistryErrorKind::Store, message));
             }
             None => {}
         }
@@ -307,7 +310,10 @@ impl Registry {
 
     async fn create_topic(&self) -> Result<(), Refusal> {
         let store = |error: String| {
-            Refusal::new(Reason::Store, format!("the topic {TOPIC} cannot be created: {error}"))
+            Refusal::new(
+                RegistryErrorKind::Store,
+                format!("the topic {TOPIC} cannot be created: {error}"),
+            )
         };
         let admin = Admin::new(self.client.clone());
         let cluster = admin.describe_cluster(false).await;
@@ -322,7 +328,7 @@ impl Registry {
         let created = admin.create_topics(&[topic], false).await;
         let created = created.map_err(|error| store(error.to_string()))?.remove(&name);
         match created {
-            // Another registry was faster.
+            // `TOPIC_ALREADY_EXISTS` means that another instance created it first.
             Some(Err(error)) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
                 Err(store(error.to_string()))
             }
@@ -333,28 +339,28 @@ impl Registry {
         }
     }
 
-    /// Reads the log for as long as somebody has the registry.
+    /// Follows the log until the registry is dropped.
     async fn follow(log: SharedLog, registry: Weak<Self>) {
         let mut next = Offset::ZERO;
         loop {
             let read = log.read(next, READ_WAIT).await;
             let Some(registry) = registry.upgrade() else { return };
-            next = registry.took(next, read).await;
+            next = registry.apply_read(next, read).await;
         }
     }
 
-    /// Takes what a read from `next` on brought, and says where to read on.
-    async fn took(&self, next: Offset, read: Result<LogRead, ClientError>) -> Offset {
+    /// Applies the result of a read from `next`, and returns the offset for the next read.
+    async fn apply_read(&self, next: Offset, read: Result<LogRead, ClientError>) -> Offset {
         match read {
             Ok(read) => {
                 let is_caught_up = read.next >= read.high_watermark;
                 let next = read.next;
-                let mut held = self.held.write().unwrap_or_else(PoisonError::into_inner);
+                let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
                 for record in &read.records {
-                    self.take(&mut held.state, record);
+                    self.take(&mut applied.state, record);
                 }
-                held.next = next;
-                drop(held);
+                applied.next = next;
+                drop(applied);
                 self.position.send_if_modified(|known| {
                     let is_new = *known != Some(next) && (known.is_some() || is_caught_up);
                     if is_new {
@@ -365,7 +371,7 @@ impl Registry {
                 next
             }
             Err(ClientError::Topic { .. }) => {
-                // Nobody has written yet: then nothing is missing here.
+                // Without a topic, the empty state is already up to date.
                 self.position.send_if_modified(|known| {
                     known.is_none().then(|| *known = Some(Offset::ZERO)).is_some()
                 });
@@ -377,7 +383,7 @@ impl Registry {
                 next
             }
             Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                self.begin_again(next).await
+                self.rebuild(next).await
             }
             Err(error) => {
                 tracing::debug!(%error, "{TOPIC} cannot be read");
@@ -402,13 +408,13 @@ impl Registry {
         }
     }
 
-    /// The topic was made anew, or its beginning was deleted: the state is that of what is left.
-    async fn begin_again(&self, next: Offset) -> Offset {
+    /// Rebuilds the state from the log start, after the topic was recreated or truncated.
+    async fn rebuild(&self, next: Offset) -> Offset {
         match self.log.start().await {
             Ok(start) if start != next => {
                 tracing::warn!(from = %next, to = %start, "{TOPIC} is read again from its start");
-                let mut held = self.held.write().unwrap_or_else(PoisonError::into_inner);
-                *held = Held { state: State::default(), next: start };
+                let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
+                *applied = AppliedState { state: State::default(), next: start };
                 start
             }
             Ok(_) | Err(_) => {

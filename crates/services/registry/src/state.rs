@@ -1,19 +1,19 @@
-//! The registry's state: what the records of `_schemas` add up to.
+//! The registry's in-memory state, materialized from `_schemas`.
 //!
-//! It depends only on the last record of each key and on their order, which compaction keeps: a log
-//! that was compacted, wherever, gives the same state. So an id that two writers gave to different
-//! contents belongs to the record that is first in the log, and the other is reported, not lost.
+//! The state depends only on the last record of each key and on their order, so any compaction of
+//! the log gives the same state. If two writers gave one ID to different schemas, the earlier
+//! record owns the ID, and the later version is kept and reported as a conflict.
 
 use crate::content::{Content, Guid, Reference};
-use crate::record::{Key, Record, Unreadable, object};
+use crate::record::{Key, Record, UnreadableRecord, object};
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject, within};
 use keld_schemas::Format;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What a record's value says of a version beside its content.
-const OF_VERSIONS: [&str; 12] = [
+/// The known fields of a `SCHEMA` record's value.
+const VERSION_FIELDS: [&str; 12] = [
     "subject",
     "version",
     "id",
@@ -28,67 +28,68 @@ const OF_VERSIONS: [&str; 12] = [
     "ts",
 ];
 
-/// See the module's documentation.
+/// All subjects, versions, schema IDs, configs and modes, as of some offset of `_schemas`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
-    /// By the subject's key, never empty.
+    /// Versions by qualified subject name. No entry is empty.
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     contexts: BTreeMap<String, Context>,
-    /// By what they are about; empty for all.
+    /// Configs by subject or context. The empty key is the global config.
     configs: BTreeMap<String, Map<String, Value>>,
     modes: BTreeMap<String, String>,
-    /// Keys in the log that mean what ours would and have other bytes.
+    /// Alternative spellings of each key that other writers used in the log.
     other_keys: BTreeMap<Key, BTreeSet<Vec<u8>>>,
 }
 
 /// A version of a subject.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Version {
-    /// The id within its context.
+    /// The schema ID, unique within the context.
     pub id: i32,
-    /// Deleted, but not for good.
+    /// Whether the version is soft-deleted.
     pub is_deleted: bool,
-    /// Shared with all versions of the same content.
+    /// The schema, shared with all versions that have the same content.
     pub content: Arc<Content>,
     /// The record's offset.
     offset: i64,
-    /// Members of the record that nobody here knows, to be written again with it.
+    /// Unknown fields of the record, preserved when it is rewritten.
     others: Map<String, Value>,
 }
 
-/// Ids are given out by context.
+/// The schema IDs of one context.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Context {
     ids: BTreeMap<i32, Holders>,
     by_guid: BTreeMap<Guid, BTreeSet<i32>>,
-    /// The highest that was ever given out.
+    /// The highest ID ever assigned.
     last_id: i32,
-    /// A record says that it exists, even without subjects.
+    /// Whether a `CONTEXT` record exists, which keeps the context listed without subjects.
     is_declared: bool,
 }
 
-/// The versions that have an id, by the offsets of their records: the first says what the id means.
+/// The versions that use one ID, by record offset. The first defines the ID's schema.
 type Holders = BTreeMap<i64, (String, i32, Arc<Content>)>;
 
-/// What a record did.
+/// The result of applying a `_schemas` record to the state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Applied {
-    /// It is part of the state now, or said nothing.
+    /// The record was applied, or was a no-op.
     Taken,
-    /// It gives an id that already means something else: the version has its text, the id has not.
+    /// The record's ID already belongs to another schema. The version is kept, and the ID is
+    /// unchanged.
     Conflict(String),
 }
 
 impl State {
-    /// Takes the record at an offset.
+    /// Applies the `_schemas` record at `offset`.
     pub fn apply(
         &mut self,
         offset: i64,
         key_bytes: Option<&[u8]>,
         value: Option<&[u8]>,
-    ) -> Result<Applied, Unreadable> {
+    ) -> Result<Applied, UnreadableRecord> {
         let key = normal(Key::read(key_bytes)?);
-        // Some registries write an empty value where there is nothing to say.
+        // Some registries write an empty value as a tombstone.
         let value = value.filter(|value| !value.is_empty());
         let members = value.map(|value| object(value, "value")).transpose()?;
         let applied = match (&key, members) {
@@ -109,7 +110,7 @@ impl State {
             }
             (Key::Mode(of), Some(members)) => {
                 let mode = members.get("mode").and_then(Value::as_str);
-                let mode = mode.ok_or(Unreadable::Member("mode"))?;
+                let mode = mode.ok_or(UnreadableRecord::Member("mode"))?;
                 self.modes.insert(of.clone(), mode.to_owned());
                 Applied::Taken
             }
@@ -119,7 +120,7 @@ impl State {
             }
             (Key::DeleteSubject(subject), Some(members)) => {
                 let last = members.get("version").and_then(Value::as_i64);
-                let last = last.ok_or(Unreadable::Member("version"))?;
+                let last = last.ok_or(UnreadableRecord::Member("version"))?;
                 for (version, found) in self.subjects.get_mut(subject).into_iter().flatten() {
                     found.is_deleted |= i64::from(*version) <= last;
                 }
@@ -139,7 +140,7 @@ impl State {
             (Key::LastId(context), Some(members)) => {
                 let id = members.get("maxId").and_then(Value::as_i64);
                 let id = id.and_then(|id| i32::try_from(id).ok());
-                let id = id.ok_or(Unreadable::Member("maxId"))?;
+                let id = id.ok_or(UnreadableRecord::Member("maxId"))?;
                 let context = self.context_mut(context);
                 context.last_id = context.last_id.max(id);
                 Applied::Taken
@@ -168,21 +169,21 @@ impl State {
         subject: &str,
         version: i32,
         mut members: Map<String, Value>,
-    ) -> Result<Applied, Unreadable> {
+    ) -> Result<Applied, UnreadableRecord> {
         let id = members.get("id").and_then(Value::as_i64).and_then(|id| i32::try_from(id).ok());
-        let id = id.ok_or(Unreadable::Member("id"))?;
+        let id = id.ok_or(UnreadableRecord::Member("id"))?;
         let format = match members.get("schemaType").and_then(Value::as_str) {
             None => Format::Avro,
-            Some(name) => Format::parse(name).ok_or(Unreadable::Member("schemaType"))?,
+            Some(name) => Format::parse(name).ok_or(UnreadableRecord::Member("schemaType"))?,
         };
         let text = members.get("schema").and_then(Value::as_str);
-        let text = text.ok_or(Unreadable::Member("schema"))?.to_owned();
+        let text = text.ok_or(UnreadableRecord::Member("schema"))?.to_owned();
         let references = Reference::read_all(members.get("references"));
-        let references = references.ok_or(Unreadable::Member("references"))?;
+        let references = references.ok_or(UnreadableRecord::Member("references"))?;
         let is_deleted = members.get("deleted").and_then(Value::as_bool).unwrap_or_default();
         let mut given = |name: &str| members.remove(name).filter(|value| !value.is_null());
         let (metadata, rule_set) = (given("metadata"), given("ruleSet"));
-        members.retain(|name, _| !OF_VERSIONS.contains(&name.as_str()));
+        members.retain(|name, _| !VERSION_FIELDS.contains(&name.as_str()));
         let content = Content { format, text, references, metadata, rule_set };
         let guid = content.guid();
         self.remove_version(subject, version);
@@ -203,7 +204,7 @@ impl State {
         })
     }
 
-    /// A content that is in memory already.
+    /// Returns the content with this GUID if it is already in memory.
     fn known(&self, guid: Guid) -> Option<Arc<Content>> {
         self.contexts.values().find_map(|context| {
             let id = context.by_guid.get(&guid)?.first()?;
@@ -248,27 +249,27 @@ impl State {
         std::iter::once(DEFAULT_CONTEXT).chain(others.map(|(name, _)| name.as_str()))
     }
 
-    /// Whether a record says that the context exists.
+    /// Whether a `CONTEXT` record exists for `context`.
     pub(crate) fn is_declared(&self, context: &str) -> bool {
         self.contexts.get(context).is_some_and(|context| context.is_declared)
     }
 
-    /// The versions of a subject by their numbers, also deleted ones.
+    /// A subject's versions by number, including soft-deleted ones.
     pub(crate) fn versions(&self, subject: &Subject) -> Option<&BTreeMap<i32, Version>> {
         self.subjects.get(&subject.key())
     }
 
-    /// All subjects by their keys.
+    /// All subjects, by qualified name.
     pub(crate) fn subjects(&self) -> impl Iterator<Item = (&str, &BTreeMap<i32, Version>)> {
         self.subjects.iter().map(|(name, versions)| (name.as_str(), versions))
     }
 
-    /// What an id means in a context.
+    /// Returns the schema with ID `id` in `context`.
     pub fn content(&self, context: &str, id: i32) -> Option<&Arc<Content>> {
         self.contexts.get(context)?.ids.get(&id)?.values().next().map(|(.., content)| content)
     }
 
-    /// Who has an id: subjects by their keys, with versions.
+    /// The subjects and versions that use an ID, sorted.
     pub(crate) fn holders(&self, context: &str, id: i32) -> Vec<(&str, i32)> {
         let holders = self.contexts.get(context).and_then(|context| context.ids.get(&id));
         let holders = holders.into_iter().flat_map(BTreeMap::values);
@@ -278,42 +279,43 @@ impl State {
         holders
     }
 
-    /// The id that a content has in a context.
+    /// The ID of the schema with this GUID in `context`.
     pub(crate) fn id_of(&self, context: &str, guid: Guid) -> Option<i32> {
         self.contexts.get(context)?.by_guid.get(&guid)?.first().copied()
     }
 
-    /// The highest id that a context gave out.
+    /// The highest ID ever assigned in `context`.
     pub(crate) fn last_id(&self, context: &str) -> i32 {
         self.contexts.get(context).map_or(0, |context| context.last_id)
     }
 
-    /// The configuration of a subject, a context (`:.dev:`), or all (empty), if it has its own.
+    /// The config set directly on a subject, a context (`:.dev:`) or globally (empty).
     pub(crate) fn config(&self, of: &str) -> Option<&Map<String, Value>> {
         self.configs.get(of)
     }
 
-    /// The configurations of their own, by what they are about.
+    /// All explicitly set configs, by subject or context.
     pub(crate) fn configs(&self) -> impl Iterator<Item = (&str, &Map<String, Value>)> {
         self.configs.iter().map(|(of, config)| (of.as_str(), config))
     }
 
-    /// What has a mode of its own.
+    /// The subjects and contexts that have an explicitly set mode.
     pub(crate) fn with_mode(&self) -> impl Iterator<Item = &str> {
         self.modes.keys().map(String::as_str)
     }
 
-    /// The mode of a subject, a context or all, if it has its own.
+    /// The mode set directly on a subject, a context or globally.
     pub(crate) fn mode(&self, of: &str) -> Option<&str> {
         self.modes.get(of).map(String::as_str)
     }
 
-    /// What decides where a subject says nothing itself: its context, then what is below all.
+    /// The scopes for config and mode lookup, by precedence: subject, its context, the global
+    /// context.
     pub(crate) fn scopes(subject: &Subject) -> [String; 3] {
         [subject.key(), scope_of(subject.context()), scope_of(GLOBAL_CONTEXT)]
     }
 
-    /// The versions that refer to a version.
+    /// The versions that reference the given version.
     pub(crate) fn referrers(&self, subject: &Subject, version: i32) -> Vec<(&str, i32, &Version)> {
         let key = subject.key();
         let all = self.subjects.iter().flat_map(|(name, versions)| {
@@ -329,13 +331,13 @@ impl State {
         .collect()
     }
 
-    /// Records by which a key is forgotten, however it was written.
+    /// Tombstones for `key` in every spelling that the log contains.
     pub(crate) fn tombstones(&self, key: &Key) -> Vec<Record> {
         let others = self.other_keys.get(key).into_iter().flatten();
         std::iter::once(key.to_bytes()).chain(others.cloned()).map(|key| (key, None)).collect()
     }
 
-    /// The record of a version, with everything that was in it.
+    /// Serializes a version as a `SCHEMA` record, preserving unknown fields.
     pub(crate) fn record(subject: &Subject, number: i32, version: &Version) -> Record {
         let mut members = Map::new();
         members.insert("subject".to_owned(), json!(subject.key()));
@@ -349,20 +351,20 @@ impl State {
 }
 
 impl Version {
-    /// A version that is to be written.
+    /// Creates a version that is not in the log yet.
     pub(crate) fn new(id: i32, content: Content) -> Self {
         let content = Arc::new(content);
         Self { id, is_deleted: false, content, offset: -1, others: Map::new() }
     }
 
-    /// The same, deleted.
+    /// Returns a soft-deleted copy.
     pub(crate) fn deleted(&self) -> Self {
         Self { is_deleted: true, ..self.clone() }
     }
 }
 
 impl Context {
-    /// Notes what an id means now; `before` is what it meant.
+    /// Updates the GUID index after the holders of `id` changed. `before` is its previous GUID.
     fn index(&mut self, id: i32, before: Option<Guid>) {
         let holders = self.ids.get(&id);
         let now = holders.and_then(|all| all.values().next()).map(|(.., content)| content.guid());
@@ -383,18 +385,18 @@ impl Context {
     }
 }
 
-/// A subject as another one names it: without a context it is in the same.
+/// Resolves a referenced subject name, which defaults to `context` if it is unqualified.
 pub(crate) fn in_context(name: &str, context: &str) -> Subject {
     let subject = Subject::of_record(name);
     if crate::subject::split(name).0.is_some() { subject } else { subject.within(context) }
 }
 
-/// What configurations and modes of a context are kept under.
+/// The key under which a context's config and mode are stored.
 pub(crate) fn scope_of(context: &str) -> String {
     if context == DEFAULT_CONTEXT { String::new() } else { within(context, "") }
 }
 
-/// Subjects of the default context have one name, whether it is written or not.
+/// Normalizes subject names, so that an explicit default context equals none.
 fn normal(key: Key) -> Key {
     let subject = |name: String| Subject::of_record(&name).key();
     match key {

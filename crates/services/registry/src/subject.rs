@@ -1,31 +1,32 @@
-//! Subjects and the contexts they are in: `orders-value`, `:.dev:orders-value`.
+//! Subject names and schema contexts: `orders-value`, `:.dev:orders-value`.
 
-use crate::refusal::{Reason, Refusal};
+use crate::error::{Refusal, RegistryErrorKind};
 use std::fmt;
 
-/// The context of subjects that name none.
+/// The context of unqualified subjects.
 pub const DEFAULT_CONTEXT: &str = ".";
 
-/// The context whose configuration is below that of all others.
+/// The context whose config is the fallback for all others.
 pub(crate) const GLOBAL_CONTEXT: &str = ".__GLOBAL";
 
-/// The longest name: it is part of records' keys.
+/// The maximum length of a subject name, which is part of record keys.
 const LENGTH_MAX: usize = 4096;
 
 /// A subject in its context.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Subject {
-    /// With its dot.
+    /// The context name, including its leading dot.
     context: String,
     name: String,
-    /// Whether the client said which context it means.
+    /// Whether the client specified the context.
     is_qualified: bool,
 }
 
 impl Subject {
-    /// Reads a name as clients and records write it; `context` is what the path says.
+    /// Parses and validates a subject name. `context` comes from the request path.
     pub(crate) fn parse(text: &str, context: Option<&str>) -> Result<Self, Refusal> {
-        let refused = |why: &str| Refusal::new(Reason::InvalidSubject, format!("{text:?} {why}"));
+        let refused =
+            |why: &str| Refusal::new(RegistryErrorKind::InvalidSubject, format!("{text:?} {why}"));
         let (own, name) = split(text);
         if name.is_empty() {
             return Err(refused("names no subject"));
@@ -47,19 +48,19 @@ impl Subject {
         })
     }
 
-    /// A subject of a record, whose name is taken as it is.
+    /// Parses a subject name from a `_schemas` record, without validation.
     pub(crate) fn of_record(text: &str) -> Self {
         let (context, name) = split(text);
         let context = context.unwrap_or(DEFAULT_CONTEXT).to_owned();
         Self { context, name: name.to_owned(), is_qualified: true }
     }
 
-    /// The context.
+    /// Returns the subject's context.
     pub fn context(&self) -> &str {
         &self.context
     }
 
-    /// Whether other contexts need not be looked at.
+    /// Whether the context is explicit, so that lookups need not search other contexts.
     pub(crate) fn is_qualified(&self) -> bool {
         self.is_qualified
     }
@@ -74,7 +75,7 @@ impl Subject {
         &self.name
     }
 
-    /// As records have it.
+    /// The qualified name, as stored in records.
     pub(crate) fn key(&self) -> String {
         within(&self.context, &self.name)
     }
@@ -86,12 +87,12 @@ impl fmt::Display for Subject {
     }
 }
 
-/// A name in a context; without one it is the context itself.
+/// Qualifies `name` with `context`. An empty name denotes the context itself.
 pub(crate) fn within(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
 }
 
-/// The context, if one is named, and the rest.
+/// Splits a qualified name into its context, if any, and the subject name.
 pub(crate) fn split(text: &str) -> (Option<&str>, &str) {
     let inner =
         text.strip_prefix(':').filter(|rest| rest.starts_with('.') || rest.starts_with("*:"));
@@ -101,12 +102,15 @@ pub(crate) fn split(text: &str) -> (Option<&str>, &str) {
     }
 }
 
-/// A context as a path names it: with its dot, and nothing that would end it.
+/// Validates a context name from a path, and adds the leading dot if it is missing.
 pub(crate) fn context(text: &str) -> Result<String, Refusal> {
     let text = text.strip_prefix(':').and_then(|text| text.strip_suffix(':')).unwrap_or(text);
     let text = if text.starts_with('.') { text.to_owned() } else { format!(".{text}") };
     if text.contains(':') || text.chars().any(char::is_control) || text.len() > LENGTH_MAX {
-        return Err(Refusal::new(Reason::InvalidSubject, format!("{text:?} is no context")));
+        return Err(Refusal::new(
+            RegistryErrorKind::InvalidSubject,
+            format!("{text:?} is no context"),
+        ));
     }
     Ok(text)
 }
@@ -132,7 +136,7 @@ mod tests {
         }
         for text in ["", ":.dev:", "a\nb", "__EMPTY"] {
             let refusal = Subject::parse(text, None).unwrap_err();
-            assert_eq!(refusal.reason, Reason::InvalidSubject, "{text:?}");
+            assert_eq!(refusal.reason, RegistryErrorKind::InvalidSubject, "{text:?}");
         }
     }
 }

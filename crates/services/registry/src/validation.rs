@@ -1,13 +1,13 @@
-//! Whether records are as their schemas have them: what brokers ask for the topics that want it.
+//! Broker-side schema validation of record keys and values.
 //!
-//! Serializers name a schema before the data, or in a header beside it:
+//! Serializers identify the schema in a prefix of the data, or in a record header:
 //!
 //! ```text
-//! 0  4-byte id       what the format puts there
-//! 1  16-byte guid    the same
+//! 0  4-byte ID       format-specific payload
+//! 1  16-byte GUID    format-specific payload
 //! ```
 //!
-//! Ids are those of the default context.
+//! IDs are looked up in the default context.
 
 use crate::api::{has_id, stored_schema};
 use crate::content::{Content, Guid};
@@ -18,93 +18,98 @@ use keld_schemas::Schema;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Schemas that are kept as they were read; beyond, reading begins anew.
-const PARSED_MAX: usize = 1000;
+/// The capacity of the parsed schema cache. It is cleared when full.
+const CACHE_CAPACITY: usize = 1000;
 
-/// What is expected of the keys or the values of a topic.
+/// The validation settings for the keys or the values of a topic.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected<'a> {
-    /// The topic.
+    /// The topic name.
     pub topic: &'a str,
-    /// Keys, not values.
+    /// Whether keys are validated, rather than values.
     pub is_key: bool,
-    /// Which subject must have the schema.
+    /// The strategy that derives the subject under which the schema must be registered.
     pub naming: SubjectNaming,
-    /// Whether the data must be a value of the schema, too.
+    /// Whether the payload must also decode with the schema.
     pub is_decoded: bool,
 }
 
-/// What is wrong with data.
+/// Why a key or value failed schema validation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// Its schema is not known, or not as one of the subject; it may have been registered a moment
-    /// ago.
+    /// The schema is unknown or not registered under the subject. It may have just been registered.
     Unknown(String),
-    /// It will never be right.
+    /// The data is invalid, and a retry cannot help.
     Wrong(String),
 }
 
-/// By what data names its schema.
+/// The schema ID or GUID that the data carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Named {
+pub(crate) enum SchemaIdentifier {
     Id(i32),
     Guid(Guid),
 }
 
-/// A value and what names its schema.
+/// A payload and its schema identifier.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Framed<'a> {
-    named: Named,
-    /// What follows the name, if that is in a header.
-    places: Option<&'a [u8]>,
+    identifier: SchemaIdentifier,
+    /// The bytes after the identifier, if that is in a record header.
+    header_indexes: Option<&'a [u8]>,
     value: &'a [u8],
 }
 
-/// A schema that data may have.
+/// A schema that has passed the subject check.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
-    /// Read only where it is needed.
+pub(crate) struct CheckedSchema {
+    /// Parsed only if the validation needs it.
     schema: Option<Arc<Schema>>,
-    /// Whether it may have all data that names it: subjects may depend on what the data is.
+    /// Whether the check holds for all data with this ID. A Protobuf subject can depend on the
+    /// message.
     is_for_all: bool,
 }
 
-/// Schemas as they were read, by id.
+/// A cache of parsed schemas by ID.
 #[derive(Debug, Default)]
-pub(crate) struct Parsed(Mutex<BTreeMap<i32, ReadSchema>>);
+pub(crate) struct SchemaCache(Mutex<BTreeMap<i32, CachedSchema>>);
 
-/// A schema, and what it was read from.
-type ReadSchema = (Arc<Content>, Arc<Schema>);
+/// A parsed schema and the content that it was parsed from.
+type CachedSchema = (Arc<Content>, Arc<Schema>);
 
-/// Judges one piece of data after the other; `find` is asked when the schema is another than before.
-pub(crate) fn judge<'a>(
+/// Returns a closure that validates successive payloads. It calls `find` only when the schema
+/// changes.
+pub(crate) fn validator<'a>(
     expected: Expected<'a>,
-    find: impl Fn(Framed<'_>) -> Result<Found, Fault> + 'a,
+    find: impl Fn(Framed<'_>) -> Result<CheckedSchema, Fault> + 'a,
 ) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), Fault> + 'a {
-    let mut last: Option<(Named, Found)> = None;
+    let mut last: Option<(SchemaIdentifier, CheckedSchema)> = None;
     move |data, header| {
         let framed = framed(data, header)?;
-        let Framed { named, places, value } = framed;
-        let is_same = |(before, found): &(Named, Found)| *before == named && found.is_for_all;
+        let Framed { identifier, header_indexes, value } = framed;
+        let is_same = |(before, found): &(SchemaIdentifier, CheckedSchema)| {
+            *before == identifier && found.is_for_all
+        };
         if !last.as_ref().is_some_and(is_same) {
-            last = Some((named, find(framed)?));
+            last = Some((identifier, find(framed)?));
         }
         let schema = last.as_ref().and_then(|(_, found)| found.schema.as_ref());
         match schema.filter(|_| expected.is_decoded) {
-            Some(schema) => schema.check_data(places, value).map_err(|error| {
-                Fault::Wrong(format!("the data is not as {named} has it: {error}"))
+            Some(schema) => schema.check_data(header_indexes, value).map_err(|error| {
+                Fault::Wrong(format!("the data is not as {identifier} has it: {error}"))
             }),
             None => Ok(()),
         }
     }
 }
 
-/// Takes the name of the schema off.
+/// Splits off the schema identifier, from the header if there is one.
 fn framed<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, Fault> {
     match (header.map(name), name(data)) {
-        (Some(Some((named, places))), _) => Ok(Framed { named, places: Some(places), value: data }),
+        (Some(Some((identifier, header_indexes))), _) => {
+            Ok(Framed { identifier, header_indexes: Some(header_indexes), value: data })
+        }
         (Some(None), _) => Err(Fault::Wrong("the header for the schema names none".to_owned())),
-        (None, Some((named, value))) => Ok(Framed { named, places: None, value }),
+        (None, Some((identifier, value))) => Ok(Framed { identifier, header_indexes: None, value }),
         (None, None) => {
             let reason = "the data does not begin with a 0 and the id of a schema";
             Err(Fault::Wrong(reason.to_owned()))
@@ -112,38 +117,41 @@ fn framed<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, Fa
     }
 }
 
-fn name(bytes: &[u8]) -> Option<(Named, &[u8])> {
+fn name(bytes: &[u8]) -> Option<(SchemaIdentifier, &[u8])> {
     match bytes.split_first()? {
         (0, rest) => {
             let (id, rest) = rest.split_first_chunk()?;
-            Some((Named::Id(i32::from_be_bytes(*id)), rest))
+            Some((SchemaIdentifier::Id(i32::from_be_bytes(*id)), rest))
         }
         (1, rest) => {
             let (guid, rest) = rest.split_first_chunk()?;
-            Some((Named::Guid(Guid(*guid)), rest))
+            Some((SchemaIdentifier::Guid(Guid(*guid)), rest))
         }
         _ => None,
     }
 }
 
-/// Finds the schema that data names, under the subject that it must have.
+/// Looks up the payload's schema and checks that it is registered under the expected subject.
 pub(crate) fn find(
     state: &State,
-    parsed: &Parsed,
+    parsed: &SchemaCache,
     expected: Expected<'_>,
-    Framed { named, places, value }: Framed<'_>,
-) -> Result<Found, Fault> {
-    let id = match named {
-        Named::Id(id) => Some(id),
-        Named::Guid(guid) => state.id_of(DEFAULT_CONTEXT, guid),
+    Framed { identifier, header_indexes, value }: Framed<'_>,
+) -> Result<CheckedSchema, Fault> {
+    let id = match identifier {
+        SchemaIdentifier::Id(id) => Some(id),
+        SchemaIdentifier::Guid(guid) => state.id_of(DEFAULT_CONTEXT, guid),
     };
     let known = id.and_then(|id| Some((id, state.content(DEFAULT_CONTEXT, id)?)));
-    let (id, content) = known.ok_or_else(|| Fault::Unknown(format!("{named} is not known")))?;
+    let (id, content) =
+        known.ok_or_else(|| Fault::Unknown(format!("{identifier} is not known")))?;
     let needs_schema = expected.is_decoded || expected.naming != SubjectNaming::Topic;
     let schema = needs_schema.then(|| parsed.get(state, id, content)).transpose()?;
     let record = || {
-        let name = schema.as_ref().and_then(|schema| schema.name_of_data(places, value));
-        name.ok_or_else(|| Fault::Wrong(format!("{named} has no name that a subject could have")))
+        let name = schema.as_ref().and_then(|schema| schema.name_of_data(header_indexes, value));
+        name.ok_or_else(|| {
+            Fault::Wrong(format!("{identifier} has no name that a subject could have"))
+        })
     };
     let topic = expected.topic;
     let subject = match expected.naming {
@@ -154,13 +162,16 @@ pub(crate) fn find(
         SubjectNaming::TopicRecord => format!("{topic}-{}", record()?),
     };
     if !has_id(state, &subject, id) {
-        return Err(Fault::Unknown(format!("{named} is none of {subject}")));
+        return Err(Fault::Unknown(format!("{identifier} is none of {subject}")));
     }
     let has_one_name = !matches!(schema.as_deref(), Some(Schema::Protobuf(_)));
-    Ok(Found { schema, is_for_all: expected.naming == SubjectNaming::Topic || has_one_name })
+    Ok(CheckedSchema {
+        schema,
+        is_for_all: expected.naming == SubjectNaming::Topic || has_one_name,
+    })
 }
 
-impl Parsed {
+impl SchemaCache {
     fn get(&self, state: &State, id: i32, content: &Arc<Content>) -> Result<Arc<Schema>, Fault> {
         let mut parsed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, schema)) = parsed.get(&id).filter(|(of, _)| Arc::ptr_eq(of, content)) {
@@ -169,7 +180,7 @@ impl Parsed {
         let schema = stored_schema(state, content).map_err(|refusal| {
             Fault::Wrong(format!("schema {id} cannot be read here: {}", refusal.message))
         })?;
-        if parsed.len() >= PARSED_MAX {
+        if parsed.len() >= CACHE_CAPACITY {
             parsed.clear();
         }
         let schema = Arc::new(schema);
@@ -178,7 +189,7 @@ impl Parsed {
     }
 }
 
-impl std::fmt::Display for Named {
+impl std::fmt::Display for SchemaIdentifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Id(id) => write!(f, "schema {id}"),
@@ -223,10 +234,10 @@ mod tests {
         data: &[u8],
         header: Option<&[u8]>,
     ) -> String {
-        let (state, parsed) = (state(), Parsed::default());
+        let (state, parsed) = (state(), SchemaCache::default());
         let expected = Expected { topic: "t", is_key: false, naming, is_decoded };
         let find = |framed: Framed<'_>| find(&state, &parsed, expected, framed);
-        match judge(expected, find)(data, header) {
+        match validator(expected, find)(data, header) {
             Ok(()) => "fine".to_owned(),
             Err(Fault::Unknown(reason)) => format!("unknown: {reason}"),
             Err(Fault::Wrong(reason)) => reason,
@@ -285,7 +296,7 @@ mod tests {
         assert_eq!(unknown, "unknown: schema 01010101-0101-0101-0101-010101010101 is not known");
         let reason = "the header for the schema names none";
         assert_eq!(judged(SubjectNaming::Topic, true, &[14], Some(&[1; 5])), reason);
-        // The places of a message follow there.
+        // The Protobuf message indexes follow the ID in the header.
         let header = [0, 0, 0, 0, 2, 2, 2];
         assert_eq!(judged(SubjectNaming::TopicRecord, true, &[10, 1, b'y'], Some(&header)), "fine");
     }

@@ -1,14 +1,13 @@
-//! Whether data of one schema can be read with another: the rules of Avro's schema resolution, as
-//! Apache Avro's `SchemaCompatibility` decides them.
+//! Avro reader/writer compatibility, following Apache Avro's `SchemaCompatibility`.
 
 use super::{AvroSchema, Enum, Field, Kind, Record, TypeId};
 use crate::compatibility::{Incompatibility, Rule};
 use std::collections::BTreeMap;
 
-/// How long a chain of types may be followed before the answer is no.
+/// The maximum comparison depth. Deeper schemas are reported as too complex.
 const DEPTH_MAX: usize = 500;
 
-/// Why `reader` cannot read what was written with `writer`; nothing if it can.
+/// Lists why `reader` cannot read data written with `writer`. Empty if it can.
 pub fn incompatibilities(reader: &AvroSchema, writer: &AvroSchema) -> Vec<Incompatibility> {
     let mut comparison = Comparison { reader, writer, known: BTreeMap::new(), depth: 0 };
     let path = reader.name().unwrap_or_default();
@@ -18,7 +17,8 @@ pub fn incompatibilities(reader: &AvroSchema, writer: &AvroSchema) -> Vec<Incomp
 struct Comparison<'a> {
     reader: &'a AvroSchema,
     writer: &'a AvroSchema,
-    /// Pairs that were compared; those that still are count as compatible, which ends recursion.
+    /// Results by type pair. A pair still being compared counts as compatible, which ends
+    /// recursion.
     known: BTreeMap<(TypeId, TypeId), Vec<Incompatibility>>,
     depth: usize,
 }
@@ -117,7 +117,7 @@ impl Comparison<'_> {
                     Kind::Enum(_, Enum { default: Some(_), .. })
                 );
                 if has_fallback {
-                    // Apache Avro compares the enum with the whole record here; so do we.
+                    // Apache Avro compares the enum with the whole record here, so this does too.
                     found.extend(self.compare(field.of, writer_id, &path));
                 } else {
                     let reason = "the field is not written and has no default";
@@ -129,7 +129,7 @@ impl Comparison<'_> {
     }
 }
 
-/// Only the last parts must agree, or an alias of the reader's in full.
+/// Checks that the simple names match, or that a reader alias matches the writer's full name.
 fn names(reader: &Kind, writer: &Kind, path: &str) -> Vec<Incompatibility> {
     match (reader.named(), writer.named()) {
         (Some(new), Some(old))
@@ -155,7 +155,7 @@ fn symbols(reader: &Enum, writer: &Enum, path: &str) -> Vec<Incompatibility> {
     vec![Incompatibility::new(Rule::MissingEnumSymbols, path, reason)]
 }
 
-/// Types that are the same, and promotions.
+/// Whether the primitive types are equal or `written` can be promoted to `expected`.
 fn is_read_as(written: &Kind, expected: &Kind) -> bool {
     matches!(
         (written, expected),

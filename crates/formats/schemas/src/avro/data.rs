@@ -1,18 +1,18 @@
-//! Avro's binary encoding as JSON and back.
+//! Conversion between Avro's binary encoding and JSON.
 //!
-//! The JSON is plain: a value of a union stands for itself. Going back, the first branch that takes
-//! a value gets it, unless the value names one as Avro's own JSON does: `{"long": 7}`. Bytes are
-//! characters up to U+00FF.
+//! Union values are not wrapped in the JSON. When encoding, the first branch that accepts a value
+//! is used, unless the value names its branch as in Avro's JSON encoding: `{"long": 7}`. Bytes are
+//! strings of characters up to U+00FF.
 
 use super::{AvroSchema, Field, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::{DEPTH_MAX, Json, Object};
 
-/// Items without any bytes that are read, beyond one for each byte.
+/// The allowance for zero-byte array and map items, on top of one item per input byte.
 const EMPTY_ITEMS_MAX: usize = 10_000;
 
 impl AvroSchema {
-    /// The value that bytes stand for.
+    /// Decodes Avro binary data to JSON.
     pub fn read(&self, bytes: &[u8]) -> Result<Json, SchemaError> {
         let mut reader = Reader::new(self, bytes);
         let value = reader.value(self.root(), "", 0)?;
@@ -20,7 +20,7 @@ impl AvroSchema {
         Ok(value)
     }
 
-    /// The same as Avro's own JSON has it, which names the branches of unions: `{"long": 7}`.
+    /// Decodes to Avro's JSON encoding, which names union branches: `{"long": 7}`.
     pub fn read_named(&self, bytes: &[u8]) -> Result<Json, SchemaError> {
         let mut reader = Reader { names_branches: true, ..Reader::new(self, bytes) };
         let value = reader.value(self.root(), "", 0)?;
@@ -28,7 +28,7 @@ impl AvroSchema {
         Ok(value)
     }
 
-    /// The bytes of a value.
+    /// Encodes a JSON value as Avro binary data.
     pub fn write(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         let mut bytes = Vec::new();
         write(self, self.root(), value, "", &mut bytes)?;
@@ -36,7 +36,7 @@ impl AvroSchema {
     }
 }
 
-/// What is left of the bytes of a value.
+/// A cursor over Avro binary data.
 pub(super) struct Reader<'a> {
     pub(super) schema: &'a AvroSchema,
     rest: &'a [u8],
@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Nothing may be left when the value is read.
+    /// Fails if bytes remain after the value.
     pub(super) fn end(&self) -> Result<(), SchemaError> {
         match self.rest.len() {
             0 => Ok(()),
@@ -73,7 +73,7 @@ impl<'a> Reader<'a> {
 
     pub(super) fn long(&mut self, path: &str) -> Result<i64, SchemaError> {
         let number = |value: u64| (value >> 1).cast_signed() ^ -(value & 1).cast_signed();
-        // Most numbers have one byte: nine instructions fewer for each.
+        // Fast path for one-byte varints, the common case. It saves nine instructions each.
         if let [byte @ 0..=127, rest @ ..] = self.rest {
             self.rest = rest;
             return Ok(number(u64::from(*byte)));
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
             Kind::Int | Kind::Long => Json::from(self.long(path)?),
             Kind::Float => {
                 let bytes = self.take(4, path)?.try_into().unwrap_or_default();
-                // As few digits as tell it from its neighbours.
+                // Round-trip through text to get the shortest decimal form of the `f32`.
                 number(f32::from_le_bytes(bytes).to_string().parse().unwrap_or(f64::NAN))
             }
             Kind::Double => {
@@ -172,11 +172,11 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// How many items follow; `None` after the last.
+    /// Reads the item count of the next array or map block. Returns `None` at the end.
     pub(super) fn block(&mut self, path: &str) -> Result<Option<usize>, SchemaError> {
         let mut count = self.long(path)?;
         if count < 0 {
-            // Those who skip know the size, too.
+            // A negative count is followed by the block's size in bytes, which is not needed.
             self.long(path)?;
             count = count.checked_neg().unwrap_or(i64::MAX);
         }
@@ -329,7 +329,7 @@ fn write_union(
                 out.extend_from_slice(&bytes);
                 return Ok(());
             }
-            // What is wrong in a record says more than that it is not null.
+            // Prefer an error from inside a record over the mismatch with the null branch.
             Err(error) if first.is_none() || error.path.len() > path.len() => first = Some(error),
             Err(_) => {}
         }

@@ -1,5 +1,5 @@
-//! A schema's normal form: full names, attributes in one order whatever the order they came in, and
-//! unlike Avro's parsing canonical form with everything that has a meaning to somebody.
+//! Avro schema normalization: full names and a fixed attribute order. Unlike Avro's Parsing
+//! Canonical Form, it keeps docs, defaults, aliases and properties.
 
 use super::{AvroSchema, Kind, Name, Named, Order, TypeId};
 use crate::json::{Json, Object};

@@ -1,16 +1,16 @@
-//! Reading a schema. Types may be used before they are defined, as Java's library allows.
+//! The Avro schema parser. Like the Java library, it allows forward references to named types.
 
 use super::{AvroSchema, Enum, Field, Kind, NESTING_MAX, Name, Named, Order, Record, Type, TypeId};
 use crate::SchemaError;
 use crate::json::{Json, Object};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Attributes that have a meaning, by where they stand; all others are properties.
-const OF_TYPES: [&str; 10] =
+/// The reserved attributes of types and of fields. All others are custom properties.
+const TYPE_ATTRIBUTES: [&str; 10] =
     ["doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"];
-const OF_FIELDS: [&str; 6] = ["default", "doc", "name", "order", "type", "aliases"];
+const FIELD_ATTRIBUTES: [&str; 6] = ["default", "doc", "name", "order", "type", "aliases"];
 
-/// The most bytes of a fixed type: it is read into memory whole.
+/// The maximum size of a fixed type, since a value is read into memory whole.
 const FIXED_MAX: i64 = 1 << 30;
 
 pub(super) fn parse(
@@ -21,18 +21,18 @@ pub(super) fn parse(
     let mut parser = Parser::default();
     for reference in references {
         let json = Json::parse(reference).map_err(|error| SchemaError::at("", error))?;
-        parser.parse_type(&json, Place::default())?;
+        parser.parse_type(&json, Scope::default())?;
     }
     let referenced: BTreeSet<TypeId> = parser.names.values().copied().collect();
     let json = Json::parse(text).map_err(|error| SchemaError::at("", error))?;
-    let root = parser.parse_type(&json, Place::default())?;
+    let root = parser.parse_type(&json, Scope::default())?;
     let root = parser.resolve(root)?;
     let schema = AvroSchema { types: parser.types, root, referenced };
     check_nesting(&schema)?;
     if checks_defaults {
         for (field, path) in &parser.defaults {
             let Some(default) = &field.1 else { continue };
-            let of = parser.moved.get(&field.0).copied().unwrap_or(field.0);
+            let of = parser.resolved.get(&field.0).copied().unwrap_or(field.0);
             if !is_default(&schema, of, default, 0) {
                 let expected = schema.get(of).kind.word();
                 let reason = format!("the default {} is no {expected}", default.to_text());
@@ -43,11 +43,11 @@ pub(super) fn parse(
     Ok(schema)
 }
 
-/// Where in the text the parser is.
+/// The enclosing namespace and path of the type being parsed.
 #[derive(Clone, Copy, Default)]
-struct Place<'a> {
+struct Scope<'a> {
     namespace: Option<&'a str>,
-    /// Dotted, for people.
+    /// The dotted path, for error messages.
     path: &'a str,
 }
 
@@ -55,10 +55,10 @@ struct Place<'a> {
 struct Parser {
     types: Vec<Type>,
     names: BTreeMap<String, TypeId>,
-    /// Types that were named before they were defined, by the full name and the plain one.
-    awaited: Vec<(TypeId, Name, String)>,
-    /// Where the awaited ones turned out to be.
-    moved: BTreeMap<TypeId, TypeId>,
+    /// Forward references: the placeholder type, the name and the path of the use.
+    forward_references: Vec<(TypeId, Name, String)>,
+    /// Maps each placeholder to its resolved type.
+    resolved: BTreeMap<TypeId, TypeId>,
     defaults: Vec<((TypeId, Option<Json>), String)>,
 }
 
@@ -68,52 +68,52 @@ impl Parser {
         TypeId(self.types.len() - 1)
     }
 
-    fn parse_type(&mut self, json: &Json, place: Place<'_>) -> Result<TypeId, SchemaError> {
+    fn parse_type(&mut self, json: &Json, scope: Scope<'_>) -> Result<TypeId, SchemaError> {
         match json {
-            Json::String(name) => Ok(self.reference(name, place)),
-            Json::Object(object) => self.parse_object(object, place),
-            Json::Array(branches) => self.parse_union(branches, place),
+            Json::String(name) => Ok(self.reference(name, scope)),
+            Json::Object(object) => self.parse_object(object, scope),
+            Json::Array(branches) => self.parse_union(branches, scope),
             other => {
                 let reason =
                     format!("a schema is a name, an object or an array, not {}", other.to_text());
-                Err(SchemaError::new(place.path, reason))
+                Err(SchemaError::new(scope.path, reason))
             }
         }
     }
 
-    fn reference(&mut self, text: &str, place: Place<'_>) -> TypeId {
+    fn reference(&mut self, text: &str, scope: Scope<'_>) -> TypeId {
         if let Some(kind) = Kind::primitive(text) {
             return self.add(kind, Object::new());
         }
-        let name = Name::new(text, place.namespace);
+        let name = Name::new(text, scope.namespace);
         if let Some(known) = self.names.get(&name.full()) {
             return *known;
         }
         let id = self.add(Kind::Null, Object::new());
-        self.awaited.push((id, name, place.path.to_owned()));
+        self.forward_references.push((id, name, scope.path.to_owned()));
         id
     }
 
-    fn parse_union(&mut self, branches: &[Json], place: Place<'_>) -> Result<TypeId, SchemaError> {
+    fn parse_union(&mut self, branches: &[Json], scope: Scope<'_>) -> Result<TypeId, SchemaError> {
         let mut ids = Vec::with_capacity(branches.len());
         for branch in branches {
             if matches!(branch, Json::Array(_)) {
-                return Err(SchemaError::new(place.path, "a union may not hold another union"));
+                return Err(SchemaError::new(scope.path, "a union may not hold another union"));
             }
-            ids.push(self.parse_type(branch, place)?);
+            ids.push(self.parse_type(branch, scope)?);
         }
         Ok(self.add(Kind::Union(ids), Object::new()))
     }
 
-    fn parse_object(&mut self, object: &Object, place: Place<'_>) -> Result<TypeId, SchemaError> {
-        let error = |reason: String| SchemaError::new(place.path, reason);
+    fn parse_object(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, SchemaError> {
+        let error = |reason: String| SchemaError::new(scope.path, reason);
         let Some(word) = object.get("type").and_then(Json::as_str) else {
             return Err(error("`type` must be the name of a type".to_owned()));
         };
         if matches!(word, "record" | "error" | "enum" | "fixed") {
-            return self.parse_named(word, object, place);
+            return self.parse_named(word, object, scope);
         }
-        let properties = properties(object, &OF_TYPES);
+        let properties = properties(object, &TYPE_ATTRIBUTES);
         if let Some(kind) = Kind::primitive(word) {
             return Ok(self.add(kind, properties));
         }
@@ -121,19 +121,19 @@ impl Parser {
             "array" => {
                 let items = object.get("items");
                 let items = items.ok_or_else(|| error("an array needs `items`".to_owned()))?;
-                let path = format!("{}[]", place.path);
-                let items = self.parse_type(items, Place { path: &path, ..place })?;
+                let path = format!("{}[]", scope.path);
+                let items = self.parse_type(items, Scope { path: &path, ..scope })?;
                 Ok(self.add(Kind::Array(items), properties))
             }
             "map" => {
                 let values = object.get("values");
                 let values = values.ok_or_else(|| error("a map needs `values`".to_owned()))?;
-                let path = format!("{}{{}}", place.path);
-                let values = self.parse_type(values, Place { path: &path, ..place })?;
+                let path = format!("{}{{}}", scope.path);
+                let values = self.parse_type(values, Scope { path: &path, ..scope })?;
                 Ok(self.add(Kind::Map(values), properties))
             }
-            // {"type": "some.Name"}: what else the object says is lost, as in Java.
-            name => Ok(self.reference(name, place)),
+            // For {"type": "some.Name"}, other attributes are dropped, as in Java.
+            name => Ok(self.reference(name, scope)),
         }
     }
 
@@ -141,24 +141,24 @@ impl Parser {
         &mut self,
         word: &str,
         object: &Object,
-        place: Place<'_>,
+        scope: Scope<'_>,
     ) -> Result<TypeId, SchemaError> {
-        let named = named(word, object, place)?;
+        let named = named(word, object, scope)?;
         let full = named.name.full();
-        let path = if place.path.is_empty() { full.clone() } else { place.path.to_owned() };
-        let place = Place { namespace: named.name.namespace.as_deref(), path: &path };
+        let path = if scope.path.is_empty() { full.clone() } else { scope.path.to_owned() };
+        let scope = Scope { namespace: named.name.namespace.as_deref(), path: &path };
         if self.names.contains_key(&full) {
             return Err(SchemaError::new(&path, format!("{full} is defined twice")));
         }
-        let mut properties = properties(object, &OF_TYPES);
+        let mut properties = properties(object, &TYPE_ATTRIBUTES);
         if word == "enum" {
             properties.shift_remove("default");
         }
-        // Its place comes first: its fields may refer to it.
+        // Register the name first, because the type's own fields may refer to it.
         let id = self.add(Kind::Null, properties);
         self.names.insert(full, id);
         let kind = match word {
-            "enum" => Kind::Enum(named.clone(), parse_enum(object, place)?),
+            "enum" => Kind::Enum(named.clone(), parse_enum(object, scope)?),
             "fixed" => {
                 let size = object.get("size").and_then(Json::as_i64);
                 let size = size.filter(|size| (0..=FIXED_MAX).contains(size));
@@ -167,7 +167,7 @@ impl Parser {
                 Kind::Fixed(named.clone(), size.ok_or_else(|| SchemaError::new(&path, reason))?)
             }
             _ => {
-                let fields = self.parse_fields(object, place)?;
+                let fields = self.parse_fields(object, scope)?;
                 Kind::Record(named.clone(), Record { is_error: word == "error", fields })
             }
         };
@@ -178,28 +178,28 @@ impl Parser {
     fn parse_fields(
         &mut self,
         object: &Object,
-        place: Place<'_>,
+        scope: Scope<'_>,
     ) -> Result<Vec<Field>, SchemaError> {
         let fields = object.get("fields").and_then(Json::as_array);
         let reason = "a record needs an array of `fields`";
-        let fields = fields.ok_or_else(|| SchemaError::new(place.path, reason))?;
+        let fields = fields.ok_or_else(|| SchemaError::new(scope.path, reason))?;
         let mut parsed: Vec<Field> = Vec::with_capacity(fields.len());
         let mut names = BTreeSet::new();
         for field in fields {
             let field = field.as_object();
             let reason = "a field must be an object";
-            let field = field.ok_or_else(|| SchemaError::new(place.path, reason))?;
+            let field = field.ok_or_else(|| SchemaError::new(scope.path, reason))?;
             let name = field.get("name").and_then(Json::as_str);
             let reason = "a field needs a `name`";
-            let name = name.ok_or_else(|| SchemaError::new(place.path, reason))?;
-            check_name(name, place)?;
-            let path = format!("{}.{name}", place.path);
+            let name = name.ok_or_else(|| SchemaError::new(scope.path, reason))?;
+            check_name(name, scope)?;
+            let path = format!("{}.{name}", scope.path);
             if !names.insert(name) {
                 return Err(SchemaError::new(&path, "two fields have this name"));
             }
             let of = field.get("type");
             let of = of.ok_or_else(|| SchemaError::new(&path, "a field needs a `type`"))?;
-            let of = self.parse_type(of, Place { path: &path, ..place })?;
+            let of = self.parse_type(of, Scope { path: &path, ..scope })?;
             let default = self.default_of(of, field.get("default"));
             if default.is_some() {
                 self.defaults.push(((of, default.clone()), path.clone()));
@@ -217,17 +217,20 @@ impl Parser {
                 default,
                 order,
                 aliases: texts(field, "aliases", &path)?,
-                properties: properties(field, &OF_FIELDS),
+                properties: properties(field, &FIELD_ATTRIBUTES),
             });
         }
         Ok(parsed)
     }
 
-    /// Java reads a text as a number where the field is a float or a double.
+    /// Like Java, parses a string default as a number for float and double fields.
     fn default_of(&self, of: TypeId, default: Option<&Json>) -> Option<Json> {
         let default = default?;
         if let (Kind::Float | Kind::Double, Json::String(text)) = (&self.types[of.0].kind, default)
-            && !self.awaited.iter().any(|(awaited, ..)| *awaited == of)
+            && !self
+                .forward_references
+                .iter()
+                .any(|(forward_references, ..)| *forward_references == of)
             && let Ok(value) = text.trim().parse::<f64>()
             && value.is_finite()
         {
@@ -236,18 +239,18 @@ impl Parser {
         Some(default.clone())
     }
 
-    /// Puts the definitions where they were awaited, and gives the place of `root`.
+    /// Resolves forward references and returns the resolved ID of `root`.
     fn resolve(&mut self, root: TypeId) -> Result<TypeId, SchemaError> {
-        for (id, name, path) in &self.awaited {
+        for (id, name, path) in &self.forward_references {
             let found = self.names.get(&name.full()).or_else(|| self.names.get(&name.name));
             let Some(found) = found else {
                 let reason = format!("{} is defined neither here nor by a reference", name.full());
                 return Err(SchemaError::new(path, reason));
             };
-            self.moved.insert(*id, *found);
+            self.resolved.insert(*id, *found);
         }
-        let moved = &self.moved;
-        let move_one = |id: &mut TypeId| *id = moved.get(id).copied().unwrap_or(*id);
+        let resolved = &self.resolved;
+        let move_one = |id: &mut TypeId| *id = resolved.get(id).copied().unwrap_or(*id);
         for one in &mut self.types {
             match &mut one.kind {
                 Kind::Array(of) | Kind::Map(of) => move_one(of),
@@ -263,7 +266,7 @@ impl Parser {
                 self.check_union(branches)?;
             }
         }
-        Ok(moved.get(&root).copied().unwrap_or(root))
+        Ok(resolved.get(&root).copied().unwrap_or(root))
     }
 
     fn check_union(&self, branches: &[TypeId]) -> Result<(), SchemaError> {
@@ -282,38 +285,38 @@ impl Parser {
     }
 }
 
-fn named(word: &str, object: &Object, place: Place<'_>) -> Result<Named, SchemaError> {
+fn named(word: &str, object: &Object, scope: Scope<'_>) -> Result<Named, SchemaError> {
     let text = object.get("name").and_then(Json::as_str);
     let text =
-        text.ok_or_else(|| SchemaError::new(place.path, format!("{word} needs a `name`")))?;
-    let namespace = object.get("namespace").and_then(Json::as_str).or(place.namespace);
+        text.ok_or_else(|| SchemaError::new(scope.path, format!("{word} needs a `name`")))?;
+    let namespace = object.get("namespace").and_then(Json::as_str).or(scope.namespace);
     let name = Name::new(text, namespace);
-    check_name(&name.name, place)?;
+    check_name(&name.name, scope)?;
     for part in name.namespace.iter().flat_map(|namespace| namespace.split('.')) {
-        check_name(part, place)?;
+        check_name(part, scope)?;
     }
     if name.namespace.is_none() && Kind::primitive(&name.name).is_some() {
         let reason = format!("`{}` is the name of a primitive type", name.name);
-        return Err(SchemaError::new(place.path, reason));
+        return Err(SchemaError::new(scope.path, reason));
     }
     let namespace = name.namespace.as_deref();
-    let aliases = texts(object, "aliases", place.path)?;
+    let aliases = texts(object, "aliases", scope.path)?;
     let aliases = aliases.iter().map(|alias| Name::new(alias, namespace)).collect();
     let doc = object.get("doc").and_then(Json::as_str).map(str::to_owned);
     Ok(Named { aliases, doc, name })
 }
 
-fn parse_enum(object: &Object, place: Place<'_>) -> Result<Enum, SchemaError> {
+fn parse_enum(object: &Object, scope: Scope<'_>) -> Result<Enum, SchemaError> {
     if object.get("symbols").and_then(Json::as_array).is_none() {
-        return Err(SchemaError::new(place.path, "an enum needs an array of `symbols`"));
+        return Err(SchemaError::new(scope.path, "an enum needs an array of `symbols`"));
     }
-    let symbols = texts(object, "symbols", place.path)?;
+    let symbols = texts(object, "symbols", scope.path)?;
     let mut seen = BTreeSet::new();
     for symbol in &symbols {
-        check_name(symbol, place)?;
+        check_name(symbol, scope)?;
         if !seen.insert(symbol) {
             return Err(SchemaError::new(
-                place.path,
+                scope.path,
                 format!("the symbol {symbol} is there twice"),
             ));
         }
@@ -321,12 +324,12 @@ fn parse_enum(object: &Object, place: Place<'_>) -> Result<Enum, SchemaError> {
     let default = object.get("default").and_then(Json::as_str).map(str::to_owned);
     if let Some(default) = default.as_ref().filter(|default| !seen.contains(default)) {
         let reason = format!("the default {default} is none of the symbols");
-        return Err(SchemaError::new(place.path, reason));
+        return Err(SchemaError::new(scope.path, reason));
     }
     Ok(Enum { symbols, default })
 }
 
-/// An array of texts; an absent one is empty.
+/// Reads attribute `name` as an array of strings. A missing attribute is empty.
 fn texts(object: &Object, name: &str, path: &str) -> Result<Vec<String>, SchemaError> {
     let Some(value) = object.get(name).filter(|value| **value != Json::Null) else {
         return Ok(Vec::new());
@@ -347,17 +350,17 @@ fn order(word: &str) -> Option<Order> {
     all.into_iter().find(|order| order.word().eq_ignore_ascii_case(word))
 }
 
-fn check_name(name: &str, place: Place<'_>) -> Result<(), SchemaError> {
+fn check_name(name: &str, scope: Scope<'_>) -> Result<(), SchemaError> {
     let mut characters = name.chars();
     let begins = characters.next().is_some_and(|first| first.is_alphabetic() || first == '_');
     if begins && characters.all(|next| next.is_alphanumeric() || next == '_') {
         return Ok(());
     }
     let reason = format!("`{name}` is no name: write letters, digits and _, no digit first");
-    Err(SchemaError::new(place.path, reason))
+    Err(SchemaError::new(scope.path, reason))
 }
 
-/// What is defined in each other must be written in each other.
+/// Limits the nesting of the canonical text, which defines each named type at its first use.
 fn check_nesting(schema: &AvroSchema) -> Result<(), SchemaError> {
     let mut seen = BTreeSet::new();
     let mut waiting = vec![(schema.root, 0)];
@@ -384,7 +387,7 @@ fn check_nesting(schema: &AvroSchema) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// Whether a default is a value of a type. One of a union may be of any branch.
+/// Whether `value` is a valid default for the type. For a union, any branch may match.
 fn is_default(schema: &AvroSchema, of: TypeId, value: &Json, depth: usize) -> bool {
     if depth > crate::json::DEPTH_MAX {
         return false;

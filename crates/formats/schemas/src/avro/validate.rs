@@ -1,15 +1,16 @@
-//! Whether bytes are a value of a schema, without making the value: brokers ask it of every record.
+//! Validates Avro binary data without building a value, since brokers do this for every record.
 
 use super::data::Reader;
 use super::{AvroSchema, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
 
-/// Values that need no bytes are looked at beyond those that do: schemas can have very many of them.
+/// The allowance for zero-byte values, on top of one value per input byte. A schema can have
+/// exponentially many.
 const VALUES_MAX: usize = 1_000_000;
 
 impl AvroSchema {
-    /// Says why bytes are no value of this schema, if they are none.
+    /// Checks that `bytes` is a valid encoding of a value of this schema.
     pub fn check_data(&self, bytes: &[u8]) -> Result<(), SchemaError> {
         let mut checker =
             Checker { reader: Reader::new(self, bytes), values_left: bytes.len() + VALUES_MAX };

@@ -1,5 +1,6 @@
-//! A schema as Java's library writes it: a named type is defined where it first occurs and called by
-//! its name afterwards; attributes come in a fixed order, then properties in their own.
+//! Prints an Avro schema as the Java library does. A named type is defined at its first use and
+//! referenced by name afterwards. Attributes have a fixed order, followed by properties in input
+//! order.
 
 use super::{AvroSchema, Field, Kind, Named, Order, TypeId};
 use crate::json::{Json, Object, write_string};
@@ -14,7 +15,7 @@ pub(super) fn canonical(schema: &AvroSchema) -> String {
 struct Writer<'a> {
     schema: &'a AvroSchema,
     out: String,
-    /// Types that need no definition any more.
+    /// The named types that are already defined.
     known: BTreeSet<TypeId>,
 }
 
@@ -102,7 +103,8 @@ impl Writer<'_> {
         write_string(word, &mut self.out);
     }
 
-    /// Whether the definition is to follow; else the name was enough.
+    /// Starts a named type's definition and returns `true`, or writes just its name if already
+    /// defined.
     fn begin_named(
         &mut self,
         id: TypeId,
@@ -152,7 +154,7 @@ impl Writer<'_> {
         }
     }
 
-    /// A member that is not the first.
+    /// Writes a comma and an object key.
     fn name(&mut self, name: &str) {
         self.out.push(',');
         write_string(name, &mut self.out);

@@ -1,5 +1,5 @@
-//! Whether a JSON document is a JSON Schema: each keyword has the shape that it must have, and every
-//! reference leads somewhere.
+//! Checks that a document is a valid JSON Schema: keyword values have the right type, and every
+//! reference resolves.
 
 use super::Draft;
 use super::documents::{Documents, Node};
@@ -11,10 +11,10 @@ use crate::json::Json;
 enum Shape {
     Schema,
     Schemas,
-    /// One or many: `items`.
+    /// A schema or an array of schemas: `items`.
     SchemaOrSchemas,
     SchemasByName,
-    /// A schema or names: `dependencies`.
+    /// A map to schemas or to arrays of property names: `dependencies`.
     Dependencies,
     NamesByName,
     Names,
@@ -22,9 +22,9 @@ enum Shape {
     Count,
     Number,
     Positive,
-    /// A truth value in draft 4, a number afterwards.
+    /// A boolean in draft 4, and a number in later drafts.
     Exclusive,
-    Truth,
+    Bool,
     Text,
     Values,
 }
@@ -63,7 +63,7 @@ const KEYWORDS: [(&str, Shape, Draft); 48] = [
     ("unevaluatedItems", Shape::Schema, Draft::Draft2019),
     ("maxItems", Shape::Count, Draft::Four),
     ("minItems", Shape::Count, Draft::Four),
-    ("uniqueItems", Shape::Truth, Draft::Four),
+    ("uniqueItems", Shape::Bool, Draft::Four),
     ("contains", Shape::Schema, Draft::Six),
     ("maxContains", Shape::Count, Draft::Draft2019),
     ("minContains", Shape::Count, Draft::Draft2019),
@@ -96,7 +96,7 @@ fn check_schema(node: Node<'_>, path: &str) -> Result<(), SchemaError> {
         }
     };
     if let Some(reference) = node.reference()
-        && !is_of_specification(reference)
+        && !is_metaschema(reference)
         && node.resolve(reference).is_none()
     {
         let reason =
@@ -104,7 +104,7 @@ fn check_schema(node: Node<'_>, path: &str) -> Result<(), SchemaError> {
         return Err(SchemaError::new(path, reason));
     }
     if node.is_only_reference() {
-        // Other members only hold definitions.
+        // Siblings of `$ref` are ignored, except for the definitions they hold.
         for name in ["definitions", "$defs"] {
             for (inner, schema) in node.named(name) {
                 check_schema(schema, &format!("{path}/{name}/{inner}"))?;
@@ -122,8 +122,8 @@ fn check_schema(node: Node<'_>, path: &str) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// Schemas of schemas are known by name only: they take any schema.
-pub(super) fn is_of_specification(reference: &str) -> bool {
+/// Whether `reference` names a metaschema. These are not loaded and accept any value.
+pub(super) fn is_metaschema(reference: &str) -> bool {
     reference.contains("://json-schema.org/")
 }
 
@@ -178,7 +178,7 @@ fn check_keyword<'a>(
             (value.as_bool().is_some(), "true or false")
         }
         Shape::Exclusive => (value.as_f64().is_some(), "a number"),
-        Shape::Truth => (value.as_bool().is_some(), "true or false"),
+        Shape::Bool => (value.as_bool().is_some(), "true or false"),
         Shape::Text => (value.as_str().is_some(), "a text"),
         Shape::Values => (value.as_array().is_some(), "an array of values"),
     };

@@ -1,12 +1,14 @@
-//! Whether every document that one schema accepts is accepted by another.
+//! JSON Schema compatibility: whether the reader schema accepts every document that the writer
+//! accepts.
 //!
-//! A schema is a conjunction: its own keywords, `allOf` and where `$ref` leads. Every part of the
-//! reader's schema must follow from the writer's, alternative by alternative where the writer has
-//! `anyOf` or `oneOf`. A property that is newly required follows from its default. What cannot be
-//! shown to follow is a difference: the answer may be a needless no, never a false yes, but for
-//! `oneOf`, which counts as `anyOf` as elsewhere.
+//! A schema is the conjunction of its own keywords, `allOf` and its `$ref` target. The writer's
+//! schema must imply every part of the reader's, for each of its `anyOf` or `oneOf` alternatives. A
+//! newly required property is accepted if it has a default.
+//!
+//! The check is conservative: it may reject a compatible change, but accepts no incompatible one,
+//! except that `oneOf` is treated as `anyOf`.
 
-use super::check::is_of_specification;
+use super::check::is_metaschema;
 use super::documents::Node;
 use super::validate::{accepts, allowed, is_multiple, items, matches, names};
 use super::{Draft, JsonSchema};
@@ -14,12 +16,12 @@ use crate::compatibility::{Incompatibility, Policy, Rule};
 use crate::json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many pairs may be compared: alternatives multiply.
+/// The maximum number of schema pairs to compare, since alternatives multiply.
 const STEPS_MAX: usize = 20_000;
-/// How many comparisons may be within each other.
+/// The maximum recursion depth of a comparison.
 const DEPTH_MAX: usize = 100;
 
-/// Why documents that `writer` accepts may be refused by `reader`; nothing if none is.
+/// Lists why `reader` may reject documents that `writer` accepts. Empty if it accepts them all.
 pub fn incompatibilities(
     reader: &JsonSchema,
     writer: &JsonSchema,
@@ -42,29 +44,30 @@ pub fn incompatibilities(
 type Key = (Vec<usize>, Vec<usize>);
 
 struct Comparison {
-    /// Pairs that were compared; those that still are count as fine, which ends recursion.
+    /// Results by schema pair. A pair still being compared counts as compatible, which ends
+    /// recursion.
     known: BTreeMap<Key, Vec<Incompatibility>>,
     steps: usize,
     depth: usize,
     is_lenient: bool,
 }
 
-/// A conjunction taken apart.
+/// A schema flattened into the parts of its conjunction.
 #[derive(Clone, Default)]
-struct Parts<'a> {
-    /// Schemas with keywords of their own.
+struct Conjunction<'a> {
+    /// The schemas whose own keywords apply.
     own: Vec<Node<'a>>,
     is_false: bool,
     /// `anyOf` and `oneOf`, each with its alternatives.
     sums: Vec<Vec<Node<'a>>>,
     nots: Vec<Node<'a>>,
     conditions: Vec<Node<'a>>,
-    /// The only types that are looked at, where they are looked at one by one.
+    /// Restricts the comparison to these types, when types are checked one at a time.
     only: Option<Types>,
     seen: BTreeSet<usize>,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> Conjunction<'a> {
     fn of(nodes: &[Node<'a>]) -> Self {
         let mut parts = Self::default();
         nodes.iter().for_each(|node| parts.add(*node));
@@ -83,10 +86,10 @@ impl<'a> Parts<'a> {
         if members.is_empty() || !self.seen.insert(node.address()) {
             return;
         }
-        if let Some(reference) = node.reference().filter(|to| !is_of_specification(to)) {
+        if let Some(reference) = node.reference().filter(|to| !is_metaschema(to)) {
             match node.resolve(reference) {
                 Some(target) => self.add(target),
-                // It was checked when it was new; nothing is known of it here.
+                // References were checked at registration. Treat an unresolved one as `false`.
                 None => self.is_false = true,
             }
         }
@@ -113,7 +116,7 @@ impl<'a> Parts<'a> {
         self.own.push(node);
     }
 
-    /// The same with one of its sums replaced by an alternative of it.
+    /// Returns a copy with the `anyOf` or `oneOf` at index `sum` replaced by one alternative.
     fn with(&self, sum: usize, alternative: Node<'a>) -> Self {
         let mut parts = self.clone();
         parts.sums.remove(sum);
@@ -126,7 +129,7 @@ impl<'a> Parts<'a> {
         self.own.iter().fold(first, |types, node| Types(types.0 & Types::of(*node).0))
     }
 
-    /// The values that are left, where they are few.
+    /// The allowed values, if they form a small finite set.
     fn values(&self) -> Option<Vec<Json>> {
         let listed = self.own.iter().find_map(|node| allowed(*node)).map(<[Json]>::to_vec);
         let types = self.types();
@@ -140,7 +143,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// A set of JSON's types. Numbers are whole ones and others.
+/// A bit set of JSON types. Numbers are split into integers and fractions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Types(u8);
 
@@ -202,7 +205,7 @@ impl Types {
 }
 
 impl Comparison {
-    /// Why something that all of `old` accept may be refused by one of `new`.
+    /// Lists why a value accepted by all of `old` may be rejected by one of `new`.
     fn compare(&mut self, old: &[Node<'_>], new: &[Node<'_>], path: &str) -> Vec<Incompatibility> {
         let addresses = |nodes: &[Node<'_>]| nodes.iter().map(Node::address).collect::<Vec<_>>();
         let key = (addresses(old), addresses(new));
@@ -210,7 +213,7 @@ impl Comparison {
             return known.clone();
         }
         self.known.insert(key.clone(), Vec::new());
-        let found = self.compare_parts(&Parts::of(old), &Parts::of(new), path);
+        let found = self.compare_parts(&Conjunction::of(old), &Conjunction::of(new), path);
         self.known.insert(key, found.clone());
         found
     }
@@ -221,8 +224,8 @@ impl Comparison {
 
     fn compare_parts(
         &mut self,
-        old: &Parts<'_>,
-        new: &Parts<'_>,
+        old: &Conjunction<'_>,
+        new: &Conjunction<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
         self.steps += 1;
@@ -240,8 +243,8 @@ impl Comparison {
 
     fn compare_each(
         &mut self,
-        old: &Parts<'_>,
-        new: &Parts<'_>,
+        old: &Conjunction<'_>,
+        new: &Conjunction<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
         if new.is_false {
@@ -264,7 +267,7 @@ impl Comparison {
         if found.is_empty() || old.sums.is_empty() {
             return found;
         }
-        // Alternative by alternative more may follow.
+        // Retry with each of the writer's alternatives, which may imply more individually.
         let mut first = None;
         for (place, alternatives) in old.sums.iter().enumerate() {
             let broken = alternatives.iter().find_map(|alternative| {
@@ -284,12 +287,12 @@ impl Comparison {
 
     fn compare_sum(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         alternatives: &[Node<'_>],
         path: &str,
     ) -> Vec<Incompatibility> {
         for alternative in alternatives {
-            if self.compare_parts(old, &Parts::of(&[*alternative]), path).is_empty() {
+            if self.compare_parts(old, &Conjunction::of(&[*alternative]), path).is_empty() {
                 return Vec::new();
             }
         }
@@ -302,9 +305,9 @@ impl Comparison {
         let types: Vec<Types> = old.types().each().collect();
         let is_covered = types.len() > 1
             && types.iter().all(|only| {
-                let old = Parts { only: Some(*only), ..old.clone() };
+                let old = Conjunction { only: Some(*only), ..old.clone() };
                 alternatives.iter().any(|alternative| {
-                    self.compare_parts(&old, &Parts::of(&[*alternative]), path).is_empty()
+                    self.compare_parts(&old, &Conjunction::of(&[*alternative]), path).is_empty()
                 })
             });
         if is_covered {
@@ -314,9 +317,14 @@ impl Comparison {
         vec![Incompatibility::new(Rule::AlternativesNarrowed, path, reason)]
     }
 
-    fn compare_not(&mut self, old: &Parts<'_>, node: Node<'_>, path: &str) -> Vec<Incompatibility> {
+    fn compare_not(
+        &mut self,
+        old: &Conjunction<'_>,
+        node: Node<'_>,
+        path: &str,
+    ) -> Vec<Incompatibility> {
         let is_kept = old.nots.iter().any(|earlier| self.follows(&[node], &[*earlier]));
-        let is_apart = old.types().0 & Parts::of(&[node]).types().0 == 0;
+        let is_apart = old.types().0 & Conjunction::of(&[node]).types().0 == 0;
         let are_listed =
             old.values().is_some_and(|values| values.iter().all(|value| !accepts(node, value)));
         if is_kept || is_apart || are_listed {
@@ -328,7 +336,7 @@ impl Comparison {
 
     fn compare_condition(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         node: Node<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
@@ -339,12 +347,12 @@ impl Comparison {
         if old.conditions.iter().any(is_same) {
             return Vec::new();
         }
-        // Whatever the condition says, one of the two applies.
+        // Either `then` or `else` applies, so it is enough that both are implied.
         let branches = [node.schema("then"), node.schema("else")];
         let follow = branches
             .into_iter()
             .flatten()
-            .all(|branch| self.compare_parts(old, &Parts::of(&[branch]), path).is_empty());
+            .all(|branch| self.compare_parts(old, &Conjunction::of(&[branch]), path).is_empty());
         if follow {
             return Vec::new();
         }
@@ -352,10 +360,15 @@ impl Comparison {
         vec![Incompatibility::new(Rule::ConditionChanged, path, reason)]
     }
 
-    /// The keywords of one schema but those that combine others.
-    fn compare_own(&mut self, old: &Parts<'_>, new: Node<'_>, path: &str) -> Vec<Incompatibility> {
+    /// Compares one schema's own keywords, excluding combinators.
+    fn compare_own(
+        &mut self,
+        old: &Conjunction<'_>,
+        new: Node<'_>,
+        path: &str,
+    ) -> Vec<Incompatibility> {
         if let Some(values) = old.values() {
-            // `properties` of a listed value were looked at with the value.
+            // Validating each listed value also covers its `properties`.
             let refused = values.iter().find(|value| !is_taken(new, value));
             return refused
                 .map(|value| {
@@ -381,7 +394,7 @@ impl Comparison {
 
     fn compare_limits(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         new: Node<'_>,
         path: &str,
         types: Types,
@@ -414,7 +427,7 @@ impl Comparison {
 
     fn compare_items(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         new: Node<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
@@ -477,7 +490,7 @@ impl Comparison {
 
     fn compare_properties(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         new: Node<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
@@ -513,10 +526,10 @@ impl Comparison {
         found
     }
 
-    /// Properties that no schema names.
+    /// Compares the schemas for additional and pattern properties.
     fn compare_others(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         new: Node<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
@@ -556,7 +569,7 @@ impl Comparison {
 
     fn compare_required(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         new: Node<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
@@ -590,7 +603,7 @@ impl Comparison {
 
     fn is_dependency_kept<'a>(
         &mut self,
-        old: &Parts<'a>,
+        old: &Conjunction<'a>,
         new: Node<'a>,
         (name, needed): (&str, &'a Json),
         required: &BTreeSet<&str>,
@@ -618,7 +631,7 @@ impl Comparison {
 
     fn compare_names(
         &mut self,
-        old: &Parts<'_>,
+        old: &Conjunction<'_>,
         new: Node<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
@@ -628,7 +641,7 @@ impl Comparison {
         let earlier: Vec<Node<'_>> =
             old.own.iter().filter_map(|node| node.schema("propertyNames")).collect();
         let is_kept = !earlier.is_empty() && self.follows(&earlier, &[schema]);
-        // Where the names are known, each can be tried.
+        // If the writer has a closed set of property names, validate each name.
         let are_known = old.own.iter().any(|node| {
             rest_of(*node).is_some_and(|rest| *rest.json == Json::Bool(false))
                 && node.named("patternProperties").is_empty()
@@ -645,23 +658,23 @@ impl Comparison {
     }
 }
 
-/// Whether a listed value passes one schema's own keywords; what it combines is looked at beside.
+/// Whether the reader's schema accepts one of the writer's listed values.
 fn is_taken(new: Node<'_>, value: &Json) -> bool {
     accepts(new, value)
 }
 
-/// The schemas of an array's first items, and of the rest.
+/// The schemas of an array's leading items, and of the remaining ones.
 fn items_of<'a>(node: Node<'a>) -> (Vec<Node<'a>>, Option<Node<'a>>) {
     let (first, rest) = items(node);
     (first, rest.or_else(|| node.schema("unevaluatedItems")))
 }
 
-/// The schema of properties that are not named.
+/// The schema for undeclared properties.
 fn rest_of<'a>(node: Node<'a>) -> Option<Node<'a>> {
     node.schema("additionalProperties").or_else(|| node.schema("unevaluatedProperties"))
 }
 
-/// The schemas that a property must keep to, as far as one schema speaks of it.
+/// The subschemas of `node` that apply to property `name`.
 fn schemas_of<'a>(node: Node<'a>, name: &str) -> Vec<Node<'a>> {
     let own = node.named("properties").get(name).copied();
     let patterns = node.named("patternProperties");
@@ -680,7 +693,7 @@ fn schemas_of<'a>(node: Node<'a>, name: &str) -> Vec<Node<'a>> {
     schemas
 }
 
-/// Whether a schema that applies to the same object names a property.
+/// Whether a `$ref` target or combined subschema declares property `name`.
 fn is_named_beside(node: Node<'_>, name: &str, depth: usize) -> bool {
     const DEPTH_MAX: usize = 20;
     if depth > DEPTH_MAX {
@@ -696,9 +709,9 @@ fn is_named_beside(node: Node<'_>, name: &str, depth: usize) -> bool {
     })
 }
 
-/// A pair of keywords that count something.
+/// Compares a pair of minimum and maximum count keywords, such as `minItems` and `maxItems`.
 fn counts(
-    old: &Parts<'_>,
+    old: &Conjunction<'_>,
     new: Node<'_>,
     path: &str,
     (least, most): (&str, &str),
@@ -722,13 +735,14 @@ fn counts(
     found
 }
 
-/// The bounds of numbers, and what they are multiples of.
-fn numbers(old: &Parts<'_>, new: Node<'_>, path: &str, types: Types) -> Vec<Incompatibility> {
+/// Compares numeric bounds and `multipleOf`.
+fn numbers(old: &Conjunction<'_>, new: Node<'_>, path: &str, types: Types) -> Vec<Incompatibility> {
     let mut found = Vec::new();
     for (plain, exclusive, sign) in
         [("maximum", "exclusiveMaximum", 1.0), ("minimum", "exclusiveMinimum", -1.0)]
     {
-        // Upwards for both: a bound is a number and whether it is itself excluded.
+        // Negate minimums so that both are upper bounds. A bound is its value and whether it is
+        // exclusive.
         let bounds = |node: Node<'_>| {
             let number = |name: &str| node.keyword(name).and_then(Json::as_f64);
             let is_strict = node.keyword(exclusive) == Some(&Json::Bool(true));

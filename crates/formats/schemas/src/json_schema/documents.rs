@@ -1,27 +1,27 @@
-//! Schemas and where their references lead.
+//! JSON Schema documents and `$ref` resolution.
 
 use super::Draft;
 use crate::json::Json;
 use std::collections::BTreeMap;
 
-/// Keywords whose value is data: what looks like a schema in them is none.
+/// Keywords whose values are data, and so are not searched for subschemas.
 const DATA: [&str; 4] = ["enum", "const", "default", "examples"];
 
-/// A schema and those that it refers to.
+/// A root schema and its referenced documents.
 #[derive(Clone, Debug)]
 pub(super) struct Documents {
-    /// The schema itself, then the others by the name that refers to them.
+    /// The root schema, then the referenced ones with their reference names.
     all: Vec<(String, Json)>,
 }
 
-/// A place in a schema that is a schema itself.
+/// A schema or subschema, with the context needed to resolve its references.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Node<'a> {
     pub(super) json: &'a Json,
     documents: &'a Documents,
-    /// The document it stands in.
+    /// The index of the containing document.
     document: usize,
-    /// The innermost schema around it that has an id of its own: `#` means this one.
+    /// The nearest enclosing schema with its own ID, which `#` refers to.
     resource: &'a Json,
 }
 
@@ -33,7 +33,7 @@ impl Documents {
     }
 
     pub(super) fn root(&self) -> &Json {
-        // It is put there when this is made.
+        // `new` always stores the root first.
         &self.all[0].1
     }
 
@@ -46,7 +46,7 @@ impl Documents {
         Node { json: root, documents: self, document: 0, resource: root }
     }
 
-    /// The document, and the schema in it, of an id.
+    /// Finds the schema with the given reference name or ID.
     fn find(&self, uri: &str) -> Option<Node<'_>> {
         let wanted = uri.trim_end_matches('#');
         let by_name = self.all.iter().position(|(name, _)| name.trim_end_matches('#') == wanted);
@@ -62,7 +62,7 @@ impl Documents {
     }
 }
 
-/// The schema whose id, seen from the ids around it, is `wanted`.
+/// Finds the schema whose ID, resolved against the enclosing IDs, is `wanted`.
 fn with_id<'a>(json: &'a Json, keyword: &str, base: &mut String, wanted: &str) -> Option<&'a Json> {
     match json {
         Json::Object(members) => {
@@ -87,7 +87,7 @@ fn with_id<'a>(json: &'a Json, keyword: &str, base: &mut String, wanted: &str) -
     }
 }
 
-/// The schema that calls itself `#anchor`.
+/// Finds the schema that declares `anchor`.
 fn with_anchor<'a>(json: &'a Json, anchor: &str) -> Option<&'a Json> {
     match json {
         Json::Object(members) => {
@@ -107,7 +107,7 @@ fn with_anchor<'a>(json: &'a Json, anchor: &str) -> Option<&'a Json> {
     }
 }
 
-/// A URI seen from another: enough of RFC 3986 for the ids of schemas.
+/// Resolves `reference` against `base`, with as much of RFC 3986 as schema IDs need.
 fn join(base: &str, reference: &str) -> String {
     let is_absolute = reference.split_once(':').is_some_and(|(scheme, _)| {
         !scheme.is_empty()
@@ -136,12 +136,12 @@ impl<'a> Node<'a> {
         document.map_or(Draft::Seven, |(_, root)| Draft::of(root))
     }
 
-    /// Tells schemas apart: they stay where they are while somebody looks at them.
+    /// The schema's memory address, which identifies it while the documents are borrowed.
     pub(super) fn address(&self) -> usize {
         std::ptr::from_ref(self.json).addr()
     }
 
-    /// A schema within this one.
+    /// Wraps a subschema of this one.
     pub(super) fn inner(&self, json: &'a Json) -> Self {
         let id = json.get(self.draft().id()).and_then(Json::as_str);
         let is_resource = id.is_some_and(|id| !id.starts_with('#'));
@@ -153,25 +153,25 @@ impl<'a> Node<'a> {
         self.json.get(name)
     }
 
-    /// A keyword that is one schema.
+    /// The subschema of keyword `name`.
     pub(super) fn schema(&self, name: &str) -> Option<Self> {
         self.keyword(name).map(|json| self.inner(json))
     }
 
-    /// A keyword that is an array of schemas.
+    /// The subschemas of an array-valued keyword.
     pub(super) fn schemas(&self, name: &str) -> Vec<Self> {
         let schemas = self.keyword(name).and_then(Json::as_array).unwrap_or_default();
         schemas.iter().map(|json| self.inner(json)).collect()
     }
 
-    /// A keyword that is schemas by name.
+    /// The subschemas of a map-valued keyword, by key.
     pub(super) fn named(&self, name: &str) -> BTreeMap<&'a str, Self> {
         let members = self.keyword(name).and_then(Json::as_object);
         let members = members.into_iter().flatten();
         members.map(|(name, json)| (name.as_str(), self.inner(json))).collect()
     }
 
-    /// Whether nothing beside `$ref` counts.
+    /// Whether the schema has a `$ref` whose siblings are ignored (draft 7 and earlier).
     pub(super) fn is_only_reference(&self) -> bool {
         self.draft() <= Draft::Seven && self.keyword("$ref").is_some()
     }
@@ -182,7 +182,7 @@ impl<'a> Node<'a> {
         names.into_iter().find_map(|name| self.keyword(name).and_then(Json::as_str))
     }
 
-    /// Where a reference leads; `None` if nowhere.
+    /// Resolves a reference to its target schema.
     pub(super) fn resolve(&self, reference: &str) -> Option<Self> {
         let (uri, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let start = if uri.is_empty() {

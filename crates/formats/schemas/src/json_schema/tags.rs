@@ -1,6 +1,6 @@
-//! The places of a schema that may have tags, with their paths.
+//! The taggable elements of a JSON Schema and their paths.
 //!
-//! | what leads into a schema | its part of the path |
+//! | subschema | path segment |
 //! |---|---|
 //! | an object's property | `object.NAME.` |
 //! | `definitions`, `$defs` of an object | `object.definitions.NAME.`, `object.$defs.NAME.` |
@@ -9,16 +9,16 @@
 //! | `if`, `then`, `else` | `conditional.if.`, … |
 //! | `not` | `not.` |
 //!
-//! A property that is an object has its tags as a field.
+//! A property whose type is an object is tagged as a field.
 
 use super::JsonSchema;
 use crate::json::{Json, Object};
 use crate::tags::Visit;
 
-/// Keywords with alternatives, and their words in paths.
+/// Keywords with a list of subschemas, and their path segments.
 const COMBINED: [(&str, &str); 3] = [("allOf", "allof"), ("anyOf", "anyof"), ("oneOf", "oneof")];
 
-/// Keywords with one schema, and their words in paths.
+/// Keywords with one subschema, and their path segments.
 const SINGLE: [(&str, &str); 5] = [
     ("items", "array."),
     ("if", "conditional.if."),
@@ -28,14 +28,14 @@ const SINGLE: [(&str, &str); 5] = [
 ];
 
 impl JsonSchema {
-    /// Shows the objects and properties of this document.
-    pub(crate) fn visit_places(&mut self, visit: &mut Visit<'_>) {
+    /// Visits the objects and properties of the root document.
+    pub(crate) fn visit_taggables(&mut self, visit: &mut Visit<'_>) {
         walk(self.documents.root_mut(), &mut String::new(), false, visit);
     }
 }
 
-/// Shows what is in a schema whose path is that of the schema around it. The parser has bounded how
-/// deep this goes.
+/// Visits a subschema and its descendants, with `path` as the prefix. The JSON parser has already
+/// bounded the depth.
 fn walk(json: &mut Json, path: &mut String, is_property: bool, visit: &mut Visit<'_>) {
     let Json::Object(members) = json else { return };
     let start = path.len();
@@ -101,8 +101,8 @@ fn is_object(members: &Object) -> bool {
         .map_or(members.contains_key("properties"), |of| of.as_str() == Some("object"))
 }
 
-/// Alternatives have no order of their own, so paths count them by kind, title, description and the
-/// names of their properties.
+/// The sort key of alternatives, which have no inherent order: kind, title, description and
+/// property names.
 type Rank = (usize, Option<String>, Option<String>, Vec<String>);
 
 fn rank(schema: &Json) -> Rank {

@@ -1,41 +1,41 @@
-//! Whether a value keeps to a schema.
+//! Validates a JSON value against a JSON Schema.
 //!
-//! `format` says nothing here, as the drafts have it by default, and a pattern that this platform's
-//! regular expressions do not have (it looks around or back) matches everything.
+//! `format` is not asserted, which is the drafts' default. A pattern that the `regex` crate cannot
+//! compile (lookaround, backreferences) matches everything.
 
 use super::Draft;
-use super::check::is_of_specification;
+use super::check::is_metaschema;
 use super::documents::Node;
 use crate::json::Json;
 use regex::RegexBuilder;
 use std::cell::Cell;
 
-/// How many schemas may be applied within each other: references may go in circles.
+/// The maximum depth of schema application, since references can be cyclic.
 const DEPTH_MAX: usize = 200;
 
-/// How many schemas may be applied to one value and what is in it.
+/// The maximum number of schema applications in one validation.
 const STEPS_MAX: usize = 1_000_000;
 
-/// The same for the few values that comparing schemas looks at.
+/// The lower step limit for values validated during a compatibility check.
 const QUICK_STEPS_MAX: usize = 5_000;
 
-/// Memory that one compiled pattern may take: what a character of a text costs grows with it.
+/// The size limit of a compiled pattern, because the matching cost per character grows with it.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
 
-/// How far a validation has come.
+/// The current depth and remaining steps of a validation.
 #[derive(Clone, Copy)]
-struct Depth<'a> {
+struct Budget<'a> {
     levels: usize,
-    /// Counts down for the whole of it.
+    /// The remaining steps, shared by the whole validation.
     steps: &'a Cell<usize>,
 }
 
-impl Depth<'_> {
+impl Budget<'_> {
     fn deeper(self) -> Self {
         Self { levels: self.levels + 1, ..self }
     }
 
-    /// Takes a step, if there is one left.
+    /// Uses one step. Returns whether the step or depth limit is exceeded.
     fn is_over(self) -> bool {
         let left = self.steps.get();
         self.steps.set(left.saturating_sub(1));
@@ -43,19 +43,19 @@ impl Depth<'_> {
     }
 }
 
-/// Why a value breaks a schema, with the value's place; nothing if it does not.
+/// Returns the first violation with its path, or `None` if the value is valid.
 pub(super) fn problem(node: Node<'_>, value: &Json) -> Option<String> {
     let steps = Cell::new(STEPS_MAX);
-    problem_at(node, value, "", Depth { levels: 0, steps: &steps })
+    problem_at(node, value, "", Budget { levels: 0, steps: &steps })
 }
 
-/// Whether a value keeps to a schema; no, if that takes long to say.
+/// Whether the value is valid. Returns `false` if that takes more than `QUICK_STEPS_MAX` steps.
 pub(super) fn accepts(node: Node<'_>, value: &Json) -> bool {
     let steps = Cell::new(QUICK_STEPS_MAX);
-    takes(node, value, Depth { levels: 0, steps: &steps })
+    takes(node, value, Budget { levels: 0, steps: &steps })
 }
 
-fn problem_at(node: Node<'_>, value: &Json, path: &str, depth: Depth<'_>) -> Option<String> {
+fn problem_at(node: Node<'_>, value: &Json, path: &str, depth: Budget<'_>) -> Option<String> {
     let says =
         |reason: String| Some(format!("{}: {reason}", if path.is_empty() { "#" } else { path }));
     if depth.is_over() {
@@ -67,7 +67,7 @@ fn problem_at(node: Node<'_>, value: &Json, path: &str, depth: Depth<'_>) -> Opt
         _ => return says("nothing is allowed here".to_owned()),
     };
     if let Some(reference) = node.reference() {
-        if !is_of_specification(reference) {
+        if !is_metaschema(reference) {
             let Some(target) = node.resolve(reference) else {
                 return says(format!("{reference} leads nowhere"));
             };
@@ -108,11 +108,11 @@ fn problem_at(node: Node<'_>, value: &Json, path: &str, depth: Depth<'_>) -> Opt
     .or_else(|| combined(node, value, path, depth))
 }
 
-fn takes(node: Node<'_>, value: &Json, depth: Depth<'_>) -> bool {
+fn takes(node: Node<'_>, value: &Json, depth: Budget<'_>) -> bool {
     problem_at(node, value, "", depth).is_none()
 }
 
-/// The values that `const` and `enum` leave.
+/// The values that `const` or `enum` allows.
 pub(super) fn allowed<'a>(node: Node<'a>) -> Option<&'a [Json]> {
     match node.keyword("const") {
         Some(one) if node.draft() >= Draft::Six => Some(std::slice::from_ref(one)),
@@ -120,7 +120,8 @@ pub(super) fn allowed<'a>(node: Node<'a>) -> Option<&'a [Json]> {
     }
 }
 
-/// Whether a text matches a pattern somewhere. One that would take long refuses nothing.
+/// Whether `pattern` matches anywhere in `text`. An unsupported or oversized pattern always
+/// matches.
 pub(super) fn matches(pattern: &str, text: &str) -> bool {
     let built = RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
     built.map_or(true, |pattern| pattern.is_match(text))
@@ -158,7 +159,7 @@ fn count(node: Node<'_>, keyword: &str) -> Option<usize> {
     node.keyword(keyword)?.as_i64().and_then(|count| usize::try_from(count).ok())
 }
 
-/// Whether a number of things is within two keywords.
+/// Checks a count against a pair of minimum and maximum keywords.
 fn counted(node: Node<'_>, found: usize, least: &str, most: &str) -> Option<String> {
     if let Some(bound) = count(node, least).filter(|bound| found < *bound) {
         return Some(format!("{found} is less than {least} {bound}"));
@@ -194,7 +195,7 @@ fn number(node: Node<'_>, value: &Json) -> Option<String> {
         })
 }
 
-/// Whether a number is a whole multiple, as far as doubles tell.
+/// Whether `number` is a multiple of `of`, within floating-point tolerance.
 pub(super) fn is_multiple(number: f64, of: f64) -> bool {
     let times = number / of;
     (times - times.round()).abs() <= 1e-9 * times.abs().max(1.0)
@@ -208,7 +209,7 @@ fn string(node: Node<'_>, text: &str) -> Option<String> {
     })
 }
 
-fn array(node: Node<'_>, values: &[Json], path: &str, depth: Depth<'_>) -> Option<String> {
+fn array(node: Node<'_>, values: &[Json], path: &str, depth: Budget<'_>) -> Option<String> {
     if let Some(reason) = counted(node, values.len(), "minItems", "maxItems") {
         return Some(reason);
     }
@@ -247,7 +248,7 @@ fn array(node: Node<'_>, values: &[Json], path: &str, depth: Depth<'_>) -> Optio
     None
 }
 
-/// The schemas of the first items, and of the rest.
+/// The schemas of an array's leading items, and of the remaining ones.
 pub(super) fn items<'a>(node: Node<'a>) -> (Vec<Node<'a>>, Option<Node<'a>>) {
     if node.draft() >= Draft::Draft2020 {
         return (node.schemas("prefixItems"), node.schema("items"));
@@ -263,7 +264,7 @@ fn object(
     node: Node<'_>,
     members: &crate::json::Object,
     path: &str,
-    depth: Depth<'_>,
+    depth: Budget<'_>,
 ) -> Option<String> {
     if let Some(reason) = counted(node, members.len(), "minProperties", "maxProperties") {
         return Some(reason);
@@ -326,12 +327,12 @@ fn object(
     None
 }
 
-/// The texts of an array.
+/// The strings in a JSON array.
 pub(super) fn names(value: Option<&Json>) -> impl Iterator<Item = &str> {
     value.and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_str)
 }
 
-fn combined(node: Node<'_>, value: &Json, path: &str, depth: Depth<'_>) -> Option<String> {
+fn combined(node: Node<'_>, value: &Json, path: &str, depth: Budget<'_>) -> Option<String> {
     let says =
         |reason: &str| Some(format!("{}: {reason}", if path.is_empty() { "#" } else { path }));
     for schema in node.schemas("allOf") {
@@ -362,8 +363,8 @@ fn combined(node: Node<'_>, value: &Json, path: &str, depth: Depth<'_>) -> Optio
     problem_at(node.schema(next)?, value, path, depth.deeper())
 }
 
-/// The schemas that apply to the same value as a schema does, and accept it.
-fn beside<'a>(node: Node<'a>, value: &Json, depth: Depth<'_>) -> Vec<Node<'a>> {
+/// The subschemas that apply to the same value as `node` and accept it.
+fn beside<'a>(node: Node<'a>, value: &Json, depth: Budget<'_>) -> Vec<Node<'a>> {
     let mut found = Vec::new();
     if let Some(target) = node.reference().and_then(|reference| node.resolve(reference)) {
         found.push(target);
@@ -381,12 +382,12 @@ fn beside<'a>(node: Node<'a>, value: &Json, depth: Depth<'_>) -> Vec<Node<'a>> {
     found
 }
 
-/// Whether a schema that applies to the same object has spoken of a property.
+/// Whether a subschema has evaluated property `name`, for `unevaluatedProperties`.
 fn is_property_evaluated(
     node: Node<'_>,
     members: &crate::json::Object,
     name: &str,
-    depth: Depth<'_>,
+    depth: Budget<'_>,
 ) -> bool {
     if depth.is_over() {
         return true;
@@ -401,8 +402,8 @@ fn is_property_evaluated(
     })
 }
 
-/// Whether a schema that applies to the same array has spoken of an item.
-fn is_item_evaluated(node: Node<'_>, values: &[Json], place: usize, depth: Depth<'_>) -> bool {
+/// Whether a subschema has evaluated the item at this index, for `unevaluatedItems`.
+fn is_item_evaluated(node: Node<'_>, values: &[Json], place: usize, depth: Budget<'_>) -> bool {
     if depth.is_over() {
         return true;
     }

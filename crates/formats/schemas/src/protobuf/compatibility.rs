@@ -1,29 +1,28 @@
-//! Whether data of one file can be read with another, field by field: what counts is how a number is
-//! encoded, not what a field is called.
+//! Protobuf compatibility. Fields are matched by number and compared by wire encoding, not by name.
 
-use super::names::{Known, Names, within};
+use super::names::{Names, ResolvedType, within};
 use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema};
 use crate::compatibility::{Incompatibility, Rule};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How a value is encoded; within a group readers take each other's values.
+/// A class of field types that can read each other's values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Encoding {
     Varint,
     Zigzag,
-    /// Text and bytes.
+    /// `string` and `bytes`.
     Length,
     Fixed32,
     Fixed64,
     Float,
     Double,
-    /// By its name within its package, and in full.
+    /// A message, with its package-relative name and its full name.
     Message(String, String),
     Map(Box<(Encoding, Encoding)>),
     Unknown,
 }
 
-/// Why `reader` cannot read what was written with `writer`; nothing if it can.
+/// Lists why `reader` cannot read data written with `writer`. Empty if it can.
 pub fn incompatibilities(reader: &ProtobufSchema, writer: &ProtobufSchema) -> Vec<Incompatibility> {
     let mut comparison = Comparison {
         reader: Side::new(reader),
@@ -46,7 +45,7 @@ impl<'a> Side<'a> {
         Self { names: schema.names(), package: schema.file.package.as_deref().unwrap_or_default() }
     }
 
-    /// A full name without the file's own package, which may change.
+    /// Strips the file's package from a full name, because the package may change between versions.
     fn relative(&self, full: &str) -> String {
         let rest = full.strip_prefix(self.package).and_then(|rest| rest.strip_prefix('.'));
         rest.filter(|_| !self.package.is_empty()).unwrap_or(full).to_owned()
@@ -62,8 +61,10 @@ impl<'a> Side<'a> {
             "float" => Encoding::Float,
             "double" => Encoding::Double,
             name => match self.names.find(name, scope) {
-                Some((_, Known::Enum)) => Encoding::Varint,
-                Some((full, Known::Message(_))) => Encoding::Message(self.relative(&full), full),
+                Some((_, ResolvedType::Enum)) => Encoding::Varint,
+                Some((full, ResolvedType::Message(_))) => {
+                    Encoding::Message(self.relative(&full), full)
+                }
                 None => Encoding::Unknown,
             },
         }
@@ -81,7 +82,7 @@ impl<'a> Side<'a> {
 }
 
 impl Encoding {
-    /// For people.
+    /// A description for error messages.
     fn word(&self) -> String {
         match self {
             Self::Varint => "a number of variable length".to_owned(),
@@ -101,7 +102,7 @@ impl Encoding {
 struct Comparison<'a> {
     reader: Side<'a>,
     writer: Side<'a>,
-    /// Messages, by their full names on both sides, that were compared or still are.
+    /// The reader and writer message pairs, by full name, that are or were being compared.
     seen: BTreeSet<(String, String)>,
     found: Vec<Incompatibility>,
 }
@@ -111,7 +112,7 @@ impl<'a> Comparison<'a> {
         self.found.push(Incompatibility::new(rule, path, reason));
     }
 
-    /// The messages of a file or a message, by their names.
+    /// Compares the messages defined in a file or message, matched by name.
     fn compare_types(&mut self, new: &'a [Definition], old: &'a [Definition], scope: &str) {
         for definition in old {
             let Definition::Message(old) = definition else { continue };
@@ -135,7 +136,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Messages by their full names; `path` is for people.
+    /// Compares two messages, each given with its full name. `path` is for error messages.
     fn compare_messages(
         &mut self,
         (new, new_name): (&'a Message, &str),
@@ -212,7 +213,9 @@ impl<'a> Comparison<'a> {
                 }
                 let new = self.reader.names.get(new_full);
                 let old = self.writer.names.get(old_full);
-                if let (Some(Known::Message(new)), Some(Known::Message(old))) = (new, old) {
+                if let (Some(ResolvedType::Message(new)), Some(ResolvedType::Message(old))) =
+                    (new, old)
+                {
                     self.compare_messages((new, new_full), (old, old_full), path);
                 }
                 true
@@ -242,7 +245,7 @@ impl<'a> Comparison<'a> {
             };
             let kept = numbers(&kept.fields);
             for field in &oneof.fields {
-                // The reader would take it for none of the alternatives.
+                // The reader would see the oneof as unset.
                 if !kept.contains(&field.number) && !still_there.contains(&field.number) {
                     let path = format!("{path}.{}.{}", oneof.name, field.name);
                     let reason = "an alternative is gone while others remain".to_owned();

@@ -1,16 +1,16 @@
-//! Messages as JSON and back.
+//! Conversion between Protobuf messages and JSON.
 //!
-//! Fields have the names of the file; those that were not written are left out. Bytes are in base64,
-//! constants have their names, and numbers of 64 bits are numbers.
+//! Fields use their `.proto` names, and absent fields are omitted. Bytes are base64, enum values
+//! are names, and 64-bit integers are JSON numbers.
 
-use super::names::{Known, Names, within};
+use super::names::{Names, ResolvedType, within};
 use super::wire::{Malformed, Raw, Writer, fields};
 use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
 use crate::json::{DEPTH_MAX, Json, Object};
 use crate::{SchemaError, base64};
 
 impl ProtobufSchema {
-    /// The value of a message that is found by the places of it and those around it in the file.
+    /// Decodes the message selected by `indexes` to JSON.
     pub fn read(&self, indexes: &[usize], bytes: &[u8]) -> Result<Json, SchemaError> {
         let (message, scope) = self.message(indexes)?;
         let names = self.names();
@@ -18,7 +18,7 @@ impl ProtobufSchema {
         value.map_err(|error| SchemaError::at(&scope, error))
     }
 
-    /// The bytes of the file's first message.
+    /// Encodes a JSON value as the file's first message.
     pub fn write(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         let (message, scope) = self.message(&[0])?;
         let mut out = Writer::default();
@@ -26,7 +26,7 @@ impl ProtobufSchema {
         Ok(out.0)
     }
 
-    /// The full name of a message that is found in the same way.
+    /// Returns the full name of the message selected by `indexes`.
     pub fn name_of(&self, indexes: &[usize]) -> Result<String, SchemaError> {
         self.message(indexes).map(|(_, name)| name)
     }
@@ -100,19 +100,19 @@ fn read(
             FieldType::Plain(of) => {
                 members.insert(field.name.clone(), one(of, raw)?);
             }
-            // Its end is marked instead of its length; the fields reader stops before it.
+            // Groups have an end marker instead of a length, which `fields` does not support.
             FieldType::Group(_) => return Err(Malformed),
         }
     }
     Ok(Json::Object(members))
 }
 
-/// Whether several values of a type may stand in one field.
+/// Whether a repeated field of this type may use packed encoding.
 fn is_packed(names: &Names<'_>, of: &str, scope: &str) -> bool {
     match of {
         "string" | "bytes" => false,
         scalar if SCALARS.contains(&scalar) => true,
-        name => matches!(names.find(name, scope), Some((_, Known::Enum))),
+        name => matches!(names.find(name, scope), Some((_, ResolvedType::Enum))),
     }
 }
 
@@ -165,10 +165,10 @@ fn one(
         "string" => Json::String(raw.text()?),
         "bytes" => Json::String(base64::encode(raw.bytes()?)),
         name => match names.find(name, scope) {
-            Some((full, Known::Message(message))) => {
+            Some((full, ResolvedType::Message(message))) => {
                 read(names, message, &full, raw.bytes()?, depth + 1)?
             }
-            Some((full, Known::Enum)) => {
+            Some((full, ResolvedType::Enum)) => {
                 let number = raw.int()?;
                 match names.constant(&full, number) {
                     Some(name) => Json::from(name),
@@ -235,7 +235,7 @@ fn write_one(
     out: &mut Writer,
 ) -> Result<(), SchemaError> {
     let refused = || SchemaError::new(path, format!("{} is no {of}", value.to_text()));
-    // Others write numbers of 64 bits as texts.
+    // Protobuf's JSON mapping writes 64-bit integers as strings.
     let digits = match value {
         Json::Integer(digits) | Json::String(digits) => digits.as_str(),
         _ => "",
@@ -272,12 +272,12 @@ fn write_one(
             out.bytes(number, &bytes);
         }
         name => match names.find(name, scope) {
-            Some((full, Known::Message(message))) => {
+            Some((full, ResolvedType::Message(message))) => {
                 let mut inner = Writer::default();
                 write(names, message, &full, value, &mut inner)?;
                 out.bytes(number, &inner.0);
             }
-            Some((full, Known::Enum)) => {
+            Some((full, ResolvedType::Enum)) => {
                 let constant = value.as_str().and_then(|name| names.number(&full, name));
                 out.int(number, constant.map_or_else(short, Ok)?);
             }

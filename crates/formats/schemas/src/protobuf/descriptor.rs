@@ -1,42 +1,42 @@
-//! `google.protobuf.FileDescriptorProto`: the form in which `protoc` gives a file to programs, and in
-//! which clients without the text register it.
+//! Encodes and decodes `google.protobuf.FileDescriptorProto`, which clients without the `.proto`
+//! text register.
 //!
-//! Custom options are extensions whose meaning stands in other files: they are left out.
+//! Custom options are omitted, because they are extensions defined in other files.
 
-use super::names::{Known, Names, within};
+use super::names::{Names, ResolvedType, within};
 use super::wire::{Malformed, Raw, Writer, fields};
 use super::{
     Constant, Definition, Enum, Extend, Field, FieldType, File, Label, Message, Method, Oneof,
-    Reserved, SCALARS, Service, Setting, Value,
+    ProtoOption, Reserved, SCALARS, Service, Value,
 };
 
-/// How deep messages may be in each other.
+/// The maximum nesting depth of messages.
 const DEPTH_MAX: usize = 50;
 
-/// The value of an option.
+/// The type of an option's value.
 #[derive(Clone, Copy)]
 enum Kind {
     Text,
-    Truth,
+    Bool,
     Word(&'static [&'static str]),
 }
 
 type Table = &'static [(&'static str, u32, Kind)];
 
-/// In the order of `descriptor.proto`, in which they are written.
-const OF_FILES: Table = &[
+/// The file options, in the order of `descriptor.proto`, which is also their print order.
+const FILE_OPTIONS: Table = &[
     ("java_package", 1, Kind::Text),
     ("java_outer_classname", 8, Kind::Text),
-    ("java_multiple_files", 10, Kind::Truth),
-    ("java_generate_equals_and_hash", 20, Kind::Truth),
-    ("java_string_check_utf8", 27, Kind::Truth),
+    ("java_multiple_files", 10, Kind::Bool),
+    ("java_generate_equals_and_hash", 20, Kind::Bool),
+    ("java_string_check_utf8", 27, Kind::Bool),
     ("optimize_for", 9, Kind::Word(&["", "SPEED", "CODE_SIZE", "LITE_RUNTIME"])),
     ("go_package", 11, Kind::Text),
-    ("cc_generic_services", 16, Kind::Truth),
-    ("java_generic_services", 17, Kind::Truth),
-    ("py_generic_services", 18, Kind::Truth),
-    ("deprecated", 23, Kind::Truth),
-    ("cc_enable_arenas", 31, Kind::Truth),
+    ("cc_generic_services", 16, Kind::Bool),
+    ("java_generic_services", 17, Kind::Bool),
+    ("py_generic_services", 18, Kind::Bool),
+    ("deprecated", 23, Kind::Bool),
+    ("cc_enable_arenas", 31, Kind::Bool),
     ("objc_class_prefix", 36, Kind::Text),
     ("csharp_namespace", 37, Kind::Text),
     ("swift_prefix", 39, Kind::Text),
@@ -45,27 +45,27 @@ const OF_FILES: Table = &[
     ("php_metadata_namespace", 44, Kind::Text),
     ("ruby_package", 45, Kind::Text),
 ];
-const OF_MESSAGES: Table = &[
-    ("message_set_wire_format", 1, Kind::Truth),
-    ("no_standard_descriptor_accessor", 2, Kind::Truth),
-    ("deprecated", 3, Kind::Truth),
+const MESSAGE_OPTIONS: Table = &[
+    ("message_set_wire_format", 1, Kind::Bool),
+    ("no_standard_descriptor_accessor", 2, Kind::Bool),
+    ("deprecated", 3, Kind::Bool),
 ];
 const MAP_ENTRY: u32 = 7;
-const OF_FIELDS: Table = &[
+const FIELD_OPTIONS: Table = &[
     ("ctype", 1, Kind::Word(&["STRING", "CORD", "STRING_PIECE"])),
-    ("packed", 2, Kind::Truth),
+    ("packed", 2, Kind::Bool),
     ("jstype", 6, Kind::Word(&["JS_NORMAL", "JS_STRING", "JS_NUMBER"])),
-    ("lazy", 5, Kind::Truth),
-    ("unverified_lazy", 15, Kind::Truth),
-    ("deprecated", 3, Kind::Truth),
-    ("weak", 10, Kind::Truth),
-    ("debug_redact", 16, Kind::Truth),
+    ("lazy", 5, Kind::Bool),
+    ("unverified_lazy", 15, Kind::Bool),
+    ("deprecated", 3, Kind::Bool),
+    ("weak", 10, Kind::Bool),
+    ("debug_redact", 16, Kind::Bool),
 ];
-const OF_ENUMS: Table = &[("allow_alias", 2, Kind::Truth), ("deprecated", 3, Kind::Truth)];
-const OF_CONSTANTS: Table = &[("deprecated", 1, Kind::Truth)];
-const OF_SERVICES: Table = &[("deprecated", 33, Kind::Truth)];
-const OF_METHODS: Table = &[
-    ("deprecated", 33, Kind::Truth),
+const ENUM_OPTIONS: Table = &[("allow_alias", 2, Kind::Bool), ("deprecated", 3, Kind::Bool)];
+const ENUM_VALUE_OPTIONS: Table = &[("deprecated", 1, Kind::Bool)];
+const SERVICE_OPTIONS: Table = &[("deprecated", 33, Kind::Bool)];
+const METHOD_OPTIONS: Table = &[
+    ("deprecated", 33, Kind::Bool),
     (
         "idempotency_level",
         34,
@@ -73,7 +73,7 @@ const OF_METHODS: Table = &[
     ),
 ];
 
-/// `FieldDescriptorProto.Type` by its number, from 1; scalars are themselves.
+/// The names of `FieldDescriptorProto.Type` values, starting at 1.
 const TYPES: [&str; 18] = [
     "double", "float", "int64", "uint64", "int32", "fixed64", "fixed32", "bool", "string", "group",
     "message", "bytes", "uint32", "enum", "sfixed32", "sfixed64", "sint32", "sint64",
@@ -95,7 +95,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<File, Malformed> {
             5 => file.types.push(Definition::Enum(enumeration(value.bytes()?)?)),
             6 => file.services.push(service(value.bytes()?)?),
             7 => extension(value.bytes()?, &mut file.extends)?,
-            8 => file.options = settings(value.bytes()?, OF_FILES)?,
+            8 => file.options = settings(value.bytes()?, FILE_OPTIONS)?,
             10 => public.push(usize::try_from(value.int()?).map_err(|_| Malformed)?),
             12 => file.syntax = Some(value.text()?),
             _ => {}
@@ -118,11 +118,12 @@ pub(super) fn decode(bytes: &[u8]) -> Result<File, Malformed> {
     Ok(file)
 }
 
-/// Descriptors call every single field optional; proto3 only those that say so.
+/// Removes the `optional` label that descriptors give all singular fields, unless the proto3 source
+/// declared it.
 fn drop_labels(definition: &mut Definition) {
     let Definition::Message(message) = definition else { return };
     for field in &mut message.fields {
-        // What the decoder marked stays.
+        // The decoder marks explicit `optional` fields with a nameless option.
         let is_explicit = field.options.iter().any(|setting| setting.name.is_empty());
         field.options.retain(|setting| !setting.name.is_empty());
         if field.label == Some(Label::Optional) && !is_explicit {
@@ -157,7 +158,7 @@ fn message(bytes: &[u8], depth: usize) -> Result<Message, Malformed> {
             4 => found.types.push(Definition::Enum(enumeration(value.bytes()?)?)),
             5 => found.extensions.push(vec![range(value.bytes()?, 1)?]),
             6 => extension(value.bytes()?, &mut found.extends)?,
-            7 => found.options = settings(value.bytes()?, OF_MESSAGES)?,
+            7 => found.options = settings(value.bytes()?, MESSAGE_OPTIONS)?,
             8 => {
                 let mut oneof =
                     Oneof { name: String::new(), options: Vec::new(), fields: Vec::new() };
@@ -174,7 +175,7 @@ fn message(bytes: &[u8], depth: usize) -> Result<Message, Malformed> {
         }
     }
     found.reserved = [numbers, names].into_iter().filter(|all| !all.is_empty()).collect();
-    for FieldOf { mut field, oneof, is_explicit } in all {
+    for DecodedField { mut field, oneof, is_explicit } in all {
         if let FieldType::Plain(of) = &field.of {
             let entry = maps.iter().find(|map| of.rsplit('.').next() == Some(map.name.as_str()));
             if let Some([key, value]) = entry.map(|map| &map.fields[..])
@@ -193,8 +194,8 @@ fn message(bytes: &[u8], depth: usize) -> Result<Message, Malformed> {
             }
         }
         if is_explicit {
-            // Marked for `drop_labels`; the oneof of its own is none of the file's.
-            field.options.push(Setting { name: String::new(), value: Value::List(Vec::new()) });
+            // Mark the field for `drop_labels`. Its synthetic oneof is not part of the source file.
+            field.options.push(ProtoOption { name: String::new(), value: Value::List(Vec::new()) });
             found.fields.push(field);
         } else if let Some(oneof) = oneof.and_then(|place| oneofs.get_mut(place)) {
             field.label = None;
@@ -220,7 +221,7 @@ fn is_map_entry(message: &[u8]) -> Result<bool, Malformed> {
     Ok(false)
 }
 
-/// Ranges of messages end before their `end`, those of enums with it.
+/// Decodes a range. `end` is exclusive for messages (`beyond` is 1) and inclusive for enums.
 fn range(bytes: &[u8], beyond: i32) -> Result<Reserved, Malformed> {
     let (mut start, mut end) = (0, 0);
     for (number, value) in fields(bytes)? {
@@ -233,14 +234,14 @@ fn range(bytes: &[u8], beyond: i32) -> Result<Reserved, Malformed> {
     Ok(Reserved::Numbers(start, end.saturating_sub(beyond)))
 }
 
-struct FieldOf {
+struct DecodedField {
     field: Field,
     oneof: Option<usize>,
-    /// `optional` stands in a proto3 file.
+    /// Whether the field is declared `optional` in a proto3 file.
     is_explicit: bool,
 }
 
-fn field(bytes: &[u8]) -> Result<FieldOf, Malformed> {
+fn field(bytes: &[u8]) -> Result<DecodedField, Malformed> {
     let mut found = Field {
         label: None,
         of: FieldType::Plain(String::new()),
@@ -267,7 +268,7 @@ fn field(bytes: &[u8]) -> Result<FieldOf, Malformed> {
             }
             6 => type_name = Some(value.text()?),
             7 => default = Some(value.text()?),
-            8 => found.options = settings(value.bytes()?, OF_FIELDS)?,
+            8 => found.options = settings(value.bytes()?, FIELD_OPTIONS)?,
             9 => oneof = Some(usize::try_from(value.int()?).map_err(|_| Malformed)?),
             10 => json_name = Some(value.text()?),
             17 => is_explicit = value.bool()?,
@@ -281,17 +282,17 @@ fn field(bytes: &[u8]) -> Result<FieldOf, Malformed> {
         _ => return Err(Malformed),
     };
     let mut set = |name: &str, value| {
-        found.options.push(Setting { name: name.to_owned(), value });
+        found.options.push(ProtoOption { name: name.to_owned(), value });
     };
     if let Some(default) = default {
         let is_text = matches!(kind, "string" | "bytes");
         set("default", if is_text { Value::Text(default) } else { Value::Word(default) });
     }
-    // `protoc` fills it in for some programs; only another one says something.
+    // `protoc` may fill in the default `json_name`, so keep only a custom one.
     if let Some(json_name) = json_name.filter(|name| *name != default_json_name(&found.name)) {
         set("json_name", Value::Text(json_name));
     }
-    Ok(FieldOf { field: found, oneof, is_explicit })
+    Ok(DecodedField { field: found, oneof, is_explicit })
 }
 
 /// `some_name` → `someName`
@@ -337,13 +338,13 @@ fn enumeration(bytes: &[u8]) -> Result<Enum, Malformed> {
                     match number {
                         1 => constant.name = value.text()?,
                         2 => constant.number = value.int()?,
-                        3 => constant.options = settings(value.bytes()?, OF_CONSTANTS)?,
+                        3 => constant.options = settings(value.bytes()?, ENUM_VALUE_OPTIONS)?,
                         _ => {}
                     }
                 }
                 found.constants.push(constant);
             }
-            3 => found.options = settings(value.bytes()?, OF_ENUMS)?,
+            3 => found.options = settings(value.bytes()?, ENUM_OPTIONS)?,
             4 => numbers.push(range(value.bytes()?, 0)?),
             5 => names.push(Reserved::Name(value.text()?)),
             _ => {}
@@ -361,42 +362,42 @@ fn service(bytes: &[u8]) -> Result<Service, Malformed> {
             2 => {
                 let mut method = Method {
                     name: String::new(),
-                    takes: String::new(),
-                    gives: String::new(),
-                    takes_stream: false,
-                    gives_stream: false,
+                    input_type: String::new(),
+                    output_type: String::new(),
+                    client_streaming: false,
+                    server_streaming: false,
                     options: Vec::new(),
                 };
                 for (number, value) in fields(value.bytes()?)? {
                     match number {
                         1 => method.name = value.text()?,
-                        2 => method.takes = value.text()?,
-                        3 => method.gives = value.text()?,
-                        4 => method.options = settings(value.bytes()?, OF_METHODS)?,
-                        5 => method.takes_stream = value.bool()?,
-                        6 => method.gives_stream = value.bool()?,
+                        2 => method.input_type = value.text()?,
+                        3 => method.output_type = value.text()?,
+                        4 => method.options = settings(value.bytes()?, METHOD_OPTIONS)?,
+                        5 => method.client_streaming = value.bool()?,
+                        6 => method.server_streaming = value.bool()?,
                         _ => {}
                     }
                 }
                 found.methods.push(method);
             }
-            3 => found.options = settings(value.bytes()?, OF_SERVICES)?,
+            3 => found.options = settings(value.bytes()?, SERVICE_OPTIONS)?,
             _ => {}
         }
     }
     Ok(found)
 }
 
-fn settings(bytes: &[u8], table: Table) -> Result<Vec<Setting>, Malformed> {
+fn settings(bytes: &[u8], table: Table) -> Result<Vec<ProtoOption>, Malformed> {
     let given = fields(bytes)?;
     let mut settings = Vec::new();
     for (name, number, kind) in table {
-        // The last of several counts.
+        // The last occurrence wins.
         let Some((_, raw)) = given.iter().rev().find(|(given, _)| given == number) else {
             continue;
         };
         let value = setting(*raw, *kind)?;
-        settings.push(Setting { name: (*name).to_owned(), value });
+        settings.push(ProtoOption { name: (*name).to_owned(), value });
     }
     Ok(settings)
 }
@@ -404,7 +405,7 @@ fn settings(bytes: &[u8], table: Table) -> Result<Vec<Setting>, Malformed> {
 fn setting(raw: Raw<'_>, kind: Kind) -> Result<Value, Malformed> {
     Ok(match kind {
         Kind::Text => Value::Text(raw.text()?),
-        Kind::Truth => Value::Word(raw.bool()?.to_string()),
+        Kind::Bool => Value::Word(raw.bool()?.to_string()),
         Kind::Word(words) => {
             let place = usize::try_from(raw.int()?).map_err(|_| Malformed)?;
             Value::Word((*words.get(place).ok_or(Malformed)?).to_owned())
@@ -419,7 +420,7 @@ pub(super) fn encode(file: &File, names: &Names<'_>) -> Vec<u8> {
         out.text(2, package);
     }
     file.imports.iter().chain(&file.public_imports).for_each(|path| out.text(3, path));
-    let encoder = Encoder { names, is_third: file.syntax.as_deref() == Some("proto3") };
+    let encoder = Encoder { names, is_proto3: file.syntax.as_deref() == Some("proto3") };
     let scope = file.package.as_deref().unwrap_or_default();
     encoder.definitions(&mut out, &file.types, scope, (4, 5));
     for service in &file.services {
@@ -428,7 +429,7 @@ pub(super) fn encode(file: &File, names: &Names<'_>) -> Vec<u8> {
     for extend in &file.extends {
         encoder.extend(&mut out, 7, extend, scope);
     }
-    out.optional_message(8, |out| write_settings(out, &file.options, OF_FILES));
+    out.optional_message(8, |out| write_settings(out, &file.options, FILE_OPTIONS));
     for place in file.imports.len()..file.imports.len() + file.public_imports.len() {
         out.int(10, i32::try_from(place).unwrap_or(i32::MAX));
     }
@@ -440,7 +441,7 @@ pub(super) fn encode(file: &File, names: &Names<'_>) -> Vec<u8> {
 
 struct Encoder<'a> {
     names: &'a Names<'a>,
-    is_third: bool,
+    is_proto3: bool,
 }
 
 impl Encoder<'_> {
@@ -468,13 +469,13 @@ impl Encoder<'_> {
         let explicit: Vec<&Field> = message
             .fields
             .iter()
-            .filter(|field| self.is_third && field.label == Some(Label::Optional))
+            .filter(|field| self.is_proto3 && field.label == Some(Label::Optional))
             .collect();
         for field in &message.fields {
             if let FieldType::Map(..) = field.of {
                 entries.push(field);
             }
-            // Each `optional` of proto3 has a oneof of its own, after the real ones.
+            // Each proto3 `optional` field has a synthetic oneof, listed after the real ones.
             let own = explicit.iter().position(|one| one.number == field.number);
             let oneof = own.map(|place| message.oneofs.len() + place);
             out.message(2, |out| self.field(out, field, &scope, (oneof, own.is_some())));
@@ -508,7 +509,7 @@ impl Encoder<'_> {
         for extend in &message.extends {
             self.extend(out, 6, extend, &scope);
         }
-        out.optional_message(7, |out| write_settings(out, &message.options, OF_MESSAGES));
+        out.optional_message(7, |out| write_settings(out, &message.options, MESSAGE_OPTIONS));
         for oneof in &message.oneofs {
             out.message(8, |out| out.text(1, &oneof.name));
         }
@@ -537,8 +538,8 @@ impl Encoder<'_> {
         let (kind, name) = match &field.of {
             FieldType::Plain(of) if SCALARS.contains(&of.as_str()) => (of.as_str(), None),
             FieldType::Plain(of) => match self.names.find(of, scope) {
-                Some((full, Known::Enum)) => ("enum", Some(full)),
-                Some((full, Known::Message(_))) => ("message", Some(full)),
+                Some((full, ResolvedType::Enum)) => ("enum", Some(full)),
+                Some((full, ResolvedType::Message(_))) => ("message", Some(full)),
                 None => ("message", Some(of.trim_start_matches('.').to_owned())),
             },
             FieldType::Group(name) => ("group", Some(within(scope, name))),
@@ -557,7 +558,7 @@ impl Encoder<'_> {
                 _ => {}
             }
         }
-        out.optional_message(8, |out| write_settings(out, &field.options, OF_FIELDS));
+        out.optional_message(8, |out| write_settings(out, &field.options, FIELD_OPTIONS));
         if let Some(oneof) = oneof {
             out.int(9, i32::try_from(oneof).unwrap_or(i32::MAX));
         }
@@ -582,21 +583,21 @@ impl Encoder<'_> {
         for method in &service.methods {
             out.message(2, |out| {
                 out.text(1, &method.name);
-                for (number, name) in [(2, &method.takes), (3, &method.gives)] {
+                for (number, name) in [(2, &method.input_type), (3, &method.output_type)] {
                     let full = self.names.find(name, scope);
                     let full = full.map_or_else(|| name.clone(), |(full, _)| format!(".{full}"));
                     out.text(number, &full);
                 }
-                out.optional_message(4, |out| write_settings(out, &method.options, OF_METHODS));
-                if method.takes_stream {
+                out.optional_message(4, |out| write_settings(out, &method.options, METHOD_OPTIONS));
+                if method.client_streaming {
                     out.bool(5, true);
                 }
-                if method.gives_stream {
+                if method.server_streaming {
                     out.bool(6, true);
                 }
             });
         }
-        out.optional_message(3, |out| write_settings(out, &service.options, OF_SERVICES));
+        out.optional_message(3, |out| write_settings(out, &service.options, SERVICE_OPTIONS));
     }
 }
 
@@ -616,10 +617,12 @@ fn enumeration_bytes(out: &mut Writer, found: &Enum) {
         out.message(2, |out| {
             out.text(1, &constant.name);
             out.int(2, constant.number);
-            out.optional_message(3, |out| write_settings(out, &constant.options, OF_CONSTANTS));
+            out.optional_message(3, |out| {
+                write_settings(out, &constant.options, ENUM_VALUE_OPTIONS)
+            });
         });
     }
-    out.optional_message(3, |out| write_settings(out, &found.options, OF_ENUMS));
+    out.optional_message(3, |out| write_settings(out, &found.options, ENUM_OPTIONS));
     write_reserved(out, &found.reserved, (4, 5), 0);
 }
 
@@ -646,18 +649,18 @@ fn write_range(out: &mut Writer, number: u32, range: &Reserved, beyond: i32) {
     }
 }
 
-fn write_settings(out: &mut Writer, settings: &[Setting], table: Table) {
+fn write_settings(out: &mut Writer, settings: &[ProtoOption], table: Table) {
     let known = settings.iter().filter_map(|setting| {
         let row = table.iter().find(|(name, ..)| *name == setting.name)?;
         Some((row.1, row.2, &setting.value))
     });
     let mut known: Vec<(u32, Kind, &Value)> = known.collect();
-    // `protoc` writes by number.
+    // `protoc` writes options in field number order.
     known.sort_by_key(|(number, ..)| *number);
     for (number, kind, value) in known {
         match (kind, value) {
             (Kind::Text, Value::Text(text)) => out.text(number, text),
-            (Kind::Truth, Value::Word(word)) => out.bool(number, word == "true"),
+            (Kind::Bool, Value::Word(word)) => out.bool(number, word == "true"),
             (Kind::Word(words), Value::Word(word)) => {
                 let place = words.iter().position(|known| known == word).unwrap_or_default();
                 out.int(number, i32::try_from(place).unwrap_or_default());

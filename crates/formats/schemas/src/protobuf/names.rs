@@ -1,25 +1,25 @@
-//! What the types of fields mean, and whether a file keeps to the rules of the language.
+//! Protobuf type name resolution, file validation and normalization.
 
 use super::parse::NUMBER_MAX;
 use super::{
-    Definition, Enum, Extend, Field, FieldType, File, Message, Reserved, SCALARS, Service, Setting,
-    Value,
+    Definition, Enum, Extend, Field, FieldType, File, Message, ProtoOption, Reserved, SCALARS,
+    Service, Value,
 };
 use crate::SchemaError;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Numbers that protobuf keeps for itself.
-const KEPT: std::ops::RangeInclusive<i32> = 19_000..=19_999;
+/// The field numbers reserved for the Protobuf implementation.
+const IMPLEMENTATION_RESERVED: std::ops::RangeInclusive<i32> = 19_000..=19_999;
 
 /// Definitions by full name, without a leading dot.
 pub(super) struct Names<'a> {
-    all: BTreeMap<String, Known<'a>>,
+    all: BTreeMap<String, ResolvedType<'a>>,
     enums: BTreeMap<String, &'a Enum>,
 }
 
-/// A definition that a name means.
+/// The definition that a type name resolves to.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Known<'a> {
+pub(super) enum ResolvedType<'a> {
     Message(&'a Message),
     Enum,
 }
@@ -39,19 +39,19 @@ impl<'a> Names<'a> {
                 Definition::Message(message) => {
                     let full = within(scope, &message.name);
                     self.add(&full, &message.types);
-                    self.all.insert(full, Known::Message(message));
+                    self.all.insert(full, ResolvedType::Message(message));
                 }
                 Definition::Enum(found) => {
                     let full = within(scope, &found.name);
                     self.enums.insert(full.clone(), found);
-                    self.all.insert(full, Known::Enum);
+                    self.all.insert(full, ResolvedType::Enum);
                 }
             }
         }
     }
 
     /// A definition by its full name.
-    pub(super) fn get(&self, full: &str) -> Option<Known<'a>> {
+    pub(super) fn get(&self, full: &str) -> Option<ResolvedType<'a>> {
         self.all.get(full).copied()
     }
 
@@ -67,8 +67,9 @@ impl<'a> Names<'a> {
         constants.find(|constant| constant.name == name).map(|constant| constant.number)
     }
 
-    /// What a name means within a scope, with its full name: the innermost that fits.
-    pub(super) fn find(&self, name: &str, scope: &str) -> Option<(String, Known<'a>)> {
+    /// Resolves `name` from `scope`, innermost scope first. Returns the full name and the
+    /// definition.
+    pub(super) fn find(&self, name: &str, scope: &str) -> Option<(String, ResolvedType<'a>)> {
         if let Some(full) = name.strip_prefix('.') {
             return Some((full.to_owned(), self.get(full)?));
         }
@@ -85,20 +86,20 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// Holds a file to the rules by which `protoc` would refuse it.
+    /// Rejects files that `protoc` would reject.
     pub(super) fn check(&self, file: &File) -> Result<(), SchemaError> {
         let scope = file.package.as_deref().unwrap_or_default();
-        let is_third = file.syntax.as_deref() == Some("proto3");
+        let is_proto3 = file.syntax.as_deref() == Some("proto3");
         check_definitions(&file.types, scope)?;
-        self.check_types(&file.types, scope, is_third)?;
+        self.check_types(&file.types, scope, is_proto3)?;
         for extend in &file.extends {
             self.check_extend(extend, scope)?;
         }
         for service in &file.services {
             for method in &service.methods {
-                for name in [&method.takes, &method.gives] {
+                for name in [&method.input_type, &method.output_type] {
                     let path = format!("{}.{}", service.name, method.name);
-                    if !matches!(self.find(name, scope), Some((_, Known::Message(_)))) {
+                    if !matches!(self.find(name, scope), Some((_, ResolvedType::Message(_)))) {
                         return Err(SchemaError::new(&path, format!("{name} is no known message")));
                     }
                 }
@@ -111,17 +112,17 @@ impl<'a> Names<'a> {
         &self,
         types: &[Definition],
         scope: &str,
-        is_third: bool,
+        is_proto3: bool,
     ) -> Result<(), SchemaError> {
         for definition in types {
             match definition {
                 Definition::Message(message) => {
                     let full = within(scope, &message.name);
-                    self.check_message(message, &full, is_third)?;
+                    self.check_message(message, &full, is_proto3)?;
                     check_definitions(&message.types, &full)?;
-                    self.check_types(&message.types, &full, is_third)?;
+                    self.check_types(&message.types, &full, is_proto3)?;
                 }
-                Definition::Enum(found) => check_enum(found, scope, is_third)?,
+                Definition::Enum(found) => check_enum(found, scope, is_proto3)?,
             }
         }
         Ok(())
@@ -131,7 +132,7 @@ impl<'a> Names<'a> {
         &self,
         message: &Message,
         full: &str,
-        is_third: bool,
+        is_proto3: bool,
     ) -> Result<(), SchemaError> {
         let mut numbers = BTreeMap::new();
         let mut names = BTreeSet::new();
@@ -146,7 +147,7 @@ impl<'a> Names<'a> {
             let path = format!("{full}.{}", field.name);
             let error = |reason: String| Err(SchemaError::new(&path, reason));
             let number = field.number;
-            if !(1..=NUMBER_MAX).contains(&number) || KEPT.contains(&number) {
+            if !(1..=NUMBER_MAX).contains(&number) || IMPLEMENTATION_RESERVED.contains(&number) {
                 return error(format!(
                     "{number} is no number of a field: 1 to {NUMBER_MAX} but 19000 to 19999"
                 ));
@@ -161,7 +162,7 @@ impl<'a> Names<'a> {
             if is_kept {
                 return error("the name or the number is reserved".to_owned());
             }
-            if is_third && field.label == Some(super::Label::Required) {
+            if is_proto3 && field.label == Some(super::Label::Required) {
                 return error("proto3 has no required fields".to_owned());
             }
             self.check_field(field, full, &path)?;
@@ -199,7 +200,7 @@ impl<'a> Names<'a> {
         Ok(())
     }
 
-    /// A file that is the same for files that mean the same.
+    /// Returns the file in normal form, which is equal for equivalent files.
     pub(super) fn normalized(&self, file: &File) -> File {
         let scope = file.package.as_deref().unwrap_or_default();
         let sorted = |all: &[String]| {
@@ -211,7 +212,7 @@ impl<'a> Names<'a> {
             service.options = settings(&service.options);
             for method in &mut service.methods {
                 method.options = settings(&method.options);
-                for name in [&mut method.takes, &mut method.gives] {
+                for name in [&mut method.input_type, &mut method.output_type] {
                     *name = self.full(name, scope);
                 }
             }
@@ -236,7 +237,7 @@ impl<'a> Names<'a> {
     }
 
     fn normal_types(&self, types: &[Definition], scope: &str) -> Vec<Definition> {
-        // The order of messages is part of what records say: it stays.
+        // Keep the message order, because message indexes in records depend on it.
         let normal = types.iter().map(|definition| match definition {
             Definition::Message(message) => {
                 let full = within(scope, &message.name);
@@ -289,7 +290,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// A name in a scope.
+/// Qualifies `name` with `scope`.
 pub(super) fn within(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }
@@ -308,13 +309,13 @@ fn check_definitions(types: &[Definition], scope: &str) -> Result<(), SchemaErro
     Ok(())
 }
 
-fn check_enum(found: &Enum, scope: &str, is_third: bool) -> Result<(), SchemaError> {
+fn check_enum(found: &Enum, scope: &str, is_proto3: bool) -> Result<(), SchemaError> {
     let path = within(scope, &found.name);
     let error = |reason: String| Err(SchemaError::new(&path, reason));
     let Some(first) = found.constants.first() else {
         return error("an enum needs a constant".to_owned());
     };
-    if is_third && first.number != 0 {
+    if is_proto3 && first.number != 0 {
         return error(format!("the first constant of proto3 is 0, not {}", first.number));
     }
     let has_aliases = found
@@ -333,7 +334,7 @@ fn check_enum(found: &Enum, scope: &str, is_third: bool) -> Result<(), SchemaErr
     Ok(())
 }
 
-fn settings(settings: &[Setting]) -> Vec<Setting> {
+fn settings(settings: &[ProtoOption]) -> Vec<ProtoOption> {
     let mut sorted = settings.to_vec();
     // Stable: several parts of one option keep their order.
     sorted.sort_by(|a, b| a.name.cmp(&b.name));

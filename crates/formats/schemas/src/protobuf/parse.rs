@@ -1,15 +1,15 @@
-//! Reading a `.proto` file.
+//! The `.proto` file parser.
 
 use super::{
     Constant, Definition, Enum, Extend, Field, FieldType, File, Label, Message, Method, Oneof,
-    Reserved, Service, Setting, Value,
+    ProtoOption, Reserved, Service, Value,
 };
 use crate::SchemaError;
 
-/// How deep messages, and the values of options, may be in each other.
+/// The maximum nesting depth of messages and of option values.
 const DEPTH_MAX: usize = 50;
 
-/// The highest number of a field.
+/// The largest valid field number.
 pub(super) const NUMBER_MAX: i32 = (1 << 29) - 1;
 
 pub(super) fn parse(text: &str) -> Result<File, SchemaError> {
@@ -20,7 +20,7 @@ pub(super) fn parse(text: &str) -> Result<File, SchemaError> {
 
 #[derive(Clone, PartialEq, Debug)]
 enum Token {
-    /// A name with its dots, or a number.
+    /// A dotted identifier or a number.
     Word(String),
     Text(String),
     Symbol(char),
@@ -29,7 +29,7 @@ enum Token {
 
 struct Parser<'a> {
     text: &'a str,
-    /// After the current token.
+    /// The byte offset after the current token.
     at: usize,
     token: Token,
     /// Where the current token begins.
@@ -74,7 +74,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads the next token and gives the current one.
+    /// Advances to the next token and returns the previous one.
     fn advance(&mut self) -> Result<Token, SchemaError> {
         self.skip_space()?;
         self.start = self.at;
@@ -179,8 +179,8 @@ impl Parser<'_> {
         self.token == Token::Symbol(symbol)
     }
 
-    /// Takes a symbol if it is next.
-    fn takes(&mut self, symbol: char) -> Result<bool, SchemaError> {
+    /// Consumes `symbol` if it is the current token.
+    fn consume(&mut self, symbol: char) -> Result<bool, SchemaError> {
         let is_next = self.is_symbol(symbol);
         if is_next {
             self.advance()?;
@@ -188,7 +188,7 @@ impl Parser<'_> {
         Ok(is_next)
     }
 
-    fn takes_word(&mut self, word: &str) -> Result<bool, SchemaError> {
+    fn consume_word(&mut self, word: &str) -> Result<bool, SchemaError> {
         let is_next = self.is(word);
         if is_next {
             self.advance()?;
@@ -197,7 +197,11 @@ impl Parser<'_> {
     }
 
     fn expect(&mut self, symbol: char) -> Result<(), SchemaError> {
-        if self.takes(symbol)? { Ok(()) } else { Err(self.error(format!("{symbol} is expected"))) }
+        if self.consume(symbol)? {
+            Ok(())
+        } else {
+            Err(self.error(format!("{symbol} is expected")))
+        }
     }
 
     fn word(&mut self, what: &str) -> Result<String, SchemaError> {
@@ -228,7 +232,7 @@ impl Parser<'_> {
     }
 
     fn integer(&mut self) -> Result<i32, SchemaError> {
-        let sign = if self.takes('-')? { "-" } else { "" };
+        let sign = if self.consume('-')? { "-" } else { "" };
         let Token::Word(word) = &self.token else {
             return Err(self.error("a number is expected"));
         };
@@ -248,7 +252,7 @@ impl Parser<'_> {
         let mut file = File::default();
         loop {
             let Token::Word(word) = &self.token else {
-                if self.takes(';')? {
+                if self.consume(';')? {
                     continue;
                 }
                 if self.token == Token::End {
@@ -277,9 +281,9 @@ impl Parser<'_> {
                 }
                 "import" => {
                     self.advance()?;
-                    let is_public = self.takes_word("public")?;
+                    let is_public = self.consume_word("public")?;
                     if !is_public {
-                        self.takes_word("weak")?;
+                        self.consume_word("weak")?;
                     }
                     let path = self.string_value()?;
                     let imports =
@@ -305,17 +309,17 @@ impl Parser<'_> {
     }
 
     /// `option name = value;`
-    fn option(&mut self) -> Result<Setting, SchemaError> {
+    fn option(&mut self) -> Result<ProtoOption, SchemaError> {
         self.advance()?;
         let setting = self.setting()?;
         self.expect(';')?;
         Ok(setting)
     }
 
-    fn setting(&mut self) -> Result<Setting, SchemaError> {
+    fn setting(&mut self) -> Result<ProtoOption, SchemaError> {
         let mut name = String::new();
         loop {
-            if self.takes('(')? {
+            if self.consume('(')? {
                 name.push('(');
                 name.push_str(&self.word("the name of an option")?);
                 self.expect(')')?;
@@ -323,7 +327,7 @@ impl Parser<'_> {
             } else {
                 name.push_str(&self.word("the name of an option")?);
             }
-            // After a bracket the next part begins with its dot.
+            // After a closing parenthesis, the next name part starts with its dot.
             if !matches!(&self.token, Token::Word(word) if word.starts_with('.'))
                 && !self.is_symbol('(')
             {
@@ -332,7 +336,7 @@ impl Parser<'_> {
         }
         self.expect('=')?;
         let value = self.value(0)?;
-        Ok(Setting { name, value })
+        Ok(ProtoOption { name, value })
     }
 
     fn value(&mut self, depth: usize) -> Result<Value, SchemaError> {
@@ -353,9 +357,9 @@ impl Parser<'_> {
             Token::Symbol('[') => {
                 self.advance()?;
                 let mut values = Vec::new();
-                while !self.takes(']')? {
+                while !self.consume(']')? {
                     values.push(self.value(depth + 1)?);
-                    if !self.takes(',')? && !self.is_symbol(']') {
+                    if !self.consume(',')? && !self.is_symbol(']') {
                         return Err(self.error(", or ] is expected"));
                     }
                 }
@@ -365,10 +369,10 @@ impl Parser<'_> {
                 let close = if *open == '{' { '}' } else { '>' };
                 self.advance()?;
                 let mut members = Vec::new();
-                while !self.takes(close)? {
-                    let name = if self.takes('[')? {
+                while !self.consume(close)? {
+                    let name = if self.consume('[')? {
                         let mut name = format!("[{}", self.word("the name of an extension")?);
-                        if self.takes('/')? {
+                        if self.consume('/')? {
                             name.push('/');
                             name.push_str(&self.word("the name of a message")?);
                         }
@@ -377,13 +381,13 @@ impl Parser<'_> {
                     } else {
                         self.word("the name of a member")?
                     };
-                    let has_colon = self.takes(':')?;
+                    let has_colon = self.consume(':')?;
                     if !has_colon && !self.is_symbol('{') && !self.is_symbol('<') {
                         return Err(self.error(": is expected"));
                     }
                     members.push((name, self.value(depth + 1)?));
-                    if !self.takes(',')? {
-                        self.takes(';')?;
+                    if !self.consume(',')? {
+                        self.consume(';')?;
                     }
                 }
                 Ok(Value::Members(members))
@@ -393,12 +397,12 @@ impl Parser<'_> {
     }
 
     /// `[a = 1, b = 2]`, if it is there.
-    fn settings(&mut self) -> Result<Vec<Setting>, SchemaError> {
+    fn settings(&mut self) -> Result<Vec<ProtoOption>, SchemaError> {
         let mut settings = Vec::new();
-        if self.takes('[')? {
+        if self.consume('[')? {
             loop {
                 settings.push(self.setting()?);
-                if !self.takes(',')? {
+                if !self.consume(',')? {
                     self.expect(']')?;
                     break;
                 }
@@ -419,15 +423,15 @@ impl Parser<'_> {
         }
         let mut message = Message { name, ..Message::default() };
         self.expect('{')?;
-        while !self.takes('}')? {
-            if self.takes(';')? {
+        while !self.consume('}')? {
+            if self.consume(';')? {
                 continue;
             }
             let Token::Word(word) = &self.token else {
                 return Err(self.error("a field or } is expected"));
             };
             match word.as_str() {
-                // These may also be the types of fields: what follows tells.
+                // These keywords can also be field types, so look ahead.
                 "message" if !self.is_field() => {
                     message.types.push(Definition::Message(self.message(depth + 1)?));
                 }
@@ -459,7 +463,7 @@ impl Parser<'_> {
         Ok(message)
     }
 
-    /// Whether the current word is a type: then a name, `=` and a number follow.
+    /// Whether the current word is a field type: it is followed by a name, `=` and a number.
     fn is_field(&self) -> bool {
         let rest = self.rest().trim_start();
         let end = rest.find(|next: char| !next.is_ascii_alphanumeric() && next != '_');
@@ -468,7 +472,7 @@ impl Parser<'_> {
         end != Some(0) && number.starts_with(|first: char| first.is_ascii_digit())
     }
 
-    /// A field, and the message of it if it is a group.
+    /// Parses a field. For a group, also returns its message.
     fn field(&mut self, depth: usize) -> Result<(Field, Option<Message>), SchemaError> {
         let label = match &self.token {
             Token::Word(word) => match word.as_str() {
@@ -483,7 +487,7 @@ impl Parser<'_> {
             self.advance()?;
         }
         let of = self.word("a type")?;
-        if of == "map" && self.takes('<')? {
+        if of == "map" && self.consume('<')? {
             let key = self.word("the type of keys")?;
             self.expect(',')?;
             let value = self.word("the type of values")?;
@@ -521,8 +525,8 @@ impl Parser<'_> {
         let mut oneof = Oneof { name, options: Vec::new(), fields: Vec::new() };
         let mut groups = Vec::new();
         self.expect('{')?;
-        while !self.takes('}')? {
-            if self.takes(';')? {
+        while !self.consume('}')? {
+            if self.consume(';')? {
                 continue;
             }
             if self.is("option") && !self.is_field() {
@@ -545,8 +549,8 @@ impl Parser<'_> {
         let mut extend = Extend { name, fields: Vec::new() };
         let mut groups = Vec::new();
         self.expect('{')?;
-        while !self.takes('}')? {
-            if self.takes(';')? {
+        while !self.consume('}')? {
+            if self.consume(';')? {
                 continue;
             }
             let (field, group) = self.field(depth)?;
@@ -556,7 +560,7 @@ impl Parser<'_> {
         Ok((extend, groups))
     }
 
-    /// After `reserved` or `extensions`, up to the end of the line.
+    /// Parses the ranges or names of a `reserved` or `extensions` statement.
     fn reserved(&mut self) -> Result<Vec<Reserved>, SchemaError> {
         self.advance()?;
         let mut all = Vec::new();
@@ -565,9 +569,9 @@ impl Parser<'_> {
                 all.push(Reserved::Name(self.string_value()?));
             } else {
                 let first = self.integer()?;
-                let last = if !self.takes_word("to")? {
+                let last = if !self.consume_word("to")? {
                     first
-                } else if self.takes_word("max")? {
+                } else if self.consume_word("max")? {
                     NUMBER_MAX
                 } else {
                     self.integer()?
@@ -577,11 +581,11 @@ impl Parser<'_> {
                 }
                 all.push(Reserved::Numbers(first, last));
             }
-            if !self.takes(',')? {
+            if !self.consume(',')? {
                 break;
             }
         }
-        // Extension ranges may be declared and verified; nobody here asks for it.
+        // Extension range options (declarations, verification) are parsed and ignored.
         self.settings()?;
         self.expect(';')?;
         Ok(all)
@@ -591,8 +595,8 @@ impl Parser<'_> {
         self.advance()?;
         let mut found = Enum { name: self.name("the name of an enum")?, ..Enum::default() };
         self.expect('{')?;
-        while !self.takes('}')? {
-            if self.takes(';')? {
+        while !self.consume('}')? {
+            if self.consume(';')? {
                 continue;
             }
             let is_constant = self.rest().trim_start().starts_with('=');
@@ -617,27 +621,27 @@ impl Parser<'_> {
         let name = self.name("the name of a service")?;
         let mut service = Service { name, options: Vec::new(), methods: Vec::new() };
         self.expect('{')?;
-        while !self.takes('}')? {
-            if self.takes(';')? {
+        while !self.consume('}')? {
+            if self.consume(';')? {
                 continue;
             }
             if self.is("option") {
                 service.options.push(self.option()?);
                 continue;
             }
-            if !self.takes_word("rpc")? {
+            if !self.consume_word("rpc")? {
                 return Err(self.error("rpc is expected"));
             }
             let name = self.name("the name of a method")?;
-            let (takes_stream, takes) = self.message_of_method()?;
-            if !self.takes_word("returns")? {
+            let (client_streaming, input_type) = self.message_of_method()?;
+            if !self.consume_word("returns")? {
                 return Err(self.error("returns is expected"));
             }
-            let (gives_stream, gives) = self.message_of_method()?;
+            let (server_streaming, output_type) = self.message_of_method()?;
             let mut options = Vec::new();
-            if self.takes('{')? {
-                while !self.takes('}')? {
-                    if self.takes(';')? {
+            if self.consume('{')? {
+                while !self.consume('}')? {
+                    if self.consume(';')? {
                         continue;
                     }
                     if !self.is("option") {
@@ -650,10 +654,10 @@ impl Parser<'_> {
             }
             service.methods.push(Method {
                 name,
-                takes,
-                gives,
-                takes_stream,
-                gives_stream,
+                input_type,
+                output_type,
+                client_streaming,
+                server_streaming,
                 options,
             });
         }

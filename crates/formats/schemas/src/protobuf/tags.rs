@@ -1,23 +1,23 @@
-//! Tags of messages and fields: the member `tags` of an option that `confluent/meta.proto` defines,
-//! as a text, a list or several of either.
+//! Protobuf tags: the `tags` field of the options in `confluent/meta.proto`. It may be a string or
+//! a list, and may be repeated.
 
-use super::{Definition, ProtobufSchema, Setting, Value};
-use crate::tags::{Place, Visit};
+use super::{Definition, ProtoOption, ProtobufSchema, Value};
+use crate::tags::{Taggable, Visit};
 
-const OF_MESSAGES: &str = "(confluent.message_meta)";
-const OF_FIELDS: &str = "(confluent.field_meta)";
+const MESSAGE_META: &str = "(confluent.message_meta)";
+const FIELD_META: &str = "(confluent.field_meta)";
 const MEMBER: &str = "tags";
 
 /// The options of a message or field.
 struct Options<'a> {
-    settings: &'a mut Vec<Setting>,
-    /// The one with the tags.
+    settings: &'a mut Vec<ProtoOption>,
+    /// The name of the option that holds the tags.
     name: &'static str,
 }
 
 impl ProtobufSchema {
-    /// Shows the messages and fields of this file.
-    pub(crate) fn visit_places(&mut self, visit: &mut Visit<'_>) {
+    /// Visits the messages and fields of this file.
+    pub(crate) fn visit_taggables(&mut self, visit: &mut Visit<'_>) {
         walk(&mut self.file.types, &mut String::new(), visit);
     }
 }
@@ -27,13 +27,13 @@ fn walk(types: &mut [Definition], path: &mut String, visit: &mut Visit<'_>) {
         let Definition::Message(message) = definition else { continue };
         let start = path.len();
         path.push_str(&message.name);
-        visit(path, false, &mut Options { settings: &mut message.options, name: OF_MESSAGES });
+        visit(path, false, &mut Options { settings: &mut message.options, name: MESSAGE_META });
         path.push('.');
         let inner = path.len();
         let of_oneofs = message.oneofs.iter_mut().flat_map(|oneof| &mut oneof.fields);
         for field in message.fields.iter_mut().chain(of_oneofs) {
             path.push_str(&field.name);
-            visit(path, true, &mut Options { settings: &mut field.options, name: OF_FIELDS });
+            visit(path, true, &mut Options { settings: &mut field.options, name: FIELD_META });
             path.truncate(inner);
         }
         walk(&mut message.types, path, visit);
@@ -42,13 +42,13 @@ fn walk(types: &mut [Definition], path: &mut String, visit: &mut Visit<'_>) {
 }
 
 impl Options<'_> {
-    /// Whether a setting is nothing but tags: `(confluent.field_meta).tags`.
-    fn is_tags(&self, setting: &Setting) -> bool {
+    /// Whether `setting` sets the tags directly, as in `(confluent.field_meta).tags`.
+    fn is_tags(&self, setting: &ProtoOption) -> bool {
         setting.name.strip_prefix(self.name).and_then(|rest| rest.strip_prefix('.')) == Some(MEMBER)
     }
 }
 
-impl Place for Options<'_> {
+impl Taggable for Options<'_> {
     fn tags(&self) -> Vec<String> {
         let mut tags = Vec::new();
         for setting in &*self.settings {
@@ -85,7 +85,7 @@ impl Place for Options<'_> {
         }
         if !is_there && let Some(tags) = tags {
             let value = Value::Members(vec![tags]);
-            settings.push(Setting { name: self.name.to_owned(), value });
+            settings.push(ProtoOption { name: self.name.to_owned(), value });
         }
         let is_empty = |value: &Value| matches!(value, Value::Members(all) if all.is_empty());
         settings.retain(|setting| setting.name != self.name || !is_empty(&setting.value));

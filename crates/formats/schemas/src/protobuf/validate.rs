@@ -1,15 +1,15 @@
-//! Whether bytes are a message of a schema, without making its value: brokers ask it of every record.
+//! Validates Protobuf data without building a value, since brokers do this for every record.
 //!
-//! | wire type | bytes | types |
+//! | wire type | encoding | field types |
 //! |---|---|---|
-//! | 0 | varint | numbers, `bool`, enums |
-//! | 1, 5 | eight, four | `double`, `fixed64`, …, `float`, `fixed32`, … |
-//! | 2 | varint, so many bytes | text, messages, maps, several numbers |
-//! | 3, 4 | fields between two marks | groups |
+//! | 0 | varint | integers, `bool`, enums |
+//! | 1, 5 | 8 bytes, 4 bytes | `double`, `fixed64`, …, `float`, `fixed32`, … |
+//! | 2 | length-delimited | strings, bytes, messages, maps, packed numbers |
+//! | 3, 4 | fields between start and end markers | groups |
 //!
-//! Fields that the schema does not have may be anything.
+//! Unknown fields are skipped.
 
-use super::names::{Known, Names};
+use super::names::{Names, ResolvedType};
 use super::wire::{Malformed, take, varint};
 use super::{Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
 use crate::SchemaError;
@@ -17,35 +17,34 @@ use crate::json::DEPTH_MAX;
 
 /// Wire types.
 const VARINT: u64 = 0;
-const EIGHT: u64 = 1;
-const BYTES: u64 = 2;
+const FIXED64: u64 = 1;
+const LENGTH_DELIMITED: u64 = 2;
 const GROUP: u64 = 3;
 const GROUP_END: u64 = 4;
-const FOUR: u64 = 5;
+const FIXED32: u64 = 5;
 
-/// A message's definition, and its full name, in which the names of its fields' types are looked up.
+/// A message definition and its full name, which is the scope for resolving its field types.
 #[derive(Clone, Copy)]
-struct Of<'a> {
+struct ScopedMessage<'a> {
     message: &'a Message,
     scope: &'a str,
 }
 
 impl ProtobufSchema {
-    /// Says why bytes are not the message that is found by the places of it and those around it in
-    /// the file, if they are not.
+    /// Checks that `bytes` is a valid encoding of the message selected by `indexes`.
     pub fn check_data(&self, indexes: &[usize], bytes: &[u8]) -> Result<(), SchemaError> {
         let (message, scope) = self.message(indexes)?;
         let mut rest = bytes;
-        let of = Of { message, scope: &scope };
+        let of = ScopedMessage { message, scope: &scope };
         let checked = fields(&self.names(), Some(of), &mut rest, None, 0);
         checked.map_err(|error| SchemaError::at(&scope, error))
     }
 }
 
-/// Reads over fields up to the end, or that of the group of a number. `None`: nobody knows them.
+/// Validates fields up to the end of the input or of `group`. With `of` as `None`, all are unknown.
 fn fields(
     names: &Names<'_>,
-    of: Option<Of<'_>>,
+    of: Option<ScopedMessage<'_>>,
     rest: &mut &[u8],
     group: Option<u64>,
     depth: usize,
@@ -92,15 +91,15 @@ fn skip(
 ) -> Result<(), Malformed> {
     match wire_type {
         VARINT => varint(rest).map(drop),
-        EIGHT => take(rest, 8).map(drop),
-        FOUR => take(rest, 4).map(drop),
-        BYTES => sized(rest).map(drop),
+        FIXED64 => take(rest, 8).map(drop),
+        FIXED32 => take(rest, 4).map(drop),
+        LENGTH_DELIMITED => sized(rest).map(drop),
         GROUP => fields(names, None, rest, Some(number), depth + 1),
         _ => Err(Malformed),
     }
 }
 
-/// Bytes behind their length.
+/// Reads a length-delimited value.
 fn sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
     let length = usize::try_from(varint(rest)?).map_err(|_| Malformed)?;
     take(rest, length)
@@ -108,7 +107,7 @@ fn sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
 
 fn known_field(
     names: &Names<'_>,
-    of: Of<'_>,
+    of: ScopedMessage<'_>,
     field: &Field,
     (number, wire_type): (u64, u64),
     rest: &mut &[u8],
@@ -120,14 +119,14 @@ fn known_field(
             value(names, (name, of.scope), wire_type, is_list, rest, depth)
         }
         FieldType::Group(name) => match names.find(name, of.scope) {
-            Some((scope, Known::Message(message))) if wire_type == GROUP => {
-                let of = Of { message, scope: &scope };
+            Some((scope, ResolvedType::Message(message))) if wire_type == GROUP => {
+                let of = ScopedMessage { message, scope: &scope };
                 fields(names, Some(of), rest, Some(number), depth + 1)
             }
             _ => Err(Malformed),
         },
         FieldType::Map(key, of_value) => {
-            if wire_type != BYTES {
+            if wire_type != LENGTH_DELIMITED {
                 return Err(Malformed);
             }
             let mut entry = sized(rest)?;
@@ -148,7 +147,7 @@ fn known_field(
     }
 }
 
-/// Reads over one value of a type, or over several numbers where a list may have them together.
+/// Validates one value of a type, or a packed run of numbers for a repeated field.
 fn value(
     names: &Names<'_>,
     (name, scope): (&str, &str),
@@ -158,27 +157,27 @@ fn value(
     depth: usize,
 ) -> Result<(), Malformed> {
     let expected = match name {
-        "string" if wire_type == BYTES => {
+        "string" if wire_type == LENGTH_DELIMITED => {
             return std::str::from_utf8(sized(rest)?).map(drop).map_err(|_| Malformed);
         }
-        "string" | "bytes" => BYTES,
-        "double" | "fixed64" | "sfixed64" => EIGHT,
-        "float" | "fixed32" | "sfixed32" => FOUR,
+        "string" | "bytes" => LENGTH_DELIMITED,
+        "double" | "fixed64" | "sfixed64" => FIXED64,
+        "float" | "fixed32" | "sfixed32" => FIXED32,
         scalar if SCALARS.contains(&scalar) => VARINT,
         name => match names.find(name, scope) {
-            Some((scope, Known::Message(message))) if wire_type == BYTES => {
+            Some((scope, ResolvedType::Message(message))) if wire_type == LENGTH_DELIMITED => {
                 let mut inner = sized(rest)?;
-                let of = Of { message, scope: &scope };
+                let of = ScopedMessage { message, scope: &scope };
                 return fields(names, Some(of), &mut inner, None, depth + 1);
             }
-            Some((_, Known::Enum)) => VARINT,
+            Some((_, ResolvedType::Enum)) => VARINT,
             _ => return Err(Malformed),
         },
     };
     if wire_type == expected {
         return skip(names, (0, wire_type), rest, depth);
     }
-    if !is_list || wire_type != BYTES || expected == BYTES {
+    if !is_list || wire_type != LENGTH_DELIMITED || expected == LENGTH_DELIMITED {
         return Err(Malformed);
     }
     let mut packed = sized(rest)?;

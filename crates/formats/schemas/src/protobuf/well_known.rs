@@ -1,8 +1,8 @@
-//! Files that every program has: Google's well-known and common types, and Confluent's.
+//! Built-in imports: Google's well-known and common types, and Confluent's.
 //!
-//! Only what fields need to know of them: names, numbers and types.
+//! The definitions are reduced to field names, numbers and types.
 
-/// The text of a file by its path.
+/// Returns the built-in file at import path `path`.
 pub(super) fn text(path: &str) -> Option<&'static str> {
     FILES.iter().find(|(known, _)| *known == path).map(|(_, text)| *text)
 }
@@ -95,7 +95,7 @@ const FILES: &[(&str, &str)] = &[
         message Mixin { string name = 1; string root = 2; }"#,
     ),
     (
-        // What custom options extend.
+        // Custom options extend these messages.
         "google/protobuf/descriptor.proto",
         r#"syntax = "proto2"; package google.protobuf;
         message FileDescriptorSet { repeated FileDescriptorProto file = 1; }

@@ -1,21 +1,21 @@
-//! Protobuf's encoding: keys of field number and wire type, varints, and values with a length.
+//! The Protobuf wire format: field tags, varints and length-delimited values.
 
-/// A field as it came.
+/// An undecoded Protobuf field value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Raw<'a> {
     /// A varint.
     Number(u64),
-    /// What has a length, and numbers of four or eight bytes.
+    /// A length-delimited value, or a fixed value of 4 or 8 bytes.
     Bytes(&'a [u8]),
 }
 
-/// The bytes are no message.
+/// The bytes are not a valid Protobuf message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the bytes are no protobuf message")]
 pub struct Malformed;
 
 impl<'a> Raw<'a> {
-    /// The bytes.
+    /// Returns the bytes of a length-delimited or fixed value.
     pub fn bytes(self) -> Result<&'a [u8], Malformed> {
         match self {
             Self::Bytes(bytes) => Ok(bytes),
@@ -23,13 +23,13 @@ impl<'a> Raw<'a> {
         }
     }
 
-    /// A text.
+    /// Decodes a UTF-8 string.
     pub fn text(self) -> Result<String, Malformed> {
         let text = std::str::from_utf8(self.bytes()?);
         text.map(str::to_owned).map_err(|_| Malformed)
     }
 
-    /// A number of 32 bits, which negative ones fill up to 64.
+    /// Decodes an `int32`. Negative values are sign-extended to 64 bits on the wire.
     pub fn int(self) -> Result<i32, Malformed> {
         match self {
             #[allow(
@@ -41,13 +41,13 @@ impl<'a> Raw<'a> {
         }
     }
 
-    /// Whether it is not 0.
+    /// Decodes a `bool`.
     pub fn bool(self) -> Result<bool, Malformed> {
         Ok(self.int()? != 0)
     }
 }
 
-/// The fields of a message in their order.
+/// Splits a message into `(field number, value)` pairs, in wire order.
 pub fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
     let mut rest = bytes;
     let mut fields = Vec::new();
@@ -69,7 +69,7 @@ pub fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
     Ok(fields)
 }
 
-/// Numbers that follow each other without keys.
+/// Decodes packed varints.
 pub(super) fn varints(bytes: &[u8]) -> Result<Vec<Raw<'_>>, Malformed> {
     let mut rest = bytes;
     let mut numbers = Vec::new();
@@ -98,7 +98,7 @@ pub(super) fn varint(rest: &mut &[u8]) -> Result<u64, Malformed> {
     Err(Malformed)
 }
 
-/// Writes a message.
+/// A Protobuf message encoder.
 #[derive(Debug, Default)]
 pub struct Writer(pub Vec<u8>);
 
@@ -111,7 +111,7 @@ impl Writer {
         self.0.push(u8::try_from(value).unwrap_or_default());
     }
 
-    /// What has a length.
+    /// Writes a length-delimited field.
     pub fn bytes(&mut self, number: u32, bytes: &[u8]) {
         self.varint(u64::from(number) << 3 | 2);
         self.varint(bytes.len() as u64);
@@ -122,13 +122,13 @@ impl Writer {
         self.bytes(number, text.as_bytes());
     }
 
-    /// A varint.
+    /// Writes a varint field.
     pub fn number(&mut self, number: u32, value: u64) {
         self.varint(u64::from(number) << 3);
         self.varint(value);
     }
 
-    /// Four or eight bytes.
+    /// Writes a fixed field of 4 or 8 bytes.
     pub fn fixed(&mut self, number: u32, bytes: &[u8]) {
         self.varint(u64::from(number) << 3 | if bytes.len() == 4 { 5 } else { 1 });
         self.0.extend_from_slice(bytes);
@@ -148,7 +148,7 @@ impl Writer {
         self.bytes(number, &inner.0);
     }
 
-    /// A message that is left out if it is empty.
+    /// Writes a nested message, unless it is empty.
     pub(super) fn optional_message(&mut self, number: u32, write: impl FnOnce(&mut Self)) {
         let mut inner = Self::default();
         write(&mut inner);

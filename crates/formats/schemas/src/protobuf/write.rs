@@ -1,13 +1,13 @@
-//! A file in the layout of Square's Wire as registries have it: the package follows the syntax, an
-//! empty line stands before every other block, and nothing is left of comments.
+//! Prints a `.proto` file in the canonical layout of registries, which is that of Square's Wire:
+//! the package follows the syntax, blank lines separate the other blocks, and comments are dropped.
 
 use super::{
-    Definition, Enum, Field, FieldType, File, Message, Reserved, Service, Setting, Value,
+    Definition, Enum, Field, FieldType, File, Message, ProtoOption, Reserved, Service, Value,
     parse::NUMBER_MAX,
 };
 use std::fmt::Write as _;
 
-/// Writing to a text cannot fail.
+/// `write!` to a `String`, which cannot fail.
 macro_rules! put {
     ($out:expr, $($part:tt)*) => { let _ = write!($out, $($part)*); };
 }
@@ -48,7 +48,7 @@ pub(super) fn text(file: &File) -> String {
     out
 }
 
-/// Groups stand where their fields are.
+/// The definitions to print separately. Groups are printed with their fields.
 fn shown(types: &[Definition]) -> impl Iterator<Item = &Definition> {
     types.iter().filter(|one| !matches!(one, Definition::Message(message) if message.is_group))
 }
@@ -179,10 +179,10 @@ fn write_service(out: &mut String, service: &Service) {
             inner,
             "rpc {} ({}{}) returns ({}{})",
             method.name,
-            stream(method.takes_stream),
-            method.takes,
-            stream(method.gives_stream),
-            method.gives
+            stream(method.client_streaming),
+            method.input_type,
+            stream(method.server_streaming),
+            method.output_type
         );
         if !method.options.is_empty() {
             inner.push_str(" {\n");
@@ -197,11 +197,11 @@ fn write_service(out: &mut String, service: &Service) {
     out.push_str("}\n");
 }
 
-fn declare(out: &mut String, setting: &Setting) {
+fn declare(out: &mut String, setting: &ProtoOption) {
     put!(out, "option {};\n", setting_text(setting));
 }
 
-fn setting_text(setting: &Setting) -> String {
+fn setting_text(setting: &ProtoOption) -> String {
     format!("{} = {}", setting.name, value_text(&setting.value))
 }
 
@@ -218,7 +218,7 @@ fn value_text(value: &Value) -> String {
     }
 }
 
-/// Parts in lines of their own, with commas between.
+/// Formats `parts` one per line, separated by commas.
 fn block(open: char, parts: Vec<String>, close: char) -> String {
     let mut out = format!("{open}\n");
     if !parts.is_empty() {
@@ -228,7 +228,7 @@ fn block(open: char, parts: Vec<String>, close: char) -> String {
     out
 }
 
-fn write_settings(out: &mut String, settings: &[Setting]) {
+fn write_settings(out: &mut String, settings: &[ProtoOption]) {
     match settings {
         [] => {}
         [one] => {

@@ -1,4 +1,4 @@
-//! The texts by which schemas are shared.
+//! Tests of canonical and normalized schema texts.
 
 use keld_schemas::{Format, Reference, Schema};
 
@@ -76,7 +76,7 @@ fn normal_forms_do_not_depend_on_the_order_of_attributes() {
     }
 }
 
-/// All that a file may hold.
+/// A file that uses every language construct.
 const FILE: &str = r#"
 // A comment at the beginning.
 syntax = "proto2"; /* and */ package a.b;

@@ -1,4 +1,4 @@
-//! Values as their encodings have them.
+//! Tests of encoding, decoding and validating data.
 
 use keld_schemas::json::Json;
 use keld_schemas::{Format, Schema};
@@ -75,7 +75,7 @@ fn protobuf_messages_are_read_as_they_were_written() {
     let value = r#"{"a":-1,"b":-2,"c":[1,300],"d":{"k":{"x":0.5}},"e":"ONE","f":"/w==","g":1.5,"h":7,"i":["x","y"],"j":true,"k":18446744073709551615}"#;
     let bytes = schema.write(&Json::parse(value).unwrap()).unwrap();
     assert_eq!(schema.read(&[0], &bytes).unwrap().to_text(), value);
-    // Packed, as most programs write numbers: field 3 of 1 and 300.
+    // Packed encoding, which most libraries use: field 3 with the values 1 and 300.
     assert_eq!(schema.read(&[0], &[0x1a, 3, 1, 0xac, 2]).unwrap().to_text(), r#"{"c":[1,300]}"#);
     assert_eq!(schema.read(&[0, 0], &[]).unwrap().to_text(), "{}");
     assert!(schema.read(&[1], &[]).is_err());
@@ -116,7 +116,7 @@ fn avro_data_is_checked_without_making_its_value() {
         assert_eq!(checked(Format::Avro, schema, data), expected, "{data:?}");
     }
     assert!(checked(Format::Avro, list, &[]).ends_with("too many values are in the value"));
-    // Each level doubles the values, and none needs a byte.
+    // Each level doubles the number of values, all of which take zero bytes.
     let doubling = (0..50).fold(r#""null""#.to_owned(), |inner, level| {
         let second = if level == 0 { r#""null""#.to_owned() } else { format!(r#""R{}""#, level - 1) };
         format!(
@@ -150,7 +150,7 @@ fn protobuf_data_is_checked_without_making_its_value() {
         (&[0, 8, 1, 42, 2, 8, 1], wrong),
         (&[0, 8, 1, 51, 8, 1, 52], "fine"),
         (&[0, 8, 1, 51, 8, 1], wrong),
-        // Fields that nobody knows, a group among them.
+        // Unknown fields, including a group.
         (&[0, 8, 1, 163, 1, 8, 1, 164, 1, 88, 1], "fine"),
         (&[0, 8, 1, 57, 0, 0, 0, 0, 0, 0, 0, 0], "fine"),
         (&[0, 8, 1, 61, 0, 0, 0, 0], wrong),

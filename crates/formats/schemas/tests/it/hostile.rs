@@ -1,4 +1,4 @@
-//! Texts that are no schema, or were made to break one: each is refused with a reason.
+//! Malformed and adversarial schemas must be rejected with a reason.
 
 use keld_schemas::{Format, Level, Policy, Reference, Schema, check};
 
@@ -98,7 +98,7 @@ fn depth_and_size_have_a_bound() {
     refused(Format::Json, &nested(r#"{"not":"#, "}"));
     refused(Format::Protobuf, &nested("message M {", "}"));
     refused(Format::Avro, &format!("\"{}\"", "a".repeat(keld_schemas::TEXT_BYTES_MAX)));
-    // A chain of records that are defined beside each other and hold each other.
+    // A chain of records that are defined side by side and each contain the next.
     let chain: Vec<String> = (0..2_000)
         .map(|at| {
             format!(

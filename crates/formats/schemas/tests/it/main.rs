@@ -1,4 +1,4 @@
-//! Schemas as a registry uses them.
+//! Integration tests of the schema formats.
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 

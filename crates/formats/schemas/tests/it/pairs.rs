@@ -1,4 +1,4 @@
-//! What may follow what: the tables in `tests/pairs`, at every level.
+//! Checks the schema pairs in `tests/pairs` at every compatibility level.
 
 use keld_schemas::{Format, Level, Policy, Schema, check};
 
@@ -74,7 +74,7 @@ fn transitive_levels_look_at_every_version() {
     let versions = [
         text(r#"{"name":"a","type":"int"}"#),
         text(""),
-        // Reads and is read by the last version, but not the first.
+        // Fully compatible with the latest version, but not with the first.
         text(r#"{"name":"a","type":"string","default":""}"#),
     ];
     let versions = versions.map(|text| Schema::parse(Format::Avro, &text, &[]).unwrap());

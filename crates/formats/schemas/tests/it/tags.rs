@@ -1,4 +1,4 @@
-//! Tags within the texts of schemas, by the paths that `findTags` shows.
+//! Tests of schema tags, with the paths that `findTags` returns.
 
 use keld_schemas::{Format, Schema, TagChange, Tagged};
 
@@ -11,13 +11,13 @@ fn add(path: &str, is_field: bool, tags: &[&str]) -> TagChange {
     TagChange { is_added: true, of: tagged(path, is_field, tags) }
 }
 
-/// Tags every place, looks whether they are found, and takes them away again.
+/// Adds tags at every path, checks that they are found, and removes them again.
 fn changes(format: Format, text: &str, places: &[(&str, bool)]) -> String {
     let mut schema = Schema::parse(format, text, &[]).unwrap();
     let plain = schema.canonical();
     let mut changes: Vec<TagChange> = Vec::new();
     for (path, is_field) in places {
-        // The dot in front means nothing, and a tag is there once.
+        // A leading dot is ignored, and duplicate tags are dropped.
         changes.push(add(path, *is_field, &["A", "B", "A"]));
         changes.push(add(&format!(".{path}"), *is_field, &["B", "C"]));
     }
@@ -88,7 +88,7 @@ fn messages_and_fields_of_protobuf_have_tags() {
         ),
         "{with_tags}"
     );
-    // Other ways to write the same.
+    // Alternative spellings of the same tags.
     let text = r#"message M { int32 a = 1 [(confluent.field_meta).tags = "A"];
         int32 b = 2 [(confluent.field_meta) = { tags: "A" tags: ["B"] }]; }"#;
     let mut schema = Schema::parse(Format::Protobuf, text, &[]).unwrap();

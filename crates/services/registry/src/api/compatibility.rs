@@ -1,34 +1,35 @@
-//! What may follow the versions of a subject, and how it is told.
+//! Compatibility checks of a schema against a subject's versions.
 
-use super::{Asked, Plan};
+use super::{RequestContext, RequestOutcome};
 use crate::content::Content;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::state::{State, Version};
 use crate::subject::Subject;
 use keld_schemas::{Direction, Level, Policy, Schema, check};
 use serde_json::{Map, Value, json};
 
-/// What holds for a subject: its own configuration over those of its context and of all.
-pub(super) struct Settings {
+/// A subject's effective config: its own settings over its context's and the global ones.
+pub(super) struct EffectiveConfig {
     pub(super) level: Level,
     policy: Policy,
     pub(super) normalize: bool,
-    /// A property of the metadata: only versions that agree in it are compared.
+    /// `compatibilityGroup`: only versions with the same value of this metadata property are
+    /// compared.
     group: Option<String>,
     merged: Map<String, Value>,
 }
 
-/// The level where nobody says.
+/// The compatibility level if none is configured.
 pub(super) const DEFAULT_LEVEL: Level = Level::Backward;
 
-/// Why a schema may not follow a version.
-pub(super) struct Found {
+/// An incompatibility between a schema and one earlier version.
+pub(super) struct VersionIncompatibility {
     version: i32,
     direction: Option<Direction>,
     reason: String,
 }
 
-impl Settings {
+impl EffectiveConfig {
     pub(super) fn of(state: &State, subject: &Subject) -> Self {
         let mut merged = Map::new();
         for scope in State::scopes(subject).iter().rev() {
@@ -48,7 +49,7 @@ impl Settings {
         }
     }
 
-    /// Whether two contents belong to the same group.
+    /// Whether two schemas are in the same compatibility group.
     pub(super) fn compares(&self, one: &Content, other: &Content) -> bool {
         let Some(group) = &self.group else { return true };
         let value =
@@ -56,7 +57,7 @@ impl Settings {
         value(one) == value(other)
     }
 
-    /// What a schema brings, over the defaults and under what the configuration insists on.
+    /// Merges a schema's metadata or rule set with the configured default and override.
     pub(super) fn with_defaults(&self, what: &str, own: Option<Value>) -> Option<Value> {
         let configured = |prefix: &str| self.merged.get(&format!("{prefix}{what}")).cloned();
         let parts = [configured("default"), own, configured("override")];
@@ -64,7 +65,7 @@ impl Settings {
     }
 }
 
-/// Members of objects are joined, entries of arrays that have a name replace those of the same name.
+/// Deep-merges `above` into `below`. Named array entries replace those of the same name.
 pub(super) fn merge(below: Value, above: Value) -> Value {
     match (below, above) {
         (Value::Object(mut below), Value::Object(above)) => {
@@ -90,9 +91,9 @@ pub(super) fn merge(below: Value, above: Value) -> Value {
     }
 }
 
-/// For people: the version, who cannot read whom, where and why.
-pub(super) fn describe(found: &Found) -> String {
-    let Found { version, direction, reason } = found;
+/// Formats an incompatibility with its version, direction, location and reason.
+pub(super) fn describe(found: &VersionIncompatibility) -> String {
+    let VersionIncompatibility { version, direction, reason } = found;
     let who = match direction {
         Some(Direction::Backward) => "it does not read what was written with",
         Some(Direction::Forward) => "what is written with it is not read by",
@@ -101,15 +102,15 @@ pub(super) fn describe(found: &Found) -> String {
     format!("{who} version {version}: {reason}")
 }
 
-impl Asked<'_> {
-    /// Why a schema may not follow some versions, oldest first.
+impl RequestContext<'_> {
+    /// Checks `schema` against the `earlier` versions, given oldest first.
     pub(super) fn compare(
         &self,
         schema: &Schema,
         subject: &Subject,
         earlier: &[(i32, &Version)],
-        settings: &Settings,
-    ) -> Vec<Found> {
+        settings: &EffectiveConfig,
+    ) -> Vec<VersionIncompatibility> {
         if settings.level == Level::None {
             return Vec::new();
         }
@@ -121,12 +122,16 @@ impl Asked<'_> {
                 Ok(stored) => stored,
                 Err(refusal) => {
                     let reason = refusal.message;
-                    findings.push(Found { version: *number, direction: None, reason });
+                    findings.push(VersionIncompatibility {
+                        version: *number,
+                        direction: None,
+                        reason,
+                    });
                     continue;
                 }
             };
             let found = check(schema, &[&stored], settings.level, settings.policy);
-            findings.extend(found.into_iter().map(|found| Found {
+            findings.extend(found.into_iter().map(|found| VersionIncompatibility {
                 version: *number,
                 direction: Some(found.direction),
                 reason: found.incompatibility.to_string(),
@@ -135,21 +140,21 @@ impl Asked<'_> {
         findings
     }
 
-    fn verdict(&self, findings: &[Found]) -> Plan {
+    fn verdict(&self, findings: &[VersionIncompatibility]) -> RequestOutcome {
         let mut answer = json!({ "is_compatible": findings.is_empty() });
-        if self.is_asked("verbose")
+        if self.flag("verbose")
             && let Value::Object(members) = &mut answer
         {
             let messages: Vec<String> = findings.iter().map(describe).collect();
             members.insert("messages".to_owned(), json!(messages));
         }
-        Plan::read(answer)
+        RequestOutcome::read(answer)
     }
 
-    /// Against all versions that a registration would be held against.
-    pub(super) fn check_all(&self, subject: &Subject) -> Result<Plan, Refusal> {
+    /// Checks the request's schema against the same versions as a registration would.
+    pub(super) fn check_all(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
         let sent = self.sent()?;
-        let settings = Settings::of(self.state, subject);
+        let settings = EffectiveConfig::of(self.state, subject);
         let (schema, content) = self.parse_sent(&sent, subject, self.is_normalizing(&settings))?;
         let versions = self.state.versions(subject).into_iter().flatten();
         let earlier: Vec<(i32, &Version)> = versions
@@ -161,16 +166,20 @@ impl Asked<'_> {
         Ok(self.verdict(&self.compare(&schema, subject, &earlier, &settings)))
     }
 
-    pub(super) fn check_one(&self, subject: &Subject, version: &str) -> Result<Plan, Refusal> {
+    pub(super) fn check_one(
+        &self,
+        subject: &Subject,
+        version: &str,
+    ) -> Result<RequestOutcome, Refusal> {
         let (subject, number, earlier) = self.find_version(subject, version)?;
         let sent = self.sent()?;
-        let settings = Settings::of(self.state, &subject);
+        let settings = EffectiveConfig::of(self.state, &subject);
         let (schema, _) = self.parse_sent(&sent, &subject, self.is_normalizing(&settings))?;
         Ok(self.verdict(&self.compare(&schema, &subject, &[(number, earlier)], &settings)))
     }
 }
 
-/// What keeps two versions of a subject from reading each other's data, for people.
+/// Describes the incompatibilities, in both directions, between two versions of a subject.
 pub(crate) fn compare(
     state: &State,
     subject: &str,
@@ -178,12 +187,12 @@ pub(crate) fn compare(
     to: &str,
 ) -> Result<Vec<String>, Refusal> {
     let call = super::Call::default();
-    let asked = Asked { state, call: &call, context: None };
-    let subject = asked.subject(subject)?;
-    let (_, number, earlier) = asked.find_version(&subject, from)?;
-    let (subject, _, later) = asked.find_version(&subject, to)?;
-    let schema = asked.parse_stored(&later.content, subject.context())?;
-    let settings = Settings { level: Level::Full, ..Settings::of(state, &subject) };
-    let found = asked.compare(&schema, &subject, &[(number, earlier)], &settings);
+    let request = RequestContext { state, call: &call, context: None };
+    let subject = request.subject(subject)?;
+    let (_, number, earlier) = request.find_version(&subject, from)?;
+    let (subject, _, later) = request.find_version(&subject, to)?;
+    let schema = request.parse_stored(&later.content, subject.context())?;
+    let settings = EffectiveConfig { level: Level::Full, ..EffectiveConfig::of(state, &subject) };
+    let found = request.compare(&schema, &subject, &[(number, earlier)], &settings);
     Ok(found.iter().map(describe).collect())
 }

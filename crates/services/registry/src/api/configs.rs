@@ -1,24 +1,24 @@
-//! Compatibility levels and modes of subjects, contexts and all.
+//! The `/config` and `/mode` endpoints, for subjects, contexts and the whole registry.
 
-use super::compatibility::{DEFAULT_LEVEL, Settings};
-use super::{Asked, Plan, given};
+use super::compatibility::{DEFAULT_LEVEL, EffectiveConfig};
+use super::{RequestContext, RequestOutcome, given};
+use crate::error::{Refusal, RegistryErrorKind};
 use crate::record::Key;
-use crate::refusal::{Reason, Refusal};
 use crate::state::{State, scope_of};
 use crate::subject::{DEFAULT_CONTEXT, Subject, context, split};
 use keld_schemas::Level;
 use serde_json::{Map, Value, json};
 
-/// The mode where nobody says.
+/// The mode if none is configured.
 const DEFAULT_MODE: &str = "READWRITE";
 
 const MODES: [&str; 5] = [DEFAULT_MODE, "READONLY", "READONLY_OVERRIDE", "IMPORT", "FORWARD"];
 
-/// Whether a value is one of a member's.
-type IsRight = fn(&Value) -> bool;
+/// Validates the value of a config field.
+type IsValid = fn(&Value) -> bool;
 
-/// Members of a configuration.
-const MEMBERS: [(&str, IsRight); 10] = [
+/// The config fields other than the compatibility level, with their validators.
+const CONFIG_FIELDS: [(&str, IsValid); 10] = [
     ("compatibilityPolicy", |value| matches!(value.as_str(), Some("STRICT" | "LENIENT"))),
     ("compatibilityGroup", Value::is_string),
     ("normalize", Value::is_boolean),
@@ -31,8 +31,8 @@ const MEMBERS: [(&str, IsRight); 10] = [
     ("overrideRuleSet", Value::is_object),
 ];
 
-impl Asked<'_> {
-    /// What a configuration or mode is kept under, and the subject if it is one's.
+impl RequestContext<'_> {
+    /// Resolves the storage key of a config or mode, and the subject if it is subject-level.
     fn scope(&self, of: Option<&str>) -> Result<(String, Option<Subject>), Refusal> {
         match of {
             None => Ok((scope_of(self.context()), None)),
@@ -46,33 +46,34 @@ impl Asked<'_> {
         }
     }
 
-    pub(super) fn config(&self, of: Option<&str>) -> Result<Plan, Refusal> {
+    pub(super) fn config(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
         let (scope, subject) = self.scope(of)?;
         let own = self.state.config(&scope);
         let level = |level: Level| json!({ "compatibilityLevel": level.name() });
-        if self.is_asked("defaultToGlobal")
+        if self.flag("defaultToGlobal")
             && let Some(subject) = &subject
         {
             let mut members = own.map(shown).unwrap_or_default();
-            let settings = Settings::of(self.state, subject);
+            let settings = EffectiveConfig::of(self.state, subject);
             members.insert("compatibilityLevel".to_owned(), json!(settings.level.name()));
-            return Ok(Plan::read(Value::Object(members)));
+            return Ok(RequestOutcome::read(Value::Object(members)));
         }
         match own {
-            Some(own) => Ok(Plan::read(Value::Object(shown(own)))),
-            None if subject.is_none() => Ok(Plan::read(level(DEFAULT_LEVEL))),
+            Some(own) => Ok(RequestOutcome::read(Value::Object(shown(own)))),
+            None if subject.is_none() => Ok(RequestOutcome::read(level(DEFAULT_LEVEL))),
             None => {
                 let message = format!("{scope} has no compatibility level of its own");
-                Err(Refusal::new(Reason::NoConfig, message))
+                Err(Refusal::new(RegistryErrorKind::NoConfig, message))
             }
         }
     }
 
-    pub(super) fn set_config(&self, of: Option<&str>) -> Result<Plan, Refusal> {
+    pub(super) fn set_config(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
         let (scope, subject) = self.scope(of)?;
         let body = self.body()?;
-        let invalid = |message: String| Refusal::new(Reason::InvalidCompatibility, message);
-        // What the request does not speak of stays.
+        let invalid =
+            |message: String| Refusal::new(RegistryErrorKind::InvalidCompatibility, message);
+        // Fields absent from the request keep their values.
         let mut members = self.state.config(&scope).cloned().unwrap_or_default();
         if let Some(subject) = &subject {
             members.insert("subject".to_owned(), json!(subject.key()));
@@ -90,47 +91,50 @@ impl Asked<'_> {
                 members.insert("compatibilityLevel".to_owned(), json!(level.name()));
             }
         }
-        for (name, is_right) in MEMBERS {
+        for (name, is_valid) in CONFIG_FIELDS {
             match body.get(name) {
                 None => {}
                 Some(Value::Null) => {
                     members.remove(name);
                 }
-                Some(value) if is_right(value) => {
+                Some(value) if is_valid(value) => {
                     members.insert(name.to_owned(), value.clone());
                 }
                 Some(value) => return Err(invalid(format!("{value} is no value of {name}"))),
             }
         }
         let record = Key::Config(scope).with(&Value::Object(members));
-        Ok(Plan::write(vec![record], Value::Object(body)))
+        Ok(RequestOutcome::write(vec![record], Value::Object(body)))
     }
 
-    pub(super) fn delete_config(&self, of: Option<&str>) -> Result<Plan, Refusal> {
+    pub(super) fn delete_config(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
         let (scope, _) = self.scope(of)?;
         let Some(own) = self.state.config(&scope) else {
             if of.is_none() {
-                return Ok(Plan::read(json!({ "compatibilityLevel": DEFAULT_LEVEL.name() })));
+                return Ok(RequestOutcome::read(
+                    json!({ "compatibilityLevel": DEFAULT_LEVEL.name() }),
+                ));
             }
             let message = format!("{scope} has no compatibility level of its own");
-            return Err(Refusal::new(Reason::NoSubject, message));
+            return Err(Refusal::new(RegistryErrorKind::NoSubject, message));
         };
         let answer = Value::Object(shown(own));
-        Ok(Plan::write(self.state.tombstones(&Key::Config(scope)), answer))
+        Ok(RequestOutcome::write(self.state.tombstones(&Key::Config(scope)), answer))
     }
 
-    /// The mode that holds for a subject.
+    /// The effective mode of a subject.
     fn mode_of(&self, subject: &Subject) -> &str {
         let scopes = State::scopes(subject);
         scopes.iter().find_map(|scope| self.state.mode(scope)).unwrap_or(DEFAULT_MODE)
     }
 
-    /// Whether ids are the client's to give, if the mode allows to write at all.
+    /// Checks that the mode allows a registration. Returns whether it is an import with a client's
+    /// ID.
     pub(super) fn may_write(&self, subject: &Subject, has_id: bool) -> Result<bool, Refusal> {
         let mode = self.mode_of(subject);
         let refused = |why: &str| {
             let message = format!("{subject} is in mode {mode}, {why}");
-            Err(Refusal::new(Reason::NotPermitted, message))
+            Err(Refusal::new(RegistryErrorKind::NotPermitted, message))
         };
         match (mode, has_id) {
             ("READONLY" | "READONLY_OVERRIDE", _) => refused("in which nothing is written"),
@@ -141,36 +145,36 @@ impl Asked<'_> {
         }
     }
 
-    /// Deletions are possible where registrations are, with ids or not.
+    /// Checks that the mode allows deletes, which every writable mode does.
     pub(super) fn may_delete(&self, subject: &Subject) -> Result<(), Refusal> {
         self.may_write(subject, matches!(self.mode_of(subject), "IMPORT" | "FORWARD")).map(|_| ())
     }
 
-    pub(super) fn mode(&self, of: Option<&str>) -> Result<Plan, Refusal> {
+    pub(super) fn mode(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
         let (scope, subject) = self.scope(of)?;
         let mode = match (self.state.mode(&scope), &subject) {
             (Some(mode), _) => mode,
             (None, None) => DEFAULT_MODE,
-            (None, Some(subject)) if self.is_asked("defaultToGlobal") => self.mode_of(subject),
+            (None, Some(subject)) if self.flag("defaultToGlobal") => self.mode_of(subject),
             (None, Some(_)) => {
                 let message = format!("{scope} has no mode of its own");
-                return Err(Refusal::new(Reason::NoMode, message));
+                return Err(Refusal::new(RegistryErrorKind::NoMode, message));
             }
         };
-        Ok(Plan::read(json!({ "mode": mode })))
+        Ok(RequestOutcome::read(json!({ "mode": mode })))
     }
 
-    pub(super) fn set_mode(&self, of: Option<&str>) -> Result<Plan, Refusal> {
+    pub(super) fn set_mode(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
         let (scope, subject) = self.scope(of)?;
         let body = self.body()?;
         let mode = given(&body, "mode").and_then(Value::as_str).unwrap_or_default();
         let mode = mode.to_uppercase();
         if !MODES.contains(&mode.as_str()) {
             let message = format!("{mode:?} is none of {}", MODES.join(", "));
-            return Err(Refusal::new(Reason::InvalidMode, message));
+            return Err(Refusal::new(RegistryErrorKind::InvalidMode, message));
         }
         let mut records = Vec::new();
-        if mode == "IMPORT" && !self.is_asked("force") {
+        if mode == "IMPORT" && !self.flag("force") {
             let context = self.context();
             let within: Vec<Subject> = match &subject {
                 Some(subject) => vec![subject.clone()],
@@ -185,7 +189,7 @@ impl Asked<'_> {
                     let message = format!(
                         "{subject} has schemas, whose ids imported ones could take: delete them, or use force"
                     );
-                    return Err(Refusal::new(Reason::NotPermitted, message));
+                    return Err(Refusal::new(RegistryErrorKind::NotPermitted, message));
                 }
                 let deleted: Vec<i32> =
                     versions.into_iter().flat_map(|all| all.keys().copied()).collect();
@@ -197,14 +201,14 @@ impl Asked<'_> {
             members.insert("subject".to_owned(), json!(subject.key()));
         }
         records.push(Key::Mode(scope).with(&value));
-        Ok(Plan::write(records, json!({ "mode": mode })))
+        Ok(RequestOutcome::write(records, json!({ "mode": mode })))
     }
 
-    pub(super) fn delete_mode(&self, of: Option<&str>) -> Result<Plan, Refusal> {
+    pub(super) fn delete_mode(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
         let (scope, subject) = self.scope(of)?;
         let own = self.state.mode(&scope);
-        // Those of the subjects go with that of their context.
-        let is_recursive = subject.is_none() && self.is_asked("recursive");
+        // A recursive delete also removes the modes of the context's subjects.
+        let is_recursive = subject.is_none() && self.flag("recursive");
         let goes = |other: &&str| {
             **other == *scope
                 || is_recursive && scope_of(Subject::of_record(other).context()) == scope
@@ -212,26 +216,26 @@ impl Asked<'_> {
         let all: Vec<&str> = self.state.with_mode().filter(goes).collect();
         if all.is_empty() {
             let message = format!("{scope} has no mode of its own");
-            return Err(Refusal::new(Reason::NoMode, message));
+            return Err(Refusal::new(RegistryErrorKind::NoMode, message));
         }
         let records =
             all.into_iter().flat_map(|of| self.state.tombstones(&Key::Mode(of.to_owned())));
-        Ok(Plan::write(records.collect(), json!({ "mode": own.unwrap_or(DEFAULT_MODE) })))
+        Ok(RequestOutcome::write(records.collect(), json!({ "mode": own.unwrap_or(DEFAULT_MODE) })))
     }
 
-    pub(super) fn delete_context(&self, context: &str) -> Result<Plan, Refusal> {
+    pub(super) fn delete_context(&self, context: &str) -> Result<RequestOutcome, Refusal> {
         let is_used =
             self.state.subjects().any(|(name, _)| Subject::of_record(name).context() == context);
         if is_used || context == DEFAULT_CONTEXT {
             let message = format!("the context {context} is in use");
-            return Err(Refusal::new(Reason::ContextNotEmpty, message));
+            return Err(Refusal::new(RegistryErrorKind::ContextNotEmpty, message));
         }
         let records = self.state.tombstones(&Key::Context(context.to_owned()));
-        Ok(Plan { records, answer: super::Answer::Empty })
+        Ok(RequestOutcome { records, answer: super::Answer::Empty })
     }
 }
 
-/// A configuration as answers have it.
+/// A config in its response form.
 fn shown(config: &Map<String, Value>) -> Map<String, Value> {
     let members = config.iter().filter(|(name, value)| *name != "subject" && !value.is_null());
     members.map(|(name, value)| (name.clone(), value.clone())).collect()

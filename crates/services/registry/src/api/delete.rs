@@ -1,22 +1,23 @@
-//! Deletion, in two steps: a deleted schema is still found by its id; one that is deleted for good is
-//! gone from the log, and its id is never given out again.
+//! Soft and permanent deletes. A soft-deleted schema can still be fetched by ID. A permanently
+//! deleted one is tombstoned, and its ID is never reused.
 
-use super::{Asked, Plan};
+use super::{RequestContext, RequestOutcome};
+use crate::error::{Refusal, RegistryErrorKind};
 use crate::record::{Key, Record};
-use crate::refusal::{Reason, Refusal};
 use crate::state::{State, Version};
 use crate::subject::Subject;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-impl Asked<'_> {
+impl RequestContext<'_> {
     fn all_versions(&self, subject: &Subject) -> Result<&BTreeMap<i32, Version>, Refusal> {
         let message = || format!("there is no subject {subject}");
         let versions = self.state.versions(subject);
-        versions.ok_or_else(|| Refusal::new(Reason::NoSubject, message()))
+        versions.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSubject, message()))
     }
 
-    /// Refuses to delete what others refer to; those that go with it do not count.
+    /// Rejects the deletion of a referenced version. References from versions deleted with it are
+    /// ignored.
     fn check_referrers(
         &self,
         subject: &Subject,
@@ -33,44 +34,48 @@ impl Asked<'_> {
             if let Some((name, number, _)) = referrer {
                 let message =
                     format!("{name} version {number} refers to {subject} version {version}");
-                return Err(Refusal::new(Reason::Referenced, message));
+                return Err(Refusal::new(RegistryErrorKind::Referenced, message));
             }
         }
         Ok(())
     }
 
-    pub(super) fn delete_subject(&self, subject: &Subject) -> Result<Plan, Refusal> {
+    pub(super) fn delete_subject(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
         self.may_delete(subject)?;
         let versions = self.all_versions(subject)?;
-        let is_final = self.is_asked("permanent");
+        let is_final = self.flag("permanent");
         let live = versions.iter().filter(|(_, version)| !version.is_deleted);
         let live: Vec<i32> = live.map(|(number, _)| *number).collect();
         if is_final {
             if !live.is_empty() {
                 let message = format!("{subject} must be deleted before it is deleted for good");
-                return Err(Refusal::new(Reason::SubjectNotDeleted, message));
+                return Err(Refusal::new(RegistryErrorKind::SubjectNotDeleted, message));
             }
             let all: Vec<i32> = versions.keys().copied().collect();
             self.check_referrers(subject, &all, true)?;
-            return Ok(Plan::write(self.remove(subject, &all), json!(all)));
+            return Ok(RequestOutcome::write(self.remove(subject, &all), json!(all)));
         }
         if live.is_empty() {
             let message =
                 format!("{subject} was deleted; add permanent=true to delete it for good");
-            return Err(Refusal::new(Reason::SubjectDeleted, message));
+            return Err(Refusal::new(RegistryErrorKind::SubjectDeleted, message));
         }
         self.check_referrers(subject, &live, false)?;
         let last = versions.keys().next_back().copied().unwrap_or_default();
         let value = json!({ "subject": subject.key(), "version": last });
         let record = Key::DeleteSubject(subject.key()).with(&value);
-        Ok(Plan::write(vec![record], json!(live)))
+        Ok(RequestOutcome::write(vec![record], json!(live)))
     }
 
-    pub(super) fn delete_version(&self, subject: &Subject, text: &str) -> Result<Plan, Refusal> {
+    pub(super) fn delete_version(
+        &self,
+        subject: &Subject,
+        text: &str,
+    ) -> Result<RequestOutcome, Refusal> {
         self.may_delete(subject)?;
         let wanted = super::lookups::version_number(text)?;
         let versions = self.all_versions(subject)?;
-        let is_final = self.is_asked("permanent");
+        let is_final = self.flag("permanent");
         let found = match wanted {
             Some(number) => versions.get(&number).map(|version| (number, version)),
             None => {
@@ -79,19 +84,20 @@ impl Asked<'_> {
             }
         };
         let message = || format!("{subject} has no version {text}");
-        let (number, version) = found.ok_or_else(|| Refusal::new(Reason::NoVersion, message()))?;
+        let (number, version) =
+            found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoVersion, message()))?;
         match (is_final, version.is_deleted) {
             (true, false) => {
                 let message = format!(
                     "{subject} version {number} must be deleted before it is deleted for good"
                 );
-                Err(Refusal::new(Reason::VersionNotDeleted, message))
+                Err(Refusal::new(RegistryErrorKind::VersionNotDeleted, message))
             }
             (false, true) => {
                 let message = format!(
                     "{subject} version {number} was deleted; add permanent=true to delete it for good"
                 );
-                Err(Refusal::new(Reason::VersionDeleted, message))
+                Err(Refusal::new(RegistryErrorKind::VersionDeleted, message))
             }
             _ => {
                 self.check_referrers(subject, &[number], is_final)?;
@@ -100,12 +106,13 @@ impl Asked<'_> {
                 } else {
                     vec![State::record(subject, number, &version.deleted())]
                 };
-                Ok(Plan::write(records, json!(number)))
+                Ok(RequestOutcome::write(records, json!(number)))
             }
         }
     }
 
-    /// Records by which versions are gone, and with the last one what was set for the subject.
+    /// The records that permanently delete versions and, with the last one, the subject's config
+    /// and mode.
     fn remove(&self, subject: &Subject, numbers: &[i32]) -> Vec<Record> {
         let mut records = self.forget(subject, numbers);
         let (key, versions) = (subject.key(), self.state.versions(subject));
@@ -120,14 +127,14 @@ impl Asked<'_> {
         records
     }
 
-    /// Records by which versions are gone.
+    /// The records that permanently delete versions.
     pub(super) fn forget(&self, subject: &Subject, numbers: &[i32]) -> Vec<Record> {
         let key = subject.key();
         let mut records = Vec::new();
         let versions = self.state.versions(subject);
         let context = subject.context();
         let last_id = self.state.last_id(context);
-        // When the schema with the highest id is gone, nothing else in the log tells of it.
+        // Record the highest ID before its schema is deleted, so that it is never reused.
         let takes_last = versions
             .into_iter()
             .flatten()

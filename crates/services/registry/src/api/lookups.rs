@@ -1,29 +1,28 @@
-//! What is there: subjects, versions, schemas by id.
+//! The read endpoints: subjects, versions and schemas by ID or GUID.
 
-use super::{Answer, Asked, Plan, SCHEMAS_MAX};
+use super::{Answer, RequestContext, RequestOutcome, SCHEMAS_MAX};
 use crate::content::{Content, Guid, Reference};
-use crate::refusal::{Reason, Refusal};
+use crate::error::{Refusal, RegistryErrorKind};
 use crate::state::{Version, in_context};
 use crate::subject::{Subject, split};
 use keld_schemas::{Format, Schema};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-impl Asked<'_> {
-    /// All schemas, version by version.
-    pub(super) fn schemas(&self) -> Result<Plan, Refusal> {
+impl RequestContext<'_> {
+    /// `GET /schemas`: lists every version with its schema.
+    pub(super) fn schemas(&self) -> Result<RequestOutcome, Refusal> {
         let mut found = Vec::new();
         for (name, versions) in self.with_prefix(self.text("subjectPrefix").unwrap_or_default()) {
             let visible = self.visible(versions);
-            let skipped =
-                if self.is_asked("latestOnly") { visible.len().saturating_sub(1) } else { 0 };
+            let skipped = if self.flag("latestOnly") { visible.len().saturating_sub(1) } else { 0 };
             let subject = Subject::of_record(name);
             let wanted = visible.into_iter().skip(skipped).filter(|(_, version)| {
                 self.text("ruleType").is_none_or(|kind| has_rule(&version.content, kind))
             });
             found.extend(wanted.map(|(number, version)| (subject.clone(), number, version)));
         }
-        let names = if self.is_asked("aliases") { self.other_names() } else { BTreeMap::new() };
+        let names = if self.flag("aliases") { self.aliases() } else { BTreeMap::new() };
         let page = self.page(found, SCHEMAS_MAX)?;
         let page = page.into_iter().map(|(subject, number, version)| {
             let mut members = version_json(&subject, number, version);
@@ -32,11 +31,11 @@ impl Asked<'_> {
             }
             Value::Object(members)
         });
-        Ok(Plan::read(Value::Array(page.collect())))
+        Ok(RequestOutcome::read(Value::Array(page.collect())))
     }
 
-    /// By subject, those whose configuration says that they are another name of it.
-    fn other_names(&self) -> BTreeMap<String, Vec<&str>> {
+    /// The aliases of each subject.
+    fn aliases(&self) -> BTreeMap<String, Vec<&str>> {
         let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (name, config) in self.state.configs() {
             let alias = config.get("alias").and_then(Value::as_str);
@@ -48,7 +47,7 @@ impl Asked<'_> {
         names
     }
 
-    /// Subjects whose names begin so; `:*:` stands for every context.
+    /// The subjects whose names start with `prefix`. The context `:*:` matches all contexts.
     fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &BTreeMap<i32, Version>)> {
         let (context, prefix) = split(prefix);
         let context = context.or(self.context).unwrap_or(self.context()).to_owned();
@@ -59,35 +58,32 @@ impl Asked<'_> {
         })
     }
 
-    /// The versions that are not deleted, or all, or the deleted ones only.
+    /// Filters versions by the `deleted`, `deletedAsNegative` and `deletedOnly` query parameters.
     fn visible<'a>(&self, versions: &'a BTreeMap<i32, Version>) -> Vec<(i32, &'a Version)> {
-        let only_deleted = self.is_asked("deletedOnly");
-        let all = self.is_asked("deleted") || self.is_asked("deletedAsNegative");
+        let only_deleted = self.flag("deletedOnly");
+        let all = self.flag("deleted") || self.flag("deletedAsNegative");
         let versions = versions.iter().filter(|(_, version)| {
             if only_deleted { version.is_deleted } else { all || !version.is_deleted }
         });
         versions.map(|(number, version)| (*number, version)).collect()
     }
 
-    pub(super) fn subjects(&self) -> Result<Plan, Refusal> {
+    pub(super) fn subjects(&self) -> Result<RequestOutcome, Refusal> {
         let everywhere = if self.context.is_some() { "" } else { ":*:" };
         let prefix = self.text("subjectPrefix").unwrap_or(everywhere);
         let names = self.with_prefix(prefix).filter(|(_, versions)| {
             let is_deleted = versions.values().all(|version| version.is_deleted);
-            if self.is_asked("deletedOnly") {
-                is_deleted
-            } else {
-                self.is_asked("deleted") || !is_deleted
-            }
+            if self.flag("deletedOnly") { is_deleted } else { self.flag("deleted") || !is_deleted }
         });
         let names: Vec<&str> = names.map(|(name, _)| name).collect();
-        Ok(Plan::read(json!(self.page(names, usize::MAX)?)))
+        Ok(RequestOutcome::read(json!(self.page(names, usize::MAX)?)))
     }
 
-    /// The context in which an id is meant: that of the path or of the subject that the query names,
-    /// or, where nobody says, the first that has it.
+    /// Looks up a schema ID in the context of the `subject` parameter or the path, or else in the
+    /// first context that has it.
     fn content_of(&self, id: &str) -> Result<(String, i32, &Content), Refusal> {
-        let missing = || Refusal::new(Reason::NoSchema, format!("there is no schema {id}"));
+        let missing =
+            || Refusal::new(RegistryErrorKind::NoSchema, format!("there is no schema {id}"));
         let number: i32 = id.parse().map_err(|_| missing())?;
         let subject = self.text("subject").map(|name| Subject::parse(name, self.context));
         let subject = subject.transpose()?;
@@ -102,10 +98,10 @@ impl Asked<'_> {
         found.ok_or_else(missing)
     }
 
-    pub(super) fn schema_by_id(&self, id: &str) -> Result<Plan, Refusal> {
+    pub(super) fn schema_by_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
         let (context, id, content) = self.content_of(id)?;
         let mut members = self.content_json(content, &context)?;
-        if self.is_asked("fetchMaxId") {
+        if self.flag("fetchMaxId") {
             members.insert("maxId".to_owned(), json!(self.state.last_id(&context)));
         }
         if let Some(subject) = self.text("subject") {
@@ -117,7 +113,7 @@ impl Asked<'_> {
                 members.insert("version".to_owned(), json!(version));
             }
         }
-        Ok(Plan::read(Value::Object(members)))
+        Ok(RequestOutcome::read(Value::Object(members)))
     }
 
     fn content_json(
@@ -128,24 +124,24 @@ impl Asked<'_> {
         let mut members = Map::new();
         content.write(&mut members, true);
         members.insert("guid".to_owned(), json!(content.guid().to_string()));
-        self.as_asked(&mut members, content, context)?;
+        self.apply_query_options(&mut members, content, context)?;
         Ok(members)
     }
 
-    /// A version in the form that the query asks for.
+    /// The response for one version, in the format that the query requests.
     pub(super) fn shown(
         &self,
         subject: &Subject,
         number: i32,
         version: &Version,
-    ) -> Result<Plan, Refusal> {
+    ) -> Result<RequestOutcome, Refusal> {
         let mut members = version_json(subject, number, version);
-        self.as_asked(&mut members, &version.content, subject.context())?;
-        Ok(Plan::read(Value::Object(members)))
+        self.apply_query_options(&mut members, &version.content, subject.context())?;
+        Ok(RequestOutcome::read(Value::Object(members)))
     }
 
-    /// Changes and adds what `format`, `referenceFormat` and `findTags` ask for.
-    fn as_asked(
+    /// Applies the `format`, `referenceFormat` and `findTags` query parameters.
+    fn apply_query_options(
         &self,
         members: &mut Map<String, Value>,
         content: &Content,
@@ -162,13 +158,13 @@ impl Asked<'_> {
         self.add_tags(members, content, context)
     }
 
-    pub(super) fn text_by_id(&self, id: &str) -> Result<Plan, Refusal> {
+    pub(super) fn text_by_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
         let (context, _, content) = self.content_of(id)?;
         let answer = Answer::Text(self.formatted(content, &context)?);
-        Ok(Plan { records: Vec::new(), answer })
+        Ok(RequestOutcome { records: Vec::new(), answer })
     }
 
-    /// The text in the form that `format` asks for.
+    /// The schema text in the requested `format`.
     fn formatted(&self, content: &Content, context: &str) -> Result<String, Refusal> {
         let text = || content.text.clone();
         match (self.text("format"), content.format) {
@@ -184,7 +180,7 @@ impl Asked<'_> {
         }
     }
 
-    /// The versions with an id that may be shown, by subject.
+    /// The subjects and versions that use an ID, filtered by the query.
     fn shown_holders(&self, id: &str) -> Result<Vec<(String, i32)>, Refusal> {
         let (context, id, _) = self.content_of(id)?;
         let subject = self.text("subject").map(|name| Subject::parse(name, Some(&context)));
@@ -193,28 +189,29 @@ impl Asked<'_> {
             let versions = self.state.versions(&Subject::of_record(name));
             let version = versions.and_then(|versions| versions.get(number));
             subject.as_ref().is_none_or(|subject| subject == name)
-                && version.is_some_and(|version| !version.is_deleted || self.is_asked("deleted"))
+                && version.is_some_and(|version| !version.is_deleted || self.flag("deleted"))
         });
         Ok(holders.map(|(name, number)| (name.to_owned(), number)).collect())
     }
 
-    pub(super) fn subjects_of_id(&self, id: &str) -> Result<Plan, Refusal> {
+    pub(super) fn subjects_of_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
         let mut names: Vec<String> =
             self.shown_holders(id)?.into_iter().map(|(name, _)| name).collect();
         names.dedup();
-        Ok(Plan::read(json!(self.page(names, usize::MAX)?)))
+        Ok(RequestOutcome::read(json!(self.page(names, usize::MAX)?)))
     }
 
-    pub(super) fn versions_of_id(&self, id: &str) -> Result<Plan, Refusal> {
+    pub(super) fn versions_of_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
         let holders = self.page(self.shown_holders(id)?, usize::MAX)?;
         let holders = holders.into_iter();
         let holders = holders.map(|(name, version)| json!({ "subject": name, "version": version }));
-        Ok(Plan::read(Value::Array(holders.collect())))
+        Ok(RequestOutcome::read(Value::Array(holders.collect())))
     }
 
-    /// The contexts, with ids, that have a content.
-    fn places_of(&self, guid: &str) -> Result<Vec<(&str, i32)>, Refusal> {
-        let missing = || Refusal::new(Reason::NoSchema, format!("there is no schema {guid}"));
+    /// The contexts that have the schema with this GUID, and its ID in each.
+    fn ids_by_context(&self, guid: &str) -> Result<Vec<(&str, i32)>, Refusal> {
+        let missing =
+            || Refusal::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"));
         let known = Guid::parse(guid).ok_or_else(missing)?;
         let places = self
             .state
@@ -224,23 +221,24 @@ impl Asked<'_> {
         if places.is_empty() { Err(missing()) } else { Ok(places) }
     }
 
-    pub(super) fn schema_by_guid(&self, guid: &str) -> Result<Plan, Refusal> {
-        let places = self.places_of(guid)?;
+    pub(super) fn schema_by_guid(&self, guid: &str) -> Result<RequestOutcome, Refusal> {
+        let places = self.ids_by_context(guid)?;
         let found = places
             .iter()
             .find_map(|(context, id)| Some((*context, self.state.content(context, *id)?)));
-        let missing = || Refusal::new(Reason::NoSchema, format!("there is no schema {guid}"));
+        let missing =
+            || Refusal::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"));
         let (context, content) = found.ok_or_else(missing)?;
-        Ok(Plan::read(Value::Object(self.content_json(content, context)?)))
+        Ok(RequestOutcome::read(Value::Object(self.content_json(content, context)?)))
     }
 
-    pub(super) fn ids_of_guid(&self, guid: &str) -> Result<Plan, Refusal> {
-        let places = self.places_of(guid)?.into_iter();
+    pub(super) fn ids_of_guid(&self, guid: &str) -> Result<RequestOutcome, Refusal> {
+        let places = self.ids_by_context(guid)?.into_iter();
         let places = places.map(|(context, id)| json!({ "context": context, "id": id }));
-        Ok(Plan::read(Value::Array(places.collect())))
+        Ok(RequestOutcome::read(Value::Array(places.collect())))
     }
 
-    /// The subject with its versions. One whose context nobody named is looked for in all.
+    /// Finds a subject and its versions. An unqualified subject is searched for in all contexts.
     pub(super) fn find(
         &self,
         subject: &Subject,
@@ -251,20 +249,20 @@ impl Asked<'_> {
         let found = own.chain(others).find_map(|subject| {
             let versions = self.state.versions(&subject)?;
             let is_live = versions.values().any(|version| !version.is_deleted);
-            (is_live || self.is_asked("deleted") || self.is_asked("deletedOnly"))
+            (is_live || self.flag("deleted") || self.flag("deletedOnly"))
                 .then_some((subject, versions))
         });
         let message = || format!("there is no subject {subject}");
-        found.ok_or_else(|| Refusal::new(Reason::NoSubject, message()))
+        found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSubject, message()))
     }
 
-    pub(super) fn versions(&self, subject: &Subject) -> Result<Plan, Refusal> {
+    pub(super) fn versions(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
         let (_, versions) = self.find(subject)?;
-        let is_negative = self.is_asked("deletedAsNegative");
+        let is_negative = self.flag("deletedAsNegative");
         let numbers = self.visible(versions).into_iter().map(|(number, version)| {
             if is_negative && version.is_deleted { -number } else { number }
         });
-        Ok(Plan::read(json!(self.page(numbers.collect(), usize::MAX)?)))
+        Ok(RequestOutcome::read(json!(self.page(numbers.collect(), usize::MAX)?)))
     }
 
     /// A version by its number, `latest` or -1.
@@ -281,34 +279,45 @@ impl Asked<'_> {
             Some(wanted) => visible.iter().find(|(number, _)| *number == wanted),
         };
         let message = || format!("{subject} has no version {number}");
-        let found = found.ok_or_else(|| Refusal::new(Reason::NoVersion, message()))?;
+        let found = found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoVersion, message()))?;
         Ok((subject, found.0, found.1))
     }
 
-    pub(super) fn version(&self, subject: &Subject, number: &str) -> Result<Plan, Refusal> {
+    pub(super) fn version(
+        &self,
+        subject: &Subject,
+        number: &str,
+    ) -> Result<RequestOutcome, Refusal> {
         let (subject, number, version) = self.find_version(subject, number)?;
         self.shown(&subject, number, version)
     }
 
-    pub(super) fn text_of_version(&self, subject: &Subject, number: &str) -> Result<Plan, Refusal> {
+    pub(super) fn text_of_version(
+        &self,
+        subject: &Subject,
+        number: &str,
+    ) -> Result<RequestOutcome, Refusal> {
         let (subject, _, version) = self.find_version(subject, number)?;
         let answer = Answer::Text(self.formatted(&version.content, subject.context())?);
-        Ok(Plan { records: Vec::new(), answer })
+        Ok(RequestOutcome { records: Vec::new(), answer })
     }
 
-    pub(super) fn referenced_by(&self, subject: &Subject, number: &str) -> Result<Plan, Refusal> {
+    pub(super) fn referenced_by(
+        &self,
+        subject: &Subject,
+        number: &str,
+    ) -> Result<RequestOutcome, Refusal> {
         let (subject, number, _) = self.find_version(subject, number)?;
         let referrers = self.state.referrers(&subject, number).into_iter();
-        let referrers =
-            referrers.filter(|(.., found)| !found.is_deleted || self.is_asked("deleted"));
+        let referrers = referrers.filter(|(.., found)| !found.is_deleted || self.flag("deleted"));
         let mut ids: Vec<i32> = referrers.map(|(.., found)| found.id).collect();
         ids.sort_unstable();
         ids.dedup();
-        Ok(Plan::read(json!(self.page(ids, usize::MAX)?)))
+        Ok(RequestOutcome::read(json!(self.page(ids, usize::MAX)?)))
     }
 
-    /// The latest version whose metadata has all the properties of the query.
-    pub(super) fn version_by_metadata(&self, subject: &Subject) -> Result<Plan, Refusal> {
+    /// The latest version whose metadata has all the properties in the query.
+    pub(super) fn version_by_metadata(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
         let (keys, values) = (self.text("key"), self.text("value"));
         let (subject, versions) = self.find(subject)?;
         let pairs: Vec<(&str, &str)> = keys
@@ -325,22 +334,23 @@ impl Asked<'_> {
         let visible = self.visible(versions);
         let found = visible.into_iter().rev().find(|(_, version)| has_all(&version.content));
         let message = || format!("no version of {subject} has such metadata");
-        let (number, version) = found.ok_or_else(|| Refusal::new(Reason::NoSchema, message()))?;
+        let (number, version) =
+            found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSchema, message()))?;
         self.shown(&subject, number, version)
     }
 }
 
-/// A version's number; `None` for the latest.
+/// Parses a version number. `None` means the latest.
 pub(super) fn version_number(text: &str) -> Result<Option<i32>, Refusal> {
     if matches!(text, "latest" | "-1") {
         return Ok(None);
     }
     let number = text.parse::<i32>().ok().filter(|number| *number > 0);
     let message = || format!("{text} is no version: write a number from 1, or latest");
-    number.map(Some).ok_or_else(|| Refusal::new(Reason::InvalidVersion, message()))
+    number.map(Some).ok_or_else(|| Refusal::new(RegistryErrorKind::InvalidVersion, message()))
 }
 
-/// Whether a rule is of a type.
+/// Whether the schema has a rule of type `kind`.
 fn has_rule(content: &Content, kind: &str) -> bool {
     let sets = content.rule_set.as_ref().and_then(Value::as_object);
     let rules = sets.into_iter().flat_map(Map::values).filter_map(Value::as_array).flatten();

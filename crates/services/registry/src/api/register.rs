@@ -1,46 +1,46 @@
-//! New versions: read, compared with the earlier ones, given a number and an id.
+//! Schema registration: parses a schema, checks compatibility and assigns a version and an ID.
 
-use super::compatibility::{Settings, describe, merge};
+use super::compatibility::{EffectiveConfig, describe, merge};
 use super::rules::{check_rules, without_rules};
-use super::tagging::{change_tags, tag_changes};
-use super::{Asked, Plan, given};
+use super::tags::{change_tags, tag_changes};
+use super::{RequestContext, RequestOutcome, given};
 use crate::content::{Content, Reference};
+use crate::error::{Refusal, RegistryErrorKind};
 use crate::record::{Key, Record};
-use crate::refusal::{Reason, Refusal};
 use crate::state::{State, Version, in_context};
 use crate::subject::{DEFAULT_CONTEXT, Subject};
 use keld_schemas::{Format, Schema, TagChange};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// How many schemas one may refer to, directly or not.
+/// The maximum number of direct and transitive references of a schema.
 const REFERENCES_MAX: usize = 1000;
 
-/// A schema as a client sends it.
-pub(super) struct Sent {
+/// The body of a registration, lookup or compatibility request.
+pub(super) struct SchemaRequest {
     text: String,
-    /// `None` where the request does not say: then it is Avro.
+    /// `None` means Avro.
     format: Option<Format>,
     references: Vec<Reference>,
     metadata: Option<Value>,
     rule_set: Option<Value>,
     id: Option<i32>,
     version: Option<i32>,
-    /// What becomes of the tags within the text.
+    /// Tags to add to or remove from the schema text.
     tags: Vec<TagChange>,
-    /// Whether places keep the tags that they have in the last version.
+    /// `propagateSchemaTags`: whether to copy the tags of the latest version.
     keeps_tags: bool,
-    /// Whether an earlier version that is the same will not do.
+    /// Whether to create a new version even if an earlier, non-latest one is identical.
     becomes_latest: bool,
 }
 
-/// Texts that a schema refers to, by name, each after those that it refers to itself.
+/// The names and texts of a schema's transitive references, dependencies first.
 type Resolved = Vec<(String, String)>;
 
-impl Asked<'_> {
-    pub(super) fn sent(&self) -> Result<Sent, Refusal> {
+impl RequestContext<'_> {
+    pub(super) fn sent(&self) -> Result<SchemaRequest, Refusal> {
         let body = self.body()?;
-        let invalid = |message: &str| Refusal::new(Reason::InvalidSchema, message);
+        let invalid = |message: &str| Refusal::new(RegistryErrorKind::InvalidSchema, message);
         let text = match given(&body, "schema") {
             None => String::new(),
             Some(Value::String(text)) => text.clone(),
@@ -58,19 +58,19 @@ impl Asked<'_> {
             let number = given(&body, name).and_then(Value::as_i64);
             number.and_then(|number| i32::try_from(number).ok()).filter(|number| *number > 0)
         };
-        let object = |name: &str, reason: Reason| match given(&body, name) {
+        let object = |name: &str, reason: RegistryErrorKind| match given(&body, name) {
             None => Ok(None),
             Some(Value::Object(members)) if members.values().all(Value::is_null) => Ok(None),
             Some(value @ Value::Object(_)) => Ok(Some(without_nulls(value))),
             Some(_) => Err(Refusal::new(reason, format!("`{name}` must be an object"))),
         };
-        let rule_set = object("ruleSet", Reason::InvalidRules)?;
+        let rule_set = object("ruleSet", RegistryErrorKind::InvalidRules)?;
         rule_set.iter().try_for_each(check_rules)?;
-        Ok(Sent {
+        Ok(SchemaRequest {
             text,
             format: format.transpose()?,
             references,
-            metadata: object("metadata", Reason::InvalidSchema)?,
+            metadata: object("metadata", RegistryErrorKind::InvalidSchema)?,
             rule_set,
             id: number("id"),
             version: number("version"),
@@ -80,8 +80,8 @@ impl Asked<'_> {
         })
     }
 
-    /// The versions that references mean, and their texts. A reference to the latest version is kept
-    /// as the one that it is now.
+    /// Resolves references to their texts. A reference to the latest version is pinned to its
+    /// current number.
     fn resolve(
         &self,
         references: &[Reference],
@@ -109,7 +109,7 @@ impl Asked<'_> {
         let Reference { name, subject, version } = reference;
         let refused = |why: &str| {
             let message = format!("{name} refers to {subject} version {version}, {why}");
-            Refusal::new(Reason::InvalidSchema, message)
+            Refusal::new(RegistryErrorKind::InvalidSchema, message)
         };
         let subject = in_context(subject, context);
         let versions = self.state.versions(&subject).into_iter().flatten();
@@ -132,24 +132,27 @@ impl Asked<'_> {
         Ok(*number)
     }
 
-    /// Reads a schema that was registered.
+    /// Parses a registered schema with its references.
     pub(super) fn parse_stored(&self, content: &Content, context: &str) -> Result<Schema, Refusal> {
         let (_, resolved) = self.resolve(&content.references, context, false)?;
         let schema = Schema::parse_stored(content.format, &content.text, &texts(&resolved));
-        schema.map_err(|error| Refusal::new(Reason::InvalidSchema, error.to_string()))
+        schema.map_err(|error| Refusal::new(RegistryErrorKind::InvalidSchema, error.to_string()))
     }
 
-    /// Reads what a client sent, in the form in which it is kept.
+    /// Parses the request's schema and builds the content to store.
     pub(super) fn parse_sent(
         &self,
-        sent: &Sent,
+        sent: &SchemaRequest,
         subject: &Subject,
         normalize: bool,
     ) -> Result<(Schema, Content), Refusal> {
         let format = sent.format.unwrap_or_default();
         let (mut references, resolved) = self.resolve(&sent.references, subject.context(), true)?;
         let mut schema = Schema::parse(format, &sent.text, &texts(&resolved)).map_err(|error| {
-            Refusal::new(Reason::InvalidSchema, format!("this is no {format} schema: {error}"))
+            Refusal::new(
+                RegistryErrorKind::InvalidSchema,
+                format!("this is no {format} schema: {error}"),
+            )
         })?;
         if sent.keeps_tags {
             let mut versions = self.state.versions(subject).into_iter().flatten();
@@ -158,7 +161,7 @@ impl Asked<'_> {
             let kept = tags.transpose()?.unwrap_or_default();
             let kept: Vec<TagChange> =
                 kept.into_iter().map(|of| TagChange { is_added: true, of }).collect();
-            // Places that are no longer there have none.
+            // Tags of removed records and fields are dropped.
             schema.change_tags(&kept);
         }
         change_tags(&mut schema, &sent.tags)?;
@@ -179,30 +182,31 @@ impl Asked<'_> {
         Ok((schema, content))
     }
 
-    /// Whether a subject has a schema already, and as which version.
-    pub(super) fn look_up(&self, subject: &Subject) -> Result<Plan, Refusal> {
+    /// Finds the version under which a subject already has the request's schema.
+    pub(super) fn look_up(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
         let sent = self.sent()?;
         let (subject, versions) = self.find(subject)?;
-        let normalize = self.is_normalizing(&Settings::of(self.state, &subject));
+        let normalize = self.is_normalizing(&EffectiveConfig::of(self.state, &subject));
         let (_, content) = self.parse_sent(&sent, &subject, normalize)?;
         let found = versions.iter().rev().find(|(_, version)| {
-            (!version.is_deleted || self.is_asked("deleted")) && is_same(&version.content, &content)
+            (!version.is_deleted || self.flag("deleted")) && is_same(&version.content, &content)
         });
         let message = || format!("{subject} has no such schema");
-        let (number, version) = found.ok_or_else(|| Refusal::new(Reason::NoSchema, message()))?;
+        let (number, version) =
+            found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSchema, message()))?;
         self.shown(&subject, *number, version)
     }
 
-    pub(super) fn is_normalizing(&self, settings: &Settings) -> bool {
+    pub(super) fn is_normalizing(&self, settings: &EffectiveConfig) -> bool {
         self.text("normalize").map_or(settings.normalize, |text| text.eq_ignore_ascii_case("true"))
     }
 
-    pub(super) fn register(&self, subject: &Subject) -> Result<Plan, Refusal> {
+    pub(super) fn register(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
         self.register_sent(subject, self.sent()?)
     }
 
-    /// Registers a version again with other tags, metadata or rules.
-    pub(super) fn tag(&self, subject: &Subject, version: &str) -> Result<Plan, Refusal> {
+    /// Registers a version again with changed tags, metadata or rules.
+    pub(super) fn tag(&self, subject: &Subject, version: &str) -> Result<RequestOutcome, Refusal> {
         let (subject, _, found) = self.find_version(subject, version)?;
         let Content { format, text, references, metadata, rule_set } = &*found.content;
         let body = self.body()?;
@@ -212,7 +216,7 @@ impl Asked<'_> {
         merged.iter().try_for_each(check_rules)?;
         let rules = [sent.rule_set.or_else(|| rule_set.clone()), merged];
         let rules = rules.into_iter().flatten().reduce(merge);
-        let sent = Sent {
+        let sent = SchemaRequest {
             text: text.clone(),
             format: Some(*format),
             references: references.clone(),
@@ -227,9 +231,13 @@ impl Asked<'_> {
         self.register_sent(&subject, sent)
     }
 
-    fn register_sent(&self, subject: &Subject, mut sent: Sent) -> Result<Plan, Refusal> {
+    fn register_sent(
+        &self,
+        subject: &Subject,
+        mut sent: SchemaRequest,
+    ) -> Result<RequestOutcome, Refusal> {
         let is_import = self.may_write(subject, sent.id.is_some())?;
-        let settings = Settings::of(self.state, subject);
+        let settings = EffectiveConfig::of(self.state, subject);
         let none = std::collections::BTreeMap::new();
         let versions = self.state.versions(subject).unwrap_or(&none);
         let live: Vec<(i32, &Version)> = versions
@@ -244,7 +252,7 @@ impl Asked<'_> {
         let mut same = live.iter().rev().find(|(_, version)| *version.content == content);
         let last = live.last().map(|(number, _)| *number);
         if sent.becomes_latest && same.is_some_and(|(number, _)| Some(*number) != last) {
-            // What an earlier version was becomes a new one, which only its number tells from it.
+            // The content equals an earlier version, so add the version number to make it distinct.
             let number = json!({ "properties": { "confluent:version": next.to_string() } });
             content.metadata = content.metadata.into_iter().chain([number]).reduce(merge);
             same = None;
@@ -252,9 +260,9 @@ impl Asked<'_> {
         if let Some((number, version)) = same
             && sent.id.is_none_or(|id| id == version.id)
         {
-            return Ok(Plan::read(registered(*number, version)));
+            return Ok(RequestOutcome::read(registered(*number, version)));
         }
-        if !is_import && !self.is_asked("force") {
+        if !is_import && !self.flag("force") {
             let earlier: Vec<(i32, &Version)> = live
                 .iter()
                 .copied()
@@ -267,24 +275,24 @@ impl Asked<'_> {
                     settings.level.name(),
                     findings.iter().map(describe).collect::<Vec<_>>().join("; ")
                 );
-                return Err(Refusal::new(Reason::Incompatible, message));
+                return Err(Refusal::new(RegistryErrorKind::Incompatible, message));
             }
         }
         let number = match sent.version {
             Some(number) if is_import => number,
             Some(number) if number != next => {
                 let message = format!("the next version of {subject} is {next}, not {number}");
-                return Err(Refusal::new(Reason::InvalidVersion, message));
+                return Err(Refusal::new(RegistryErrorKind::InvalidVersion, message));
             }
             _ => next,
         };
         let id = self.id_for(subject, &content, sent.id)?;
         let version = Version::new(id, content);
         let records = self.records(subject, number, &version);
-        Ok(Plan::write(records, registered(number, &version)))
+        Ok(RequestOutcome::write(records, registered(number, &version)))
     }
 
-    /// The new version's record, with those that go with it.
+    /// The records for a new version, including a context record and tombstones where needed.
     fn records(&self, subject: &Subject, number: i32, version: &Version) -> Vec<Record> {
         let mut records = Vec::new();
         let context = subject.context();
@@ -293,7 +301,7 @@ impl Asked<'_> {
             records.push(Key::Context(context.to_owned()).with(&value));
         }
         records.push(State::record(subject, number, version));
-        // A deleted version of the same schema is replaced by the new one, unless it is needed.
+        // The new version replaces a soft-deleted one with the same ID, unless that is referenced.
         for (earlier, found) in self.state.versions(subject).into_iter().flatten() {
             let is_replaced = found.is_deleted && found.id == version.id && *earlier < number;
             if is_replaced && self.state.referrers(subject, *earlier).is_empty() {
@@ -303,23 +311,23 @@ impl Asked<'_> {
         records
     }
 
-    /// What the request leaves open is as in the last version, or as the configuration says.
+    /// Fills fields that the request omits from the latest version and the configured defaults.
     fn fill_in(
         &self,
-        sent: &mut Sent,
+        sent: &mut SchemaRequest,
         last: Option<&Content>,
-        settings: &Settings,
+        settings: &EffectiveConfig,
     ) -> Result<(), Refusal> {
         if sent.text.trim().is_empty() {
             let last = last.ok_or_else(|| {
                 let message = "the request has no schema, and there is no earlier version of it";
-                Refusal::new(Reason::InvalidSchema, message)
+                Refusal::new(RegistryErrorKind::InvalidSchema, message)
             })?;
             sent.text.clone_from(&last.text);
             sent.format = Some(last.format);
             sent.references.clone_from(&last.references);
         }
-        // Whoever changes tags or rules has said what stays.
+        // A tag or rule update has already specified what to keep.
         let last = last.filter(|_| !sent.becomes_latest);
         let earlier =
             |pick: fn(&Content) -> &Option<Value>| last.and_then(|last| pick(last).clone());
@@ -330,7 +338,7 @@ impl Asked<'_> {
         Ok(())
     }
 
-    /// The id of a content: its own, or the next one of the context.
+    /// The ID for a schema: the requested one, its existing one, or the context's next one.
     fn id_for(
         &self,
         subject: &Subject,
@@ -342,38 +350,42 @@ impl Asked<'_> {
         let Some(wanted) = wanted else {
             let next = || self.state.last_id(context).checked_add(1);
             return self.state.id_of(context, guid).or_else(next).ok_or_else(|| {
-                Refusal::new(Reason::Store, format!("the context {context} has no ids left"))
+                Refusal::new(
+                    RegistryErrorKind::Store,
+                    format!("the context {context} has no ids left"),
+                )
             });
         };
         match self.state.content(context, wanted) {
             Some(known) if known.guid() != guid => {
                 let message = format!("id {wanted} already means another schema in {context}");
-                Err(Refusal::new(Reason::NotPermitted, message))
+                Err(Refusal::new(RegistryErrorKind::NotPermitted, message))
             }
             _ => Ok(wanted),
         }
     }
 }
 
-/// The answer to a registration. It has no text: clients keep the one that they sent, in its form.
+/// The registration response. It omits the schema text, so that clients keep the form they sent.
 fn registered(number: i32, version: &Version) -> Value {
     json!({ "id": version.id, "version": number, "guid": version.content.guid().to_string() })
 }
 
-/// Whether a version is what a client asks for; what the client does not say does not matter.
-fn is_same(known: &Content, asked: &Content) -> bool {
-    known.format == asked.format
-        && known.text == asked.text
-        && known.references == asked.references
-        && (asked.metadata.is_none() || asked.metadata == known.metadata)
-        && (asked.rule_set.is_none() || asked.rule_set == known.rule_set)
+/// Whether a version matches a lookup. Metadata and rules are compared only if the request has
+/// them.
+fn is_same(known: &Content, request: &Content) -> bool {
+    known.format == request.format
+        && known.text == request.text
+        && known.references == request.references
+        && (request.metadata.is_none() || request.metadata == known.metadata)
+        && (request.rule_set.is_none() || request.rule_set == known.rule_set)
 }
 
 fn texts(resolved: &Resolved) -> Vec<keld_schemas::Reference<'_>> {
     resolved.iter().map(|(name, text)| keld_schemas::Reference { name, text }).collect()
 }
 
-/// Clients write null for what they do not set.
+/// Removes null fields, which clients send for unset values.
 fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(members) => {

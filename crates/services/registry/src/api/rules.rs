@@ -1,23 +1,23 @@
-//! Rules of schemas: clients carry them out, and here only their shape is looked at.
+//! Data contract rules. Clients execute them, and the registry validates only their structure.
 
-use crate::refusal::{Reason, Refusal};
+use crate::error::{Refusal, RegistryErrorKind};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-/// The lists of a rule set.
+/// The rule lists of a rule set.
 const LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 
-/// Members of a rule that have a few words for values.
+/// The enum-valued fields of a rule and their allowed values.
 const WORDS: [(&str, &[&str]); 2] = [
     ("kind", &["TRANSFORM", "CONDITION"]),
     ("mode", &["UPGRADE", "DOWNGRADE", "UPDOWN", "WRITE", "READ", "WRITEREAD"]),
 ];
 
 fn refused(message: String) -> Refusal {
-    Refusal::new(Reason::InvalidRules, message)
+    Refusal::new(RegistryErrorKind::InvalidRules, message)
 }
 
-/// Refuses what no client could carry out.
+/// Rejects a malformed rule set.
 pub(super) fn check_rules(rule_set: &Value) -> Result<(), Refusal> {
     let sets = rule_set.as_object();
     let sets = sets.ok_or_else(|| refused("a rule set must be an object".to_owned()))?;
@@ -47,7 +47,7 @@ pub(super) fn check_rules(rule_set: &Value) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// A rule set without the rules of some names; `None` if no rule is left.
+/// Removes the named rules from a rule set. Returns `None` if it becomes empty.
 pub(super) fn without_rules(
     rule_set: Option<Value>,
     names: Option<&Value>,

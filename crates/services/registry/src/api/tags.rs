@@ -1,12 +1,12 @@
-//! Tags within the texts of schemas, as requests change them and answers show them.
+//! Schema tags in API requests and responses.
 
-use super::{Asked, given};
+use super::{RequestContext, given};
 use crate::content::Content;
-use crate::refusal::{Reason, Refusal};
+use crate::error::{Refusal, RegistryErrorKind};
 use keld_schemas::{Schema, SchemaError, TagChange, Tagged};
 use serde_json::{Map, Value, json};
 
-/// Reads the members of a request that say which tags places get and lose.
+/// Parses the tag changes in the request fields `added` and `removed`.
 pub(super) fn tag_changes(
     body: &Map<String, Value>,
     added: &str,
@@ -24,7 +24,7 @@ pub(super) fn tag_changes(
             let message = format!(
                 "`{name}` must be an array of objects with tags and a schemaEntity: its entityPath, and the entityType sr_record or sr_field"
             );
-            Refusal::new(Reason::BadRequest, message)
+            Refusal::new(RegistryErrorKind::BadRequest, message)
         })?);
     }
     Ok(changes)
@@ -52,7 +52,7 @@ fn tagged_json(tagged: &Tagged) -> Value {
     })
 }
 
-/// Changes the tags of a schema; each place must be there.
+/// Applies tag changes to a schema. Fails if a path does not exist.
 pub(super) fn change_tags(schema: &mut Schema, changes: &[TagChange]) -> Result<(), Refusal> {
     let missing = schema.change_tags(changes);
     let Some(TagChange { of: Tagged { path, is_field, .. }, .. }) = missing.first() else {
@@ -60,18 +60,18 @@ pub(super) fn change_tags(schema: &mut Schema, changes: &[TagChange]) -> Result<
     };
     let what = if *is_field { "field" } else { "record" };
     let message = format!("tags cannot be changed: {path}: the schema has no such {what}");
-    Err(Refusal::new(Reason::InvalidSchema, message))
+    Err(Refusal::new(RegistryErrorKind::InvalidSchema, message))
 }
 
-impl Asked<'_> {
-    /// Adds the tags that stand in a schema's text, if they are asked for.
+impl RequestContext<'_> {
+    /// Adds `schemaTags` to a response if the query has `findTags`.
     pub(super) fn add_tags(
         &self,
         members: &mut Map<String, Value>,
         content: &Content,
         context: &str,
     ) -> Result<(), Refusal> {
-        if self.is_asked("findTags") {
+        if self.flag("findTags") {
             let tags = self.tags_of(content, context)?;
             if !tags.is_empty() {
                 let tags = tags.iter().map(tagged_json).collect();
@@ -82,7 +82,8 @@ impl Asked<'_> {
     }
 
     pub(super) fn tags_of(&self, content: &Content, context: &str) -> Result<Vec<Tagged>, Refusal> {
-        let refused = |error: SchemaError| Refusal::new(Reason::InvalidSchema, error.to_string());
+        let refused =
+            |error: SchemaError| Refusal::new(RegistryErrorKind::InvalidSchema, error.to_string());
         self.parse_stored(content, context)?.tags().map_err(refused)
     }
 }

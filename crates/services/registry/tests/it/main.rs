@@ -1,4 +1,4 @@
-//! The registry without a network: calls in, answers and records out.
+//! Registry tests without a network: requests in, responses and records out.
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 

@@ -1,4 +1,5 @@
-//! Whatever is called in whatever order: a restart changes nothing, and no id means two schemas.
+//! Property test: after any request sequence, a restart gives the same state and no ID has two
+//! schemas.
 
 use crate::world::{World, call, replayed};
 use keld_registry::{Answer, Guid};
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 const SUBJECTS: [&str; 3] = ["a", "b", ":.dev:a"];
 const SCHEMAS: [&str; 4] = ["int", "long", "string", "bytes"];
 
-/// A call by three numbers: what, on which subject, with what.
+/// Runs one request, selected by kind, subject and argument.
 fn step(world: &mut World, (kind, subject, detail): (u8, usize, usize)) -> Option<Value> {
     let subject = SUBJECTS[subject % SUBJECTS.len()];
     let version = detail % 3 + 1;

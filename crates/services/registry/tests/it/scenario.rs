@@ -1,8 +1,8 @@
-//! The files in `scenarios`: calls as clients make them.
+//! Runs the request scripts in `scenarios`.
 //!
-//! `schema TEXT` as a body stands for `{"schema": TEXT}` with the text in quotes, `json TEXT` and
-//! `proto TEXT` the same with the type. `record KEY VALUE` appends what somebody else wrote, `log`
-//! shows the records, and `restart` reads the compacted log.
+//! The body `schema TEXT` is short for `{"schema": TEXT}` with the text quoted. `json TEXT` and
+//! `proto TEXT` also set the schema type. `record KEY VALUE` appends another writer's record, `log`
+//! prints the records, and `restart` reloads the compacted log.
 
 use crate::world::{World, call};
 use keld_registry::Answer;

@@ -1,4 +1,4 @@
-//! A log, and the state that it adds up to.
+//! An in-memory `_schemas` log and its state.
 
 use keld_registry::{About, Answer, Call, Record, Refusal, State, handle};
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Decides a call and writes its records.
+    /// Handles a request and appends its records.
     pub(crate) fn call(&mut self, call: &Call) -> Result<Answer, Refusal> {
         let about = About { cluster_id: "cluster".to_owned(), version: "1".to_owned() };
         let plan = handle(&self.state, call, &about)?;
@@ -21,7 +21,7 @@ impl World {
         Ok(plan.answer)
     }
 
-    /// Appends a record of anybody, and gives what is said of it.
+    /// Appends and applies any record, and describes the result.
     pub(crate) fn append(&mut self, record: Record) -> Result<String, String> {
         let offset = self.next;
         self.next += 1;
@@ -34,7 +34,7 @@ impl World {
         }
     }
 
-    /// The log as compaction leaves it: the last record of each key, and no deletion at all.
+    /// The fully compacted log: the last record of each key, without tombstones.
     pub(crate) fn compacted(&self) -> Self {
         let mut last = BTreeMap::new();
         for (offset, (key, _)) in &self.log {
@@ -46,17 +46,17 @@ impl World {
     }
 }
 
-/// The state of a log.
+/// Replays a log into a new state.
 pub(crate) fn replayed(log: &BTreeMap<i64, Record>) -> State {
     let mut state = State::default();
     for (offset, (key, value)) in log {
-        // What has no meaning has none after a restart either.
+        // Unreadable records are skipped after a restart too.
         let _ = state.apply(*offset, Some(key), value.as_deref());
     }
     state
 }
 
-/// `GET /subjects?deleted=true` with a body.
+/// Builds a request, such as `GET /subjects?deleted=true`, with a body.
 pub(crate) fn call(method: &str, target: &str, body: &str) -> Call {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let parts = path.split('/').filter(|part| !part.is_empty());
