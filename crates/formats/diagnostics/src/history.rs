@@ -1,50 +1,51 @@
-//! A day of figures, a byte a minute.
+//! A compact 24-hour metric history, at one byte per minute.
 //!
-//! A byte holds 0, or a power of the sixth root of 2: what is read is at most 6 % off, which no curve
-//! shows. The minute that goes on is kept as it is.
+//! A byte encodes 0 or a power of the sixth root of 2, so values are accurate to 6 %, which is
+//! invisible in a chart. The current minute is stored exactly.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::question::Subject;
+use crate::query::Subject;
 
-/// Milliseconds of a step.
+/// The length of one sample, in milliseconds.
 pub const MINUTE_MS: i64 = 60_000;
 
-/// Minutes that are kept before the one that goes on.
-const KEPT: usize = 24 * 60;
+/// The number of completed minutes that are retained.
+const MINUTES_RETAINED: usize = 24 * 60;
 
-/// Steps of the scale from a number to its double.
+/// The steps of the logarithmic scale per doubling.
 const STEPS: f64 = 6.0;
 
-/// Figures of one name, oldest first.
+/// The per-minute values of one metric, oldest first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Day {
-    /// What is counted.
+    /// The metric name.
     pub figure: String,
-    /// The first minute, since 1970.
+    /// The first minute, counted from the Unix epoch.
     pub first: i64,
-    /// One a minute, up to the one that goes on.
+    /// One value per minute, up to and including the current one.
     pub values: Vec<u64>,
 }
 
-/// How figures of one minute that several nodes have come together.
+/// How to combine several nodes' values for the same minute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Merge {
-    /// Each has a part.
+    /// Add the values, because each node has a part of the total.
     Sum,
-    /// Each sees the same, or its own: the worst counts.
+    /// Take the maximum.
     Largest,
 }
 
 impl Day {
-    /// Since when it has been like this, in milliseconds since 1970; nothing where it is not so now.
-    pub fn since(&self, is_so: impl Fn(u64) -> bool) -> Option<i64> {
-        let count = self.values.iter().rev().take_while(|value| is_so(**value)).count();
+    /// Returns the time since which `predicate` has held continuously, in Unix milliseconds. Returns
+    /// `None` if it does not hold now.
+    pub fn since(&self, predicate: impl Fn(u64) -> bool) -> Option<i64> {
+        let count = self.values.iter().rev().take_while(|value| predicate(**value)).count();
         let place = i64::try_from(self.values.len().checked_sub(count)?).ok()?;
         (count > 0).then(|| (self.first + place) * MINUTE_MS)
     }
 
-    /// Adds what another node has of the same.
+    /// Merges another node's series of the same metric into this one.
     pub fn add(&mut self, other: &Self, how: Merge) {
         let end = |day: &Self| day.first + i64::try_from(day.values.len()).unwrap_or_default();
         let (first, end) = (self.first.min(other.first), end(self).max(end(other)));
@@ -61,19 +62,19 @@ impl Day {
     }
 }
 
-/// The last 24 hours of many things. What has been nothing for a day is forgotten, and so are the smallest
-/// where there are too many.
+/// The last 24 hours of many metrics. Series that were zero all day are dropped, and so are the
+/// smallest ones beyond the capacity.
 #[derive(Debug)]
 pub struct Days {
     all: BTreeMap<(Subject, &'static str), Series>,
-    most: usize,
+    capacity: usize,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Series {
-    /// Minutes that are over.
+    /// The encoded values of completed minutes.
     kept: VecDeque<u8>,
-    /// The minute that goes on, and its value so far.
+    /// The current minute. `now` is its value so far.
     minute: i64,
     now: u64,
 }
@@ -82,7 +83,7 @@ fn packed(value: u64) -> u8 {
     if value == 0 {
         return 0;
     }
-    // At most 64 doublings.
+    // A `u64` has at most 64 doublings.
     let step = (value as f64).log2() * STEPS;
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0 to 254")]
     let step = step.round().clamp(0.0, 254.0) as u8;
@@ -98,19 +99,19 @@ fn unpacked(byte: u8) -> u64 {
 }
 
 impl Series {
-    /// Goes on to a minute. Those in between had nothing that anybody saw.
-    fn go_on(&mut self, minute: i64) {
+    /// Advances to `minute`, filling skipped minutes with zero.
+    fn advance(&mut self, minute: i64) {
         let passed = usize::try_from(minute - self.minute).unwrap_or_default();
         if passed == 0 {
             return;
         }
         self.kept.push_back(packed(std::mem::take(&mut self.now)));
-        self.kept.extend(std::iter::repeat_n(0, passed.min(KEPT) - 1));
-        self.kept.drain(..self.kept.len().saturating_sub(KEPT));
+        self.kept.extend(std::iter::repeat_n(0, passed.min(MINUTES_RETAINED) - 1));
+        self.kept.drain(..self.kept.len().saturating_sub(MINUTES_RETAINED));
         self.minute = minute;
     }
 
-    fn is_nothing(&self) -> bool {
+    fn is_all_zero(&self) -> bool {
         self.now == 0 && self.kept.iter().all(|byte| *byte == 0)
     }
 
@@ -120,54 +121,54 @@ impl Series {
 }
 
 impl Days {
-    /// Keeps so many things at most, of 1,440 bytes each.
-    pub fn new(most: usize) -> Self {
-        Self { all: BTreeMap::new(), most }
+    /// Creates a history of at most `capacity` series, which take 1,440 bytes each.
+    pub fn new(capacity: usize) -> Self {
+        Self { all: BTreeMap::new(), capacity }
     }
 
     fn series(&mut self, minute: i64, about: &Subject, figure: &'static str) -> &mut Series {
         let begun = || Series { kept: VecDeque::new(), minute, now: 0 };
         let series = self.all.entry((about.clone(), figure)).or_insert_with(begun);
-        series.go_on(minute);
+        series.advance(minute);
         series
     }
 
-    /// So much came in this minute.
-    pub fn add(&mut self, minute: i64, about: &Subject, figure: &'static str, came: u64) {
-        if came > 0 {
+    /// Adds `amount` to a counter's value for `minute`.
+    pub fn add(&mut self, minute: i64, about: &Subject, figure: &'static str, amount: u64) {
+        if amount > 0 {
             let series = self.series(minute, about, figure);
-            series.now = series.now.saturating_add(came);
+            series.now = series.now.saturating_add(amount);
         }
     }
 
-    /// It is so much now. Nothing is only noted of what was something.
+    /// Sets a gauge's value for `minute`. Zero is recorded only for an existing series.
     pub fn set(&mut self, minute: i64, about: &Subject, figure: &'static str, value: u64) {
         if value > 0 || self.all.contains_key(&(about.clone(), figure)) {
             self.series(minute, about, figure).now = value;
         }
     }
 
-    /// Forgets what is not worth its place.
+    /// Drops all-zero series, and the smallest ones beyond the capacity.
     pub fn sweep(&mut self, minute: i64) {
         self.all.retain(|_, series| {
-            series.go_on(minute);
-            !series.is_nothing()
+            series.advance(minute);
+            !series.is_all_zero()
         });
-        if self.all.len() > self.most {
+        if self.all.len() > self.capacity {
             let weigh = |series: &Series| series.weight();
             let mut weights: Vec<u64> = self.all.values().map(weigh).collect();
             weights.sort_unstable_by(|one, two| two.cmp(one));
-            let least = weights.get(self.most).copied().unwrap_or_default();
+            let least = weights.get(self.capacity).copied().unwrap_or_default();
             self.all.retain(|_, series| series.weight() > least);
         }
     }
 
-    /// What is kept of something, up to this minute.
+    /// Returns all series of one subject, up to `minute`.
     pub fn of(&self, about: &Subject, minute: i64) -> Vec<Day> {
         let own = self.all.iter().filter(|((subject, _), _)| subject == about);
         own.map(|((_, figure), series)| {
             let mut series = series.clone();
-            series.go_on(minute);
+            series.advance(minute);
             let before = i64::try_from(series.kept.len()).unwrap_or_default();
             let kept = series.kept.iter().map(|byte| unpacked(*byte));
             Day {

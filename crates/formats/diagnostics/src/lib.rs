@@ -1,14 +1,14 @@
-//! What nodes tell of themselves beside Kafka's protocol (`docs/design/diagnostics.md`): how they are asked,
-//! a day of figures, minute by minute, in little memory, and the slowest requests of an hour.
+//! Node diagnostics beyond the Kafka protocol: the queries, a compact 24-hour metric history, the
+//! slowest requests of the last hour and OTLP encoding. See `docs/design/diagnostics.md`.
 //!
-//! Sans-IO: the broker looks and answers (`crates/node/broker/src/figures.rs`), the command line asks and
-//! concludes (`crates/tools/cli/src/verbs/why.rs`).
+//! The crate is sans-IO. The broker samples the data and serves the queries, and `keld why`
+//! interprets the results.
 
-mod day;
+mod history;
 pub mod otlp;
-mod question;
+mod query;
 mod slow;
 
-pub use day::{Day, Days, MINUTE_MS, Merge};
-pub use question::{Question, Subject};
+pub use history::{Day, Days, MINUTE_MS, Merge};
+pub use query::{Question, Subject};
 pub use slow::{Request, SLOW_MIN, Slowest, Spent, TOPICS_MAX};

@@ -1,6 +1,7 @@
-//! Metrics and spans in the protobuf of OpenTelemetry (OTLP), as its collectors take them over HTTP.
+//! Encodes metrics and spans as OTLP protobuf, for OpenTelemetry collectors over HTTP.
 //!
-//! Only what a node sends is written; names and numbers of fields are those of `opentelemetry-proto` 1.x.
+//! Only the fields that a node sends are implemented. Field numbers follow `opentelemetry-proto`
+//! 1.x.
 
 mod metrics;
 mod spans;
@@ -10,7 +11,7 @@ use keld_schemas::protobuf::wire::Writer;
 pub use metrics::metrics;
 pub use spans::{Span, SpanId, TraceParent, spans};
 
-/// Who tells: names of resource attributes with their values.
+/// The resource attributes that identify the sender, as name and value pairs.
 pub type Resource = [(String, String)];
 
 /// Writes an attribute: `KeyValue` with an `AnyValue`.
@@ -31,8 +32,9 @@ enum Value<'a> {
     Real(f64),
 }
 
-/// What all requests have around what they tell: the resource, and the scope.
-fn request(resource: &Resource, told: &[Writer]) -> Vec<u8> {
+/// Wraps encoded metrics or spans in an export request, with the resource and instrumentation
+/// scope.
+fn request(resource: &Resource, items: &[Writer]) -> Vec<u8> {
     let (mut own, mut scope, mut scoped) =
         (Writer::default(), Writer::default(), Writer::default());
     for (name, value) in resource {
@@ -40,7 +42,7 @@ fn request(resource: &Resource, told: &[Writer]) -> Vec<u8> {
     }
     scope.bytes(1, b"keld");
     scoped.bytes(1, &scope.0);
-    told.iter().for_each(|one| scoped.bytes(2, &one.0));
+    items.iter().for_each(|one| scoped.bytes(2, &one.0));
     let (mut of_resource, mut request) = (Writer::default(), Writer::default());
     of_resource.bytes(1, &own.0);
     of_resource.bytes(2, &scoped.0);

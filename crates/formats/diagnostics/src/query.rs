@@ -1,37 +1,37 @@
-//! How a node is asked: by the name of an option that it tells only to whoever asks for it, as it does with
-//! links. Each line of the answer is a JSON object.
+//! Diagnostics queries, encoded as the names of hidden broker configs that DescribeConfigs returns
+//! only on request. Each line of a response is a JSON object.
 
 use std::fmt;
 
 const PREFIX: &str = "keld.figures.";
 
-/// What figures are about.
+/// The resource that a diagnostics query or metric series is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Subject {
-    /// The node itself; all of them are the cluster.
+    /// The node as a whole. The results of all nodes together describe the cluster.
     Cluster,
     /// A topic.
     Topic(String),
     /// A group.
     Group(String),
-    /// Clients by their id, or by the user that they log in as.
+    /// The clients with this client ID or user name.
     Client(String),
 }
 
-/// What a node can be asked.
+/// A diagnostics query to a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Question {
-    /// What it has of each topic.
+    /// The size of each topic on the node.
     Sizes,
     /// The slowest requests of the last hour.
     Slow,
-    /// The last 24 hours.
+    /// The subject's metric history for the last 24 hours.
     Day(Subject),
-    /// What clients wait for, looked at for so many milliseconds from now on.
+    /// Samples what the subject's clients are waiting for, starting now.
     Watch {
-        /// What is looked at.
+        /// The resource to sample.
         subject: Subject,
-        /// For how long.
+        /// The sampling duration, in milliseconds.
         ms: u32,
     },
 }
@@ -52,7 +52,7 @@ impl Subject {
         if text == "cluster" {
             return Some(Self::Cluster);
         }
-        // Names may have dots of their own.
+        // The name itself may contain dots.
         let (kind, name) = text.split_once('.')?;
         let name = name.to_owned();
         Some(match kind {
@@ -76,7 +76,7 @@ impl fmt::Display for Question {
 }
 
 impl Question {
-    /// The question that a name is.
+    /// Parses a query from its config name.
     pub fn parse(name: &str) -> Option<Self> {
         let text = name.strip_prefix(PREFIX)?;
         match text {

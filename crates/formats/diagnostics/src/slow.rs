@@ -1,74 +1,74 @@
-//! The slowest requests of the last hour, a few of each API, with how their time was spent.
+//! The slowest requests of the last hour for each API, with a breakdown of their latency.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Requests of each API that are kept.
-const KEPT: usize = 10;
+/// The number of requests kept per API.
+const REQUESTS_PER_API: usize = 10;
 
-/// What is quicker is not slow, however little else there was.
+/// The minimum latency for a request to count as slow.
 pub const SLOW_MIN: Duration = Duration::from_millis(1);
 
-/// Topics of a request that are named.
+/// The maximum number of topic names kept per request.
 pub const TOPICS_MAX: usize = 10;
 
-/// Bytes of a name that somebody gives himself.
+/// The maximum length of a client ID or user name, in bytes.
 const NAME_MAX: usize = 200;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// An answer is on its way at most so long after it was made.
+/// The maximum delay between completing a response and starting to send it, for matching the two.
 const UNSENT_MAX: Duration = Duration::from_millis(20);
 
-/// How the time of a request was spent.
+/// The breakdown of a request's latency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Spent {
-    /// Behind the answers to earlier requests of its connection.
+    /// Time queued behind earlier responses on the same connection.
     pub queue: Duration,
-    /// By this node's processor.
+    /// Time spent processing the request on this node.
     pub handled: Duration,
-    /// Until this node's disk had written or read.
+    /// Time waiting for this node's disk.
     pub disk: Duration,
-    /// Until other replicas had the records.
+    /// Time waiting for other replicas to fetch the records.
     pub replicas: Duration,
-    /// For others, such as the controller, or the log of a coordinator.
+    /// Time waiting for other components, such as the controller or a coordinator's log.
     pub others: Duration,
-    /// For records that were to come, or members of a group: nobody's fault.
+    /// Time waiting for new records or for group members, which is expected.
     pub data: Duration,
-    /// For a quota that its client had used up.
+    /// Time throttled by a client quota.
     pub quota: Duration,
-    /// Until its client had taken the answer.
+    /// Time until the client had read the response.
     pub sent: Duration,
 }
 
-/// A request that is answered.
+/// A completed request, with its client and latency breakdown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// Its connection, and when it came on the node's own clock: no other has both.
+    /// A unique key: the connection ID and the arrival time on the node's monotonic clock.
     pub id: (u64, Duration),
-    /// When it came, in milliseconds since 1970.
+    /// The arrival time, in Unix milliseconds.
     pub at_ms: i64,
-    /// What was asked for.
+    /// The API name.
     pub api: &'static str,
-    /// What its client calls itself.
+    /// The client ID.
     pub client: String,
-    /// Who it is.
+    /// The authenticated user.
     pub user: String,
-    /// Where it is.
+    /// The client's IP address.
     pub host: IpAddr,
-    /// Topics that the answer is about.
+    /// The topics in the response.
     pub topics: Vec<String>,
-    /// How its time was spent.
+    /// The latency breakdown.
     pub spent: Spent,
 }
 
-/// See the module.
+/// The ten slowest requests of each API in the last hour.
 #[derive(Debug, Default)]
 pub struct Slowest(BTreeMap<&'static str, Vec<Request>>);
 
 impl Spent {
-    /// Each part by its name.
+    /// Returns each component with its name.
     pub fn parts(&self) -> [(&'static str, Duration); 8] {
         [
             ("queue", self.queue),
@@ -82,24 +82,25 @@ impl Spent {
         ]
     }
 
-    /// Until the answer was made.
+    /// Returns the time until the response was ready, excluding throttling and sending.
     pub fn made(&self) -> Duration {
         let Self { queue, handled, disk, replicas, others, data, .. } = self;
         [queue, handled, disk, replicas, others, data].into_iter().sum()
     }
 
-    /// What counts for being slow: whoever waits for records wants to wait.
+    /// Returns the latency that ranks a request as slow. It includes throttling and excludes
+    /// long-poll waits.
     pub fn own(&self) -> Duration {
         self.made().saturating_sub(self.data) + self.quota
     }
 
-    fn is_for_a_quota(&self) -> bool {
+    fn is_throttled(&self) -> bool {
         self.quota * 2 > self.own()
     }
 }
 
 impl Request {
-    /// Gives names and topics their bounds.
+    /// Truncates the client ID, user name and topic list to their limits.
     pub fn shorten(&mut self) {
         for name in [&mut self.client, &mut self.user] {
             name.truncate(name.floor_char_boundary(NAME_MAX));
@@ -109,21 +110,22 @@ impl Request {
 }
 
 impl Slowest {
-    /// Keeps a request if it is one of the slowest. From how long on the next one of its API would be.
+    /// Keeps `request` if it is among the slowest. Returns the latency that the API's next request
+    /// must reach.
     ///
-    /// Of a client that waits for its quotas only the longest is kept: it does so with every request.
+    /// A throttled client is throttled on every request, so only its longest wait is kept.
     pub fn add(&mut self, request: Request) -> Duration {
         let kept = self.0.entry(request.api).or_default();
-        let is_for_a_quota = request.spent.is_for_a_quota();
+        let is_throttled = request.spent.is_throttled();
         let is_same = |known: &Request| {
-            known.spent.is_for_a_quota()
+            known.spent.is_throttled()
                 && (&known.client, &known.user) == (&request.client, &request.user)
         };
         let own = request.spent.own();
         if let Some(known) = kept.iter_mut().find(|known| known.id == request.id) {
-            // It was slow, and then told to wait.
+            // The request was already recorded as slow and has now been throttled.
             known.spent.quota = request.spent.quota;
-        } else if let Some(at) = kept.iter().position(|known| is_for_a_quota && is_same(known)) {
+        } else if let Some(at) = kept.iter().position(|known| is_throttled && is_same(known)) {
             if let Some(known) = kept.get_mut(at).filter(|known| known.spent.own() < own) {
                 *known = request;
             }
@@ -131,11 +133,11 @@ impl Slowest {
             kept.push(request);
         }
         kept.sort_by_key(|known| std::cmp::Reverse(known.spent.own()));
-        kept.truncate(KEPT);
-        least(kept)
+        kept.truncate(REQUESTS_PER_API);
+        threshold(kept)
     }
 
-    /// The client of a connection took its answer, which was held up since then, only after so long.
+    /// Records that sending a response on `connection` blocked at `since` and took `took`.
     pub fn sent(&mut self, connection: u64, since: Duration, took: Duration) {
         let is_it = |known: &&mut Request| {
             let made = known.id.1 + known.spent.made();
@@ -146,23 +148,23 @@ impl Slowest {
         }
     }
 
-    /// Forgets what is older than an hour. From how long on requests of each API are kept now.
+    /// Drops requests older than an hour. Returns each API's new latency threshold.
     pub fn sweep(&mut self, now_ms: i64) -> Vec<(&'static str, Duration)> {
         let sweep = |(api, kept): (&&'static str, &mut Vec<Request>)| {
             kept.retain(|request| now_ms - request.at_ms < HOUR_MS);
-            (*api, least(kept))
+            (*api, threshold(kept))
         };
         self.0.iter_mut().map(sweep).collect()
     }
 
-    /// All that are kept, the slowest of each API first.
+    /// Returns all kept requests, grouped by API and slowest first.
     pub fn all(&self) -> impl Iterator<Item = &Request> {
         self.0.values().flatten()
     }
 }
 
-fn least(kept: &[Request]) -> Duration {
-    let last = kept.get(KEPT - 1).map(|last| last.spent.own());
+fn threshold(kept: &[Request]) -> Duration {
+    let last = kept.get(REQUESTS_PER_API - 1).map(|last| last.spent.own());
     last.unwrap_or_default().max(SLOW_MIN)
 }
 
@@ -196,9 +198,9 @@ mod tests {
     #[test]
     fn the_slowest_of_an_hour_are_kept() {
         let mut slowest = Slowest::default();
-        let least: Vec<Duration> =
+        let thresholds: Vec<Duration> =
             (1..=12).map(|number| slowest.add(request(number, disk(number * 10)))).collect();
-        assert_eq!((least[8], least[9], least[11]), (SLOW_MIN, MS * 10, MS * 30));
+        assert_eq!((thresholds[8], thresholds[9], thresholds[11]), (SLOW_MIN, MS * 10, MS * 30));
         assert_eq!(kept(&slowest), [120, 110, 100, 90, 80, 70, 60, 50, 40, 30]);
         assert_eq!(slowest.sweep(HOUR_MS + 11), [("Produce", SLOW_MIN)]);
         assert_eq!(kept(&slowest), [120]);

@@ -1,4 +1,4 @@
-//! Metrics, of the text that Prometheus is given: the same families under the same names.
+//! Converts the node's OpenMetrics text to OTLP metrics, with the same families and names.
 
 use keld_schemas::protobuf::wire::Writer;
 
@@ -10,7 +10,7 @@ const CUMULATIVE: u64 = 2;
 /// Labels of a series.
 type Labels = Vec<(String, String)>;
 
-/// A family, as far as it was read.
+/// A metric family that is being parsed.
 #[derive(Default)]
 struct Family {
     name: String,
@@ -21,22 +21,22 @@ struct Family {
 }
 
 enum Point {
-    Whole(i64),
+    Int(i64),
     Real(f64),
-    Times { sum: f64, count: u64, buckets: Vec<(f64, u64)> },
+    Histogram { sum: f64, count: u64, buckets: Vec<(f64, u64)> },
 }
 
-/// When the node began to count, and now, in nanoseconds since 1970.
-type Span = (u64, u64);
+/// The counters' start time and the current time, in Unix nanoseconds.
+type TimeRange = (u64, u64);
 
-/// Writes an `ExportMetricsServiceRequest` of a text in the format of OpenMetrics.
-pub fn metrics(text: &str, resource: &Resource, span: Span) -> Vec<u8> {
-    let mut told = Vec::new();
+/// Encodes OpenMetrics text as an `ExportMetricsServiceRequest`.
+pub fn metrics(text: &str, resource: &Resource, span: TimeRange) -> Vec<u8> {
+    let mut items = Vec::new();
     let mut family = Family::default();
     for line in text.lines() {
         let described = |what| line.strip_prefix(what).and_then(|rest| rest.split_once(' '));
         if let Some((name, help)) = described("# HELP ") {
-            told.extend(std::mem::take(&mut family).written(span));
+            items.extend(std::mem::take(&mut family).encode(span));
             (family.name, family.help) = (name.to_owned(), help.to_owned());
         } else if let Some((_, kind)) = described("# TYPE ") {
             kind.clone_into(&mut family.kind);
@@ -46,12 +46,12 @@ pub fn metrics(text: &str, resource: &Resource, span: Span) -> Vec<u8> {
             family.add(line);
         }
     }
-    told.extend(family.written(span));
-    request(resource, &told)
+    items.extend(family.encode(span));
+    request(resource, &items)
 }
 
 impl Family {
-    /// Takes a line such as `keld_requests_total{api="Produce"} 5`.
+    /// Parses a sample line, such as `keld_requests_total{api="Produce"} 5`.
     fn add(&mut self, line: &str) -> Option<()> {
         let (series, value) = line.rsplit_once(' ')?;
         let (name, labels) = match series.split_once('{') {
@@ -62,7 +62,7 @@ impl Family {
         let real = || value.replace("+Inf", "inf").parse::<f64>().ok();
         if self.kind != "histogram" {
             let point = match value.parse() {
-                Ok(whole) => Point::Whole(whole),
+                Ok(whole) => Point::Int(whole),
                 Err(_) => Point::Real(real()?),
             };
             self.points.push((labels, point));
@@ -71,10 +71,10 @@ impl Family {
         let (bound, labels): (Vec<_>, Labels) =
             labels.into_iter().partition(|(name, _)| name == "le");
         if self.points.last().is_none_or(|(known, _)| *known != labels) {
-            let times = Point::Times { sum: 0.0, count: 0, buckets: Vec::new() };
-            self.points.push((labels, times));
+            let histogram = Point::Histogram { sum: 0.0, count: 0, buckets: Vec::new() };
+            self.points.push((labels, histogram));
         }
-        let (_, Point::Times { sum, count, buckets }) = self.points.last_mut()? else {
+        let (_, Point::Histogram { sum, count, buckets }) = self.points.last_mut()? else {
             return None;
         };
         match part {
@@ -88,8 +88,8 @@ impl Family {
         Some(())
     }
 
-    /// The `Metric`; none where there is no series.
-    fn written(self, span: Span) -> Option<Writer> {
+    /// Encodes the family as a `Metric`. Returns `None` if it has no series.
+    fn encode(self, span: TimeRange) -> Option<Writer> {
         if self.points.is_empty() {
             return None;
         }
@@ -98,7 +98,7 @@ impl Family {
         metric.bytes(2, self.help.as_bytes());
         metric.bytes(3, self.unit.as_bytes());
         for (labels, point) in &self.points {
-            data.bytes(1, &written(labels, point, span).0);
+            data.bytes(1, &encode(labels, point, span).0);
         }
         match self.kind.as_str() {
             "histogram" => {
@@ -107,7 +107,7 @@ impl Family {
             }
             "counter" => {
                 data.number(2, CUMULATIVE);
-                // It only grows.
+                // `is_monotonic`
                 data.number(3, 1);
                 metric.bytes(7, &data.0);
             }
@@ -118,12 +118,12 @@ impl Family {
 }
 
 /// A `NumberDataPoint` or `HistogramDataPoint`.
-fn written(labels: &Labels, point: &Point, (began_ns, now_ns): Span) -> Writer {
+fn encode(labels: &Labels, point: &Point, (began_ns, now_ns): TimeRange) -> Writer {
     let mut message = Writer::default();
     message.fixed(2, &began_ns.to_le_bytes());
     message.fixed(3, &now_ns.to_le_bytes());
     let attributes = match point {
-        Point::Whole(value) => {
+        Point::Int(value) => {
             message.fixed(6, &value.to_le_bytes());
             7
         }
@@ -131,12 +131,12 @@ fn written(labels: &Labels, point: &Point, (began_ns, now_ns): Span) -> Writer {
             message.fixed(4, &value.to_le_bytes());
             7
         }
-        Point::Times { sum, count, buckets } => {
+        Point::Histogram { sum, count, buckets } => {
             message.fixed(4, &count.to_le_bytes());
             message.fixed(5, &sum.to_le_bytes());
             let (mut below, mut counts, mut bounds) = (0, Vec::new(), Vec::new());
             for (bound, up_to) in buckets {
-                // Here each has its own only.
+                // OTLP bucket counts are not cumulative.
                 counts.extend_from_slice(&up_to.saturating_sub(below).to_le_bytes());
                 below = *up_to;
                 if bound.is_finite() {
@@ -154,7 +154,7 @@ fn written(labels: &Labels, point: &Point, (began_ns, now_ns): Span) -> Writer {
     message
 }
 
-/// Reads `a="b",c="d"`; in values `\\`, `\"` and `\n` stand for what they are.
+/// Parses labels such as `a="b",c="d"`, unescaping `\\`, `\"` and `\n`.
 fn read_labels(text: &str) -> Option<Labels> {
     let mut labels = Labels::new();
     let mut rest = text;
@@ -203,7 +203,7 @@ mod tests {
             family.add(line).expect(line);
         }
         assert_eq!(family.points.len(), 1);
-        let message = family.written((1, 2)).expect("series").0;
+        let message = family.encode((1, 2)).expect("series").0;
         let counts = [3_u64.to_le_bytes(), 4_u64.to_le_bytes()].concat();
         assert!(message.windows(16).any(|bytes| bytes == counts), "{message:?}");
     }

@@ -1,4 +1,4 @@
-//! Spans: a request each, within the trace of the client whose record it carried.
+//! OTLP spans: one per request, in the trace of the client whose record it carried.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::slow::Request;
 /// `SPAN_KIND_SERVER`
 const SERVER: u64 = 2;
 
-/// A trace and a span of it.
+/// A trace ID and a span ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SpanId {
     /// The trace's id.
@@ -19,22 +19,22 @@ pub struct SpanId {
     pub span: [u8; 8],
 }
 
-/// What a client says of its own span, as W3C's `traceparent` has it.
+/// A client's span, from a W3C `traceparent` header.
 pub type TraceParent = SpanId;
 
-/// A request, and where it stands.
+/// The server span of one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Span {
-    /// What is told of it.
+    /// The request that the span describes.
     pub request: Request,
-    /// Its own id; the trace is another where a client began one.
+    /// The span's own ID. Its trace ID is used only if there is no parent.
     pub id: SpanId,
-    /// Spans of clients: it belongs to the first, and names the others.
+    /// The client spans. The first is the parent, and the others become span links.
     pub parents: Vec<TraceParent>,
 }
 
 impl SpanId {
-    /// Reads `00-TRACE-SPAN-FLAGS`; `None` for what is none.
+    /// Parses a `traceparent` value (`00-TRACE-SPAN-FLAGS`). Returns `None` if it is invalid.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let mut parts = text.split(|byte| *byte == b'-');
         let (version, trace, span) = (parts.next()?, parts.next()?, parts.next()?);
@@ -63,15 +63,15 @@ fn of_hex<const N: usize>(text: &[u8]) -> Option<[u8; N]> {
 
 /// Writes an `ExportTraceServiceRequest`.
 pub fn spans(spans: &[Span], resource: &Resource) -> Vec<u8> {
-    let told: Vec<Writer> = spans.iter().map(written).collect();
-    request(resource, &told)
+    let items: Vec<Writer> = spans.iter().map(encode).collect();
+    request(resource, &items)
 }
 
 fn ns(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-fn written(span: &Span) -> Writer {
+fn encode(span: &Span) -> Writer {
     let Span { request, id, parents } = span;
     let mut message = Writer::default();
     message.bytes(1, &parents.first().map_or(id.trace, |parent| parent.trace));
