@@ -179,8 +179,8 @@ impl Consumer {
                 partition_max_bytes: self.config.partition_fetch_bytes_max,
                 ..FetchPartition::default()
             };
-            let slot = topics.iter().position(|t| t.topic.as_str() == partition.topic.as_str());
-            match slot.and_then(|slot| topics.get_mut(slot)) {
+            let index = topics.iter().position(|t| t.topic.as_str() == partition.topic.as_str());
+            match index.and_then(|index| topics.get_mut(index)) {
                 Some(topic) => topic.partitions.push(entry),
                 None => topics.push(FetchTopic {
                     topic: Str::from(partition.topic.as_str()),
