@@ -1,18 +1,19 @@
-//! Membership in a streams group (KIP-1071): the broker hands out tasks, and copies of the state of tasks.
+//! Streams group membership (KIP-1071): the broker assigns active and standby tasks.
 //!
 //! ```text
-//! joining (epoch 0) --answered--> member --thrown out--> lost: its owner drops everything, and joins anew
+//! joining (epoch 0) --response--> member --fenced--> lost: the application drops its tasks and rejoins
 //! ```
 //!
-//! A task of its own sends the heartbeats. What the member is to have comes with their answers; what it has
-//! is told by [`StreamsMember::report`], and only then do others get what it gave up.
+//! A background task sends heartbeats, whose responses carry the target assignment. The application
+//! reports the tasks it owns with [`StreamsMember::report`]. Only then can revoked tasks move to
+//! other members.
 
 use crate::admin::{NewTopic, StreamsTasks, TaskIds};
 use crate::client::Client;
 use crate::config::in_ms;
 use crate::consumer::GroupMetadata;
 use crate::error::{ApiError, ClientError};
-use crate::heartbeats::Pace;
+use crate::heartbeats::HeartbeatSchedule;
 use keld_env::Address;
 use keld_types::{ErrorCode, GroupId, TopicName};
 use keld_wire::messages::streams_group_heartbeat_request as request;
@@ -23,44 +24,47 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The epoch with which a member leaves; one that is expected back says −2.
-const GONE: i32 = -1;
-const AWAY: i32 = -2;
+/// The member epoch that leaves the group. A static member that will return sends −2.
+const LEAVE_EPOCH: i32 = -1;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// A part of an application's topology, as the broker needs to know it.
+/// A subtopology, as a member describes it to the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StreamsPart {
-    /// Its id: tasks are named by it.
+pub struct SubtopologySpec {
+    /// The subtopology ID, which is part of each task's ID.
     pub id: String,
-    /// Topics of others that it reads.
+    /// The external source topics.
     pub sources: Vec<TopicName>,
-    /// Topics of the application's own that it reads.
+    /// The internal repartition topics that the subtopology reads.
     pub repartitions: Vec<NewTopic>,
-    /// Topics that keep its state.
+    /// The changelog topics of its state stores.
     pub changelogs: Vec<NewTopic>,
-    /// Topics of the application's own that it writes, for another part.
+    /// The internal repartition topics that it writes for another subtopology.
     pub written: Vec<TopicName>,
 }
 
-/// Settings of a member.
+/// Configuration of a [`StreamsMember`].
 #[derive(Clone, Debug)]
 pub struct StreamsMemberConfig {
-    /// `application.id`.
+    /// The group ID (`application.id`).
     pub group: GroupId,
-    /// The same for all members of a process: a task and its copy are kept apart.
+    /// An ID shared by all members in one process. A task and its standby go to different
+    /// processes.
     pub process_id: String,
     /// `group.instance.id`: the member keeps its tasks over a restart.
     pub instance_id: Option<String>,
-    /// `application.server`: where the process answers questions.
+    /// `application.server`: the endpoint on which the process serves interactive queries.
     pub endpoint: Option<Address>,
-    /// How long giving a task up may take.
+    /// The time allowed for revoking tasks.
     pub rebalance_timeout: Duration,
-    /// The application.
-    pub topology: Vec<StreamsPart>,
+    /// The application's subtopologies.
+    pub topology: Vec<SubtopologySpec>,
 }
 
-/// See the module's documentation. Dropping it ends the heartbeats; the group misses it when its session
-/// has timed out.
+/// A member of a streams group (KIP-1071). It sends heartbeats and receives task assignments.
+///
+/// Dropping it stops the heartbeats, and the coordinator removes the member after the session
+/// timeout.
 #[derive(Debug)]
 pub struct StreamsMember {
     shared: Arc<Shared>,
@@ -72,20 +76,20 @@ struct Shared {
     config: StreamsMemberConfig,
     id: String,
     state: Mutex<State>,
-    /// There is something to tell.
-    news: Notify,
+    /// Notified to send a heartbeat immediately.
+    send_now: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
     epoch: i32,
-    /// What it is to have, where its owner has not heard yet.
+    /// A target assignment that the application has not taken yet.
     target: Option<Result<StreamsTasks, ClientError>>,
-    /// What it has.
+    /// The tasks that the application last reported.
     owned: StreamsTasks,
-    /// Whether the coordinator has yet to hear of it.
-    is_owned_news: bool,
-    /// What the group's status says, while something is in the way.
+    /// Whether `owned` has changed since the last heartbeat.
+    is_owned_changed: bool,
+    /// The group's status details, while a problem blocks the group.
     obstacle: Option<String>,
     is_lost: bool,
     is_closed: bool,
@@ -96,7 +100,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The member can do nothing more.
+    /// Ends the membership with `error`.
     fn lose(&self, error: ClientError) {
         let mut state = self.state();
         state.is_lost = true;
@@ -105,38 +109,39 @@ impl Shared {
 }
 
 impl StreamsMember {
-    /// Joins in the background.
+    /// Starts a background task that joins the group and sends heartbeats.
     pub fn join(client: &Client, config: StreamsMemberConfig) -> Self {
         let client = client.separate();
         let id = client.env().random.uuid().to_string();
-        let (state, news) = (Mutex::default(), Notify::new());
-        let shared = Arc::new(Shared { client, config, id, state, news });
+        let (state, send_now) = (Mutex::default(), Notify::new());
+        let shared = Arc::new(Shared { client, config, id, state, send_now });
         let task = heartbeats(Arc::clone(&shared));
         shared.client.env().spawn.spawn("streams heartbeats", Box::pin(task));
         Self { shared }
     }
 
-    /// What the member is to have, if that has changed since the last call. After an error it is none any
-    /// more: others may have its tasks.
+    /// Returns the target assignment if it changed since the last call.
+    ///
+    /// An error means that the membership is lost and other members may own its tasks.
     pub fn take_target(&self) -> Option<Result<StreamsTasks, ClientError>> {
         self.shared.state().target.take()
     }
 
-    /// Tells what the member has now.
+    /// Reports the tasks that the member now owns to the coordinator.
     pub fn report(&self, owned: StreamsTasks) {
         let mut state = self.shared.state();
         state.owned = owned;
-        state.is_owned_news = true;
+        state.is_owned_changed = true;
         drop(state);
-        self.shared.news.notify_one();
+        self.shared.send_now.notify_one();
     }
 
-    /// What keeps the group from working, in the broker's words.
+    /// Returns the broker's description of any problem that blocks the group.
     pub fn obstacle(&self) -> Option<String> {
         self.shared.state().obstacle.clone()
     }
 
-    /// The member's place, for a transaction that commits its offsets.
+    /// Returns the group metadata needed to commit offsets in a transaction.
     pub fn metadata(&self) -> Result<GroupMetadata, ClientError> {
         let state = self.shared.state();
         if state.is_lost || state.epoch <= 0 {
@@ -153,7 +158,8 @@ impl StreamsMember {
         })
     }
 
-    /// Leaves, and with it all tasks; one with an instance id is expected back.
+    /// Leaves the group. A static member (one with an instance ID) leaves temporarily and keeps its
+    /// tasks.
     pub async fn leave(self) -> Result<(), ClientError> {
         let shared = &self.shared;
         let was_member = {
@@ -161,11 +167,12 @@ impl StreamsMember {
             state.is_closed = true;
             state.epoch > 0 && !state.is_lost
         };
-        shared.news.notify_one();
+        shared.send_now.notify_one();
         if !was_member {
             return Ok(());
         }
-        let epoch = if shared.config.instance_id.is_some() { AWAY } else { GONE };
+        let epoch =
+            if shared.config.instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
         let request = StreamsGroupHeartbeatRequest { member_epoch: epoch, ..named(shared) };
         let response = ask(shared, request).await?;
         let what = || format!("leaving group {}", shared.config.group);
@@ -176,11 +183,11 @@ impl StreamsMember {
 impl Drop for StreamsMember {
     fn drop(&mut self) {
         self.shared.state().is_closed = true;
-        self.shared.news.notify_one();
+        self.shared.send_now.notify_one();
     }
 }
 
-/// A request that says who sends it and nothing else.
+/// A heartbeat request with only the member's identity set.
 fn named(shared: &Shared) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest {
         group_id: Str::from(shared.config.group.as_str()),
@@ -200,28 +207,28 @@ async fn ask(
     shared.client.call_coordinator(&shared.config.group, request, version_max, timeout).await
 }
 
-/// Joins, and tells the coordinator that the member lives, until its owner is gone or it is lost.
+/// Joins and sends heartbeats until the member is closed or loses its membership.
 async fn heartbeats(shared: Arc<Shared>) {
-    let mut pace = Pace::default();
+    let mut schedule = HeartbeatSchedule::default();
     loop {
         let told = {
             let mut state = shared.state();
             if state.is_closed {
                 return;
             }
-            let is_news = std::mem::take(&mut state.is_owned_news);
-            (state.epoch, (is_news || pace.is_again()).then(|| state.owned.clone()))
+            let is_news = std::mem::take(&mut state.is_owned_changed);
+            (state.epoch, (is_news || schedule.is_retry()).then(|| state.owned.clone()))
         };
         let answer = ask(&shared, report(&shared, &told)).await;
         let answered = answer.and_then(|response| take(&shared, response));
         let at = (&shared.client, &shared.config.group);
-        if let Err(error) = pace.wait(at, answered, &shared.news).await {
+        if let Err(error) = schedule.wait(at, answered, &shared.send_now).await {
             return shared.lose(error);
         }
     }
 }
 
-/// What a member says; everything while it joins.
+/// Builds a heartbeat request. A joining member (epoch 0) sends every field.
 fn report(
     shared: &Shared,
     (epoch, owned): &(i32, Option<StreamsTasks>),
@@ -257,7 +264,7 @@ fn report(
     }
 }
 
-fn topology(parts: &[StreamsPart]) -> request::Topology {
+fn topology(parts: &[SubtopologySpec]) -> request::Topology {
     let names = |topics: &[TopicName]| topics.iter().map(|it| Str::from(it.as_str())).collect();
     let subtopologies = parts.iter().map(|part| request::Subtopology {
         subtopology_id: Str::from(&part.id),
@@ -289,7 +296,7 @@ fn info(topic: &NewTopic) -> request::TopicInfo {
     }
 }
 
-/// Takes in what the coordinator says; when it wants to hear again.
+/// Applies a heartbeat response and returns the heartbeat interval.
 fn take(shared: &Shared, response: StreamsGroupHeartbeatResponse) -> Result<Duration, ClientError> {
     let group = &shared.config.group;
     shared.client.check_coordinator(group, response.error_code);

@@ -1,17 +1,16 @@
-//! Transactions: records in several partitions, and offsets of groups, that consumers with
-//! `isolation.level=read_committed` see all or none of.
+//! The transactional producer: writes records and consumer offsets atomically, as seen by consumers
+//! with `isolation.level=read_committed`.
 //!
 //! ```text
-//! init --> idle --begin--> open --commit or abort--> ending --answered--> idle
-//!                                                      |
-//!                     fenced, or refused for good: over <-- from everywhere
+//! init --> idle --begin--> open --commit or abort--> ending --response--> idle
+//!
+//! any phase --fenced or fatal error--> failed
 //! ```
 //!
-//! Both generations of the protocol are spoken. Below level 2 of `transaction.version` the
-//! coordinator is told of each partition before the first record goes there, and an epoch is kept
-//! until something fails. From level 2 on (KIP-890) partitions are added by being written to, and
-//! every end makes the epoch of the next transaction. Which one it is, is looked at between
-//! transactions.
+//! Both transaction protocols are supported. Below `transaction.version` 2, the producer adds each
+//! partition to the transaction before its first record, and keeps its epoch until a failure. From
+//! version 2 (KIP-890), a write adds the partition implicitly and every commit or abort bumps the
+//! epoch. The protocol is selected between transactions.
 
 mod coordinator;
 mod error;
@@ -21,7 +20,9 @@ pub use error::TransactionError;
 use crate::client::Client;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
-use crate::producer::{Delivery, Enlistment, Identity, Producer, ProducerConfig, ProducerRecord};
+use crate::producer::{
+    Delivery, PartitionRegistration, Producer, ProducerConfig, ProducerIdentity, ProducerRecord,
+};
 use coordinator::Coordinator;
 use keld_env::Clock;
 use keld_transport::timer;
@@ -31,59 +32,61 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Settings of transactions, with Kafka's defaults.
+/// Transaction settings of a [`TransactionalProducer`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TransactionConfig {
-    /// `transactional.id`: names the producer across restarts. Of two that run under one name the
-    /// older is fenced.
+    /// `transactional.id`: identifies the producer across restarts. A new producer with the same ID
+    /// fences the old one.
     pub id: TransactionalId,
-    /// `transaction.timeout.ms`: the coordinator aborts what is open for longer.
+    /// `transaction.timeout.ms`: the coordinator aborts transactions that stay open longer.
+    /// Default: 60 s.
     pub timeout: Duration,
 }
 
 impl TransactionConfig {
-    /// Kafka's defaults with this `transactional.id`.
+    /// Creates the default configuration for the given `transactional.id`.
     pub fn new(id: TransactionalId) -> Self {
         Self { id, timeout: Duration::from_secs(60) }
     }
 }
 
-/// Sends records in transactions, one after the other.
+/// Sends records in transactions, one transaction at a time.
 ///
 /// ```text
 /// producer.begin()?;
-/// producer.send(record).await?;                          // as often as it takes
+/// producer.send(record).await?;                          // any number of times
 /// producer.send_offsets(&consumer.next_offsets(), &consumer.group_metadata()?).await?;
 /// producer.commit().await?;                              // after an `Abortable` error: abort
 /// ```
 ///
-/// What is open when it is dropped is aborted by the coordinator when the transaction's timeout has
-/// passed, or when the next producer of the name begins; [`close`](Self::close) does it at once.
+/// If the producer is dropped with an open transaction, the coordinator aborts it at the
+/// transaction timeout or when a new producer initializes the same ID. [`close`](Self::close)
+/// aborts it immediately.
 #[derive(Debug)]
 pub struct TransactionalProducer {
     producer: Producer,
     coordinator: Coordinator,
     clock: Arc<dyn Clock>,
-    identity: Identity,
-    enlistment: Enlistment,
+    identity: ProducerIdentity,
+    registration: PartitionRegistration,
     phase: Phase,
-    /// Whether there may be something that the coordinator has to end.
-    has_members: AtomicBool,
-    /// Whether a coordinator's answer keeps the transaction from being committed.
+    /// Whether the transaction may contain partitions or offsets, so that EndTxn is needed.
+    has_participants: AtomicBool,
+    /// Whether a failed call has made the transaction abort-only.
     has_failed: AtomicBool,
-    members: Mutex<Members>,
+    open: Mutex<OpenTransaction>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Phase {
     Idle,
     Open,
-    /// The coordinator was asked; whether it has heard is not known.
+    /// EndTxn may have been sent, and its outcome is unknown.
     Ending(Ending),
-    /// Ended, but the next transaction needs another epoch.
+    /// The transaction has ended, but the next one needs a new epoch.
     Renewing(Ending),
-    Over(TransactionError),
+    Failed(TransactionError),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,18 +95,18 @@ enum Ending {
     Abort,
 }
 
-/// What takes part in the open transaction.
+/// The state of the open transaction.
 #[derive(Debug, Default)]
-struct Members {
-    /// Partitions that the coordinator was told of.
+struct OpenTransaction {
+    /// Partitions added with AddPartitionsToTxn.
     announced: BTreeSet<TopicPartition>,
-    /// Why the transaction cannot be committed, unless a record says so.
+    /// The first failed call. The inner producer tracks delivery failures.
     failure: Option<TransactionError>,
 }
 
 impl TransactionalProducer {
-    /// Takes the transactional id over: every other producer of it is fenced, and what it has open
-    /// is aborted.
+    /// Initializes the transactional ID. This fences other producers with that ID and aborts their
+    /// open transaction.
     pub async fn init(
         client: &Client,
         config: ProducerConfig,
@@ -113,17 +116,17 @@ impl TransactionalProducer {
         let producer =
             Producer::of_transactions(client, config, &id).map_err(TransactionError::of_start)?;
         let coordinator = Coordinator::new(client, id, timeout);
-        let identity = coordinator.introduce(None).await?;
+        let identity = coordinator.init_producer_id(None).await?;
         Ok(Self {
             producer,
-            enlistment: coordinator.enlistment(),
+            registration: coordinator.registration(),
             coordinator,
             clock: Arc::clone(&client.env().clock),
             identity,
             phase: Phase::Idle,
-            has_members: AtomicBool::new(false),
+            has_participants: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
-            members: Mutex::default(),
+            open: Mutex::default(),
         })
     }
 
@@ -131,56 +134,58 @@ impl TransactionalProducer {
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         match &self.phase {
             Phase::Idle => {}
-            Phase::Over(error) => return Err(error.clone()),
+            Phase::Failed(error) => return Err(error.clone()),
             Phase::Open | Phase::Ending(_) | Phase::Renewing(_) => {
                 return misuse("the transaction before has to be committed or aborted first");
             }
         }
-        *self.members() = Members::default();
-        self.has_members.store(false, Ordering::Relaxed);
+        *self.open() = OpenTransaction::default();
+        self.has_participants.store(false, Ordering::Relaxed);
         self.has_failed.store(false, Ordering::Relaxed);
-        self.producer.begin(self.identity, self.enlistment);
+        self.producer.begin(self.identity, self.registration);
         self.phase = Phase::Open;
         Ok(())
     }
 
-    /// Takes a record as [`Producer::send`] does. After an error the transaction cannot be
-    /// committed; neither can it after a [`Delivery`] that failed.
+    /// Sends a record in the open transaction, like [`Producer::send`].
+    ///
+    /// After an error or a failed [`Delivery`], the transaction can only be aborted.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery, TransactionError> {
-        // Records that were not written are the producer's to tell of: nothing is locked for them here.
+        // The inner producer reports delivery failures itself, so this path takes no lock for them.
         if self.phase != Phase::Open || self.has_failed.load(Ordering::Relaxed) {
             self.check_open()?;
         }
-        let record = match self.enlistment {
-            Enlistment::Written => record,
-            Enlistment::Announced => self.announce(record).await?,
+        let record = match self.registration {
+            PartitionRegistration::Implicit => record,
+            PartitionRegistration::Explicit => self.add_partition_for(record).await?,
         };
-        self.has_members.store(true, Ordering::Relaxed);
+        self.has_participants.store(true, Ordering::Relaxed);
         let sent = self.producer.send(record).await;
         sent.map_err(|error| self.failed(TransactionError::of_record(error)))
     }
 
-    /// Tells the coordinator where a record goes, before the first one that goes there.
-    async fn announce(
+    /// Adds the record's partition to the transaction, unless it is already part of it.
+    async fn add_partition_for(
         &self,
         mut record: ProducerRecord,
     ) -> Result<ProducerRecord, TransactionError> {
         let partition = self.producer.partition_of(&record).await;
         let partition =
             partition.map_err(|error| self.failed(TransactionError::of_record(error)))?;
-        let is_known = self.members().announced.contains(&partition);
+        let is_known = self.open().announced.contains(&partition);
         if !is_known {
             let added = self.coordinator.add_partition(self.identity, &partition).await;
             added.map_err(|error| self.failed(error))?;
-            self.has_members.store(true, Ordering::Relaxed);
-            self.members().announced.insert(partition.clone());
+            self.has_participants.store(true, Ordering::Relaxed);
+            self.open().announced.insert(partition.clone());
         }
         record.partition = Some(partition.partition);
         Ok(record)
     }
 
-    /// Makes the offsets of a consumer's group part of the transaction: they are committed with it.
-    /// Refused when the consumer is no member any more, as others may have read on.
+    /// Adds a consumer group's offsets to the transaction, to be committed with it.
+    ///
+    /// Fails if the consumer is no longer a group member, because others may have consumed further.
     pub async fn send_offsets(
         &self,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
@@ -190,13 +195,13 @@ impl TransactionalProducer {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.has_members.store(true, Ordering::Relaxed);
-        let place = (self.identity, self.enlistment);
+        self.has_participants.store(true, Ordering::Relaxed);
+        let place = (self.identity, self.registration);
         let committed = self.coordinator.commit_offsets(place, offsets, group).await;
         committed.map_err(|error| self.failed(error))
     }
 
-    /// Waits for the records and commits the transaction.
+    /// Flushes the pending records and commits the transaction.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         self.end(Ending::Commit).await
     }
@@ -206,14 +211,14 @@ impl TransactionalProducer {
         self.end(Ending::Abort).await
     }
 
-    /// Aborts what is open, at most for `timeout`, and takes nothing more.
+    /// Aborts any open transaction and closes the producer. Waits up to `timeout`.
     pub async fn close(mut self, timeout: Duration) -> Result<(), TransactionError> {
         let deadline = self.clock.monotonic() + timeout;
         let clock = Arc::clone(&self.clock);
         let open = match &self.phase {
             Phase::Open => Some(Ending::Abort),
             Phase::Ending(how) | Phase::Renewing(how) => Some(*how),
-            Phase::Idle | Phase::Over(_) => None,
+            Phase::Idle | Phase::Failed(_) => None,
         };
         if let Some(how) = open {
             let ended = timer::until(&*clock, deadline, self.end(how)).await;
@@ -238,62 +243,65 @@ impl TransactionalProducer {
                 return misuse("the transaction is being aborted: abort it again");
             }
             Phase::Idle => return misuse("no transaction is open"),
-            Phase::Over(error) => return Err(error.clone()),
+            Phase::Failed(error) => return Err(error.clone()),
         }
         if self.phase == Phase::Open {
             self.settle(how).await?;
             self.phase = Phase::Ending(how);
         }
         if self.phase == Phase::Ending(how) {
-            let needs_epoch = self.tell(how).await?;
+            let needs_epoch = self.end_at_coordinator(how).await?;
             self.phase = if needs_epoch { Phase::Renewing(how) } else { Phase::Idle };
         }
         if self.phase == Phase::Renewing(how) {
-            let renewed = self.coordinator.introduce(Some(self.identity)).await;
-            self.identity = renewed.map_err(|error| self.over(error))?;
+            let renewed = self.coordinator.init_producer_id(Some(self.identity)).await;
+            self.identity = renewed.map_err(|error| self.fail_if_fatal(error))?;
             self.phase = Phase::Idle;
         }
         Ok(())
     }
 
-    /// Waits until no record is under way, and whether the transaction may end like this.
+    /// Waits until no record is in flight, then checks that the transaction may end with `how`.
     async fn settle(&mut self, how: Ending) -> Result<(), TransactionError> {
         match how {
             Ending::Commit => self.producer.flush().await,
-            Ending::Abort => self.producer.give_up().await,
+            Ending::Abort => self.producer.abandon().await,
         }
         match self.failure() {
-            Some(error) if how == Ending::Commit || error.is_final() => Err(self.over(error)),
+            Some(error) if how == Ending::Commit || error.is_final() => {
+                Err(self.fail_if_fatal(error))
+            }
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Has the coordinator end the transaction; gives whether the next one needs another epoch than
-    /// there is now.
-    async fn tell(&mut self, how: Ending) -> Result<bool, TransactionError> {
+    /// Sends EndTxn. Returns whether the producer must request a new epoch for the next
+    /// transaction.
+    async fn end_at_coordinator(&mut self, how: Ending) -> Result<bool, TransactionError> {
         let before = self.identity;
         let has_failed = self.failure().is_some();
         let mut is_unknown = false;
-        if self.has_members.load(Ordering::Relaxed) {
-            match self.coordinator.end((self.identity, self.enlistment), how).await {
+        if self.has_participants.load(Ordering::Relaxed) {
+            match self.coordinator.end((self.identity, self.registration), how).await {
                 Ok(next) => self.identity = next.unwrap_or(before),
                 Err(error @ TransactionError::Abortable(_)) if how == Ending::Commit => {
                     self.phase = Phase::Open;
                     return Err(self.failed(error));
                 }
-                // There is nothing to abort, or not as this producer: another epoch settles both.
+                // The coordinator has nothing to abort for this producer. A new epoch resets both
+                // sides.
                 Err(TransactionError::Abortable(error)) => {
                     tracing::debug!(%error, "the transaction is not known");
                     is_unknown = true;
                 }
-                Err(error) => return Err(self.over(error)),
+                Err(error) => return Err(self.fail_if_fatal(error)),
             }
         }
-        let enlistment = self.coordinator.enlistment();
-        let is_upgraded =
-            (self.enlistment, enlistment) == (Enlistment::Announced, Enlistment::Written);
-        self.enlistment = enlistment;
-        // After a failure nobody knows which sequences the partitions expect.
+        let registration = self.coordinator.registration();
+        let is_upgraded = (self.registration, registration)
+            == (PartitionRegistration::Explicit, PartitionRegistration::Implicit);
+        self.registration = registration;
+        // After a failure, the sequence numbers that the partitions expect are unknown.
         Ok(is_unknown || is_upgraded || has_failed && self.identity == before)
     }
 
@@ -302,38 +310,38 @@ impl TransactionalProducer {
             Phase::Open => self.failure().map_or(Ok(()), Err),
             Phase::Idle => misuse("no transaction is open: begin one"),
             Phase::Ending(_) | Phase::Renewing(_) => misuse("the transaction is ending"),
-            Phase::Over(error) => Err(error.clone()),
+            Phase::Failed(error) => Err(error.clone()),
         }
     }
 
     /// Why the open transaction cannot be committed.
     fn failure(&self) -> Option<TransactionError> {
-        let failure = self.members().failure.clone();
+        let failure = self.open().failure.clone();
         failure.or_else(|| self.producer.failure().map(TransactionError::of_record))
     }
 
-    /// Notes a failure of the open transaction. What nobody has answered counts as one: it cannot be
-    /// committed without what may be missing.
+    /// Makes the open transaction abort-only. A call with an unknown outcome counts as a failure,
+    /// because a commit could omit its data.
     fn failed(&self, error: TransactionError) -> TransactionError {
         let error = match error {
             TransactionError::Unanswered(error) => TransactionError::Abortable(error),
             error => error,
         };
-        self.members().failure.get_or_insert_with(|| error.clone());
+        self.open().failure.get_or_insert_with(|| error.clone());
         self.has_failed.store(true, Ordering::Relaxed);
         error
     }
 
-    /// Notes that the producer is of no more use, if the error says so.
-    fn over(&mut self, error: TransactionError) -> TransactionError {
+    /// Marks the producer as permanently failed if `error` is fatal or a fencing error.
+    fn fail_if_fatal(&mut self, error: TransactionError) -> TransactionError {
         if error.is_final() {
-            self.phase = Phase::Over(error.clone());
+            self.phase = Phase::Failed(error.clone());
         }
         error
     }
 
-    fn members(&self) -> MutexGuard<'_, Members> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    fn open(&self) -> MutexGuard<'_, OpenTransaction> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

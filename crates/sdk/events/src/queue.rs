@@ -1,13 +1,13 @@
-//! Events that wait to be sent, within a bound.
+//! The bounded buffer of events waiting to be sent.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What waiting events may take.
+/// The buffer's capacity, in bytes.
 const BYTES_MAX: usize = 16 << 20;
 
-/// The most that is sent together.
+/// The size at which a batch is complete, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Default)]
@@ -20,11 +20,11 @@ pub(crate) struct Queue {
 struct State {
     events: VecDeque<String>,
     bytes: usize,
-    /// Taken, and not answered yet.
+    /// Whether a batch is in flight.
     is_sending: bool,
     lost: u64,
-    /// Of those, how many were told of.
-    told: u64,
+    /// How many of the lost events have been reported to the pipe.
+    reported: u64,
 }
 
 impl Queue {
@@ -32,7 +32,7 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes an event, if there is room for its like.
+    /// Queues an event, or counts it as lost. Non-critical events may use only half of the buffer.
     pub(crate) fn put(&self, event: String, is_critical: bool) {
         let mut state = self.lock();
         let most = if is_critical { BYTES_MAX } else { BYTES_MAX / 2 };
@@ -46,7 +46,8 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// Waits for events; their lines, how many they are, and how many were lost that nobody was told of.
+    /// Waits for events. Returns a batch as NDJSON, its event count and the number of unreported
+    /// losses.
     pub(crate) fn take(&self) -> (String, u64, u64) {
         let state = self.lock();
         let waited = self.changed.wait_while(state, |state| state.events.is_empty());
@@ -61,14 +62,15 @@ impl Queue {
             count += 1;
         }
         state.is_sending = true;
-        (lines, count, state.lost - state.told)
+        (lines, count, state.lost - state.reported)
     }
 
-    /// What was taken is answered; so many lost ones were told of, and so many were refused.
-    pub(crate) fn done(&self, told: u64, refused: u64) {
+    /// Completes the batch in flight, which reported `reported` losses and had `refused` events
+    /// rejected.
+    pub(crate) fn done(&self, reported: u64, refused: u64) {
         let mut state = self.lock();
         state.is_sending = false;
-        state.told += told;
+        state.reported += reported;
         state.lost += refused;
         drop(state);
         self.changed.notify_all();
@@ -78,10 +80,10 @@ impl Queue {
         self.lock().lost
     }
 
-    /// Waits until nothing is left, so long at most.
-    pub(crate) fn drained(&self, patience: Duration) -> bool {
+    /// Waits until the buffer is empty and nothing is in flight. Returns `false` on timeout.
+    pub(crate) fn drained(&self, timeout: Duration) -> bool {
         let is_left = |state: &mut State| state.is_sending || !state.events.is_empty();
-        let waited = self.changed.wait_timeout_while(self.lock(), patience, is_left);
+        let waited = self.changed.wait_timeout_while(self.lock(), timeout, is_left);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 }
@@ -98,10 +100,10 @@ mod tests {
         (0..10).for_each(|_| queue.put(event.clone(), true));
         assert_eq!(queue.lost(), 10);
         assert!(!queue.drained(Duration::ZERO));
-        for place in 0..10 {
+        for endpoint in 0..10 {
             let (lines, count, lost) = queue.take();
             assert_eq!((lines.len(), count), (event.len() + 1, 1));
-            assert_eq!(lost, if place == 0 { 10 } else { 0 });
+            assert_eq!(lost, if endpoint == 0 { 10 } else { 0 });
             queue.done(lost, 0);
         }
         assert!(queue.drained(Duration::ZERO));

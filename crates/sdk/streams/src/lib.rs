@@ -1,20 +1,20 @@
-//! Stream processing as a library: records of topics become other records, and tables of them.
+//! A stream processing library: transforms, aggregates and joins topics with exactly-once
+//! semantics.
 //!
-//! A [`Topology`] says what is read, what is done with it, and where it goes. [`TestDriver`] tries it out
-//! in memory; an [`Application`] runs it on a cluster of Keld or Apache Kafka, in as many processes as you
-//! start.
+//! A [`Topology`] defines the sources, operators and sinks. [`TestDriver`] runs it in memory. An
+//! [`Application`] runs it against Keld or Apache Kafka, across any number of processes.
 //!
 //! ```text
-//! Topology --checked--> Plan --one for each partition--> Task: steps, with what they keep
-//! Stream, Table, ...                                       ^
-//!                                              TestDriver, Application
+//! Topology --validated--> Plan --one per partition--> Task: operators and their state stores
+//! Stream, Table, ...                                   ^
+//!                                          TestDriver, Application
 //! ```
 
 mod application;
 mod data;
 mod driver;
 mod dsl;
-mod flow;
+mod forwarding;
 mod plan;
 mod state;
 mod store;
@@ -22,7 +22,7 @@ mod task;
 mod window;
 
 pub use application::{
-    Application, ApplicationError, GroupProtocol, QuestionError, Settings, UnreadableState, Updates,
+    Application, ApplicationError, GroupProtocol, QueryError, Settings, UnreadableState, Updates,
 };
 pub use data::{BadData, Data, Field, Json, Registered};
 pub use driver::{TestDriver, TestTopic};
@@ -30,7 +30,11 @@ pub use dsl::{
     Cogrouped, CogroupedSessions, CogroupedWindows, Context, GlobalTable, Grouped, GroupedSessions,
     GroupedTable, GroupedWindows, ProcessError, Processor, Stream, Table, Topology, TopologyError,
 };
-pub use flow::Record;
+pub use forwarding::Record;
 pub use plan::Every;
 pub use state::Counts;
 pub use window::{JoinWindows, Sessions, Window, Windowed, Windows};
+
+/// The former name of [`QueryError`].
+#[deprecated(note = "renamed to `QueryError`")]
+pub type QuestionError = QueryError;

@@ -1,37 +1,36 @@
-//! A topology as a graph: what is read, kept and written, and which of it one task does.
+//! The topology graph: sources, operators, stores and sinks, divided into subtopologies.
 //!
-//! Steps that hand records to each other, or read one topic, are a part of the topology. A part has a
-//! task for each partition of its topics. Where records have to change partition they go through a
-//! topic of the application's own, and there a part ends and another begins.
+//! Operators that forward records to each other or read the same topic form a subtopology, which
+//! has one task per input partition. A repartition topic separates two subtopologies.
 
 use crate::data::{BadData, Data, encode};
-use crate::flow::Done;
+use crate::forwarding::Done;
 use crate::state::{GlobalId, SinkId, State, StoreId};
-use crate::store::{Changed, Kind, Shape, session_of, window_of};
+use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A step, by its place in the topology.
+/// The index of an operator in `Plan::nodes`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct NodeId(pub(crate) usize);
 
-/// A topic.
+/// A topic that the topology reads or writes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Topic {
-    /// One of the user's.
-    Outside(String),
-    /// One by which records get to the partitions of their new keys.
+    /// A user topic.
+    External(String),
+    /// An internal topic that moves records to the partitions of their new keys.
     Repartition(String),
 }
 
 impl Topic {
-    /// Its name in the cluster, as Kafka Streams has it.
+    /// The topic's name in the cluster, following the Kafka Streams convention.
     pub(crate) fn name(&self, application: &str) -> String {
         match self {
-            Self::Outside(name) => name.clone(),
+            Self::External(name) => name.clone(),
             Self::Repartition(name) => format!("{application}-{name}-repartition"),
         }
     }
@@ -40,47 +39,47 @@ impl Topic {
 impl fmt::Display for Topic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Outside(name) => write!(f, "topic {name}"),
+            Self::External(name) => write!(f, "topic {name}"),
             Self::Repartition(name) => write!(f, "topic <application>-{name}-repartition"),
         }
     }
 }
 
-/// A step.
+/// An operator in the topology graph.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
-    /// What it does, with the name that the user gave it.
+    /// The operator's kind and user-given name.
     pub(crate) name: String,
     pub(crate) inputs: Vec<NodeId>,
 }
 
-/// Reads the record that the state has, and sends it on.
+/// Deserializes the task's current record and forwards it.
 pub(crate) type Read = dyn Fn(&mut State) -> Done + Send + Sync;
 
-/// Where records come in.
+/// A source node, which reads a topic.
 pub(crate) struct Reader {
     pub(crate) topic: Topic,
     pub(crate) node: NodeId,
     pub(crate) read: Arc<Read>,
 }
 
-/// Where the changes of a store are kept.
+/// The topic from which a store is restored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Log {
-    /// In a topic of its own.
+    /// A dedicated changelog topic.
     Changelog,
-    /// In the topic that the store is a table of.
+    /// The table's own source topic.
     Source,
 }
 
-/// What the bytes of a store mean.
+/// Type-erased deserializers for a store's keys and values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Types {
-    /// Whether a key and a value are of the store's types; an error where that has to wait.
+    /// Whether a key and value deserialize to the store's types. Transient failures are errors.
     pub(crate) fit: fn(&[u8], &[u8]) -> Result<bool, BadData>,
     pub(crate) key: fn(&[u8]) -> Result<Value, BadData>,
     pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
-    /// The bytes of a key.
+    /// Serializes a key given as JSON.
     pub(crate) of_key: fn(&Value) -> Result<Vec<u8>, BadData>,
 }
 
@@ -88,7 +87,7 @@ impl Types {
     pub(crate) fn of<K: Data, V: Data>() -> Self {
         Self {
             fit: |key, value| match K::read(key).and_then(|_| V::read(value)) {
-                Err(bad) if bad.is_passing() => Err(bad),
+                Err(bad) if bad.is_transient() => Err(bad),
                 read => Ok(read.is_ok()),
             },
             key: |bytes| K::read(bytes)?.to_json(),
@@ -97,7 +96,7 @@ impl Types {
         }
     }
 
-    /// Of windows: a key is followed by its window.
+    /// For window stores, whose keys end with the window.
     pub(crate) fn of_windows<K: Data, V: Data>() -> Self {
         let key = |bytes: &[u8]| {
             let (key, start) = window_of(bytes).ok_or_else(no_window)?;
@@ -106,7 +105,7 @@ impl Types {
         Self { key, ..Self::of::<K, V>() }
     }
 
-    /// The same for sessions.
+    /// For session stores, whose keys end with the session's bounds.
     pub(crate) fn of_sessions<K: Data, V: Data>() -> Self {
         let key = |bytes: &[u8]| {
             let (key, start, end) = session_of(bytes).ok_or_else(no_window)?;
@@ -120,54 +119,54 @@ fn no_window() -> BadData {
     BadData::new("it has no window")
 }
 
-/// Tells the steps behind a store of a change.
-pub(crate) type Tell = dyn Fn(&mut State, Changed) -> Done + Send + Sync;
+/// Emits a store change to the downstream operators.
+pub(crate) type EmitChange = dyn Fn(&mut State, Changed) -> Done + Send + Sync;
 
-/// A store and whose it is.
+/// The definition of a state store and the operator that owns it.
 #[derive(Clone)]
 pub(crate) struct StorePlan {
     pub(crate) name: String,
-    pub(crate) shape: Shape,
+    pub(crate) shape: StoreOptions,
     pub(crate) log: Log,
     pub(crate) node: NodeId,
     pub(crate) types: Types,
-    /// For applications that are told of changes at commits only.
-    pub(crate) tell: Option<Arc<Tell>>,
+    /// Used with `Updates::Last`, which emits changes only at commits.
+    pub(crate) emit: Option<Arc<EmitChange>>,
 }
 
 impl StorePlan {
-    pub(crate) fn new(name: &str, shape: Shape, types: Types, node: NodeId) -> Self {
+    pub(crate) fn new(name: &str, shape: StoreOptions, types: Types, node: NodeId) -> Self {
         let (name, log) = (name.to_owned(), Log::Changelog);
-        Self { name, shape, log, node, types, tell: None }
+        Self { name, shape, log, node, types, emit: None }
     }
 }
 
-/// A topic that each process has as a whole.
+/// A global table: a topic that every process reads in full.
 #[derive(Clone, Debug)]
 pub(crate) struct GlobalPlan {
     pub(crate) topic: String,
     pub(crate) types: Types,
 }
 
-/// Which time a processor is called by.
+/// The clock and interval that schedule a processor's punctuation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Every {
-    /// That of the records: nothing happens while none come.
+    /// An interval of stream time, which advances only when records arrive.
     StreamTime(Duration),
-    /// That of the clock on the wall.
+    /// An interval of wall-clock time.
     WallClock(Duration),
 }
 
-/// Something that is done as time passes.
-pub(crate) struct Tick {
+/// A scheduled punctuation.
+pub(crate) struct Punctuation {
     pub(crate) every: Every,
     pub(crate) run: Arc<Punctuate>,
 }
 
-/// Is called with the time that it is.
+/// A punctuation callback. It receives the current time in Unix milliseconds.
 pub(crate) type Punctuate = dyn Fn(&mut State, i64) -> Done + Send + Sync;
 
-/// See the module's documentation.
+/// The complete topology graph, shared by all tasks.
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(crate) nodes: Vec<Node>,
@@ -175,10 +174,10 @@ pub(crate) struct Plan {
     pub(crate) sinks: Vec<(Topic, NodeId)>,
     pub(crate) stores: Vec<StorePlan>,
     pub(crate) globals: Vec<GlobalPlan>,
-    pub(crate) ticks: Vec<Tick>,
-    /// How long keys of a store are kept that do not change, by its name.
+    pub(crate) punctuations: Vec<Punctuation>,
+    /// Key TTLs in milliseconds, by store name.
     pub(crate) lifetimes: BTreeMap<String, i64>,
-    /// What the user has to mend.
+    /// Validation errors, reported in `TopologyError`.
     pub(crate) problems: Vec<String>,
 }
 
@@ -188,9 +187,9 @@ impl fmt::Debug for Plan {
     }
 }
 
-/// What one task does.
+/// A subtopology: the operators, input topics and stores of one task.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Part {
+pub(crate) struct Subtopology {
     pub(crate) nodes: Vec<NodeId>,
     pub(crate) topics: BTreeSet<Topic>,
     pub(crate) stores: Vec<StoreId>,
@@ -228,7 +227,7 @@ impl Plan {
         GlobalId(self.globals.len() - 1)
     }
 
-    /// A step's name becomes a part of the names of topics.
+    /// Checks that an operator name is valid as part of a topic name.
     pub(crate) fn check_name(&mut self, name: &str) {
         let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if name.is_empty() || !name.bytes().all(is_good) {
@@ -238,7 +237,7 @@ impl Plan {
         }
     }
 
-    /// Settles what is known only when all steps are there.
+    /// Applies TTLs and runs the checks that need the complete topology.
     pub(crate) fn finish(&mut self) {
         if self.readers.is_empty() {
             self.problems.push("it reads nothing: begin with `stream` or `table`".to_owned());
@@ -258,7 +257,7 @@ impl Plan {
         let read = self.readers.iter().map(|reader| &reader.topic);
         let read: BTreeSet<&Topic> = read.collect();
         for global in &self.globals {
-            if read.contains(&Topic::Outside(global.topic.clone())) {
+            if read.contains(&Topic::External(global.topic.clone())) {
                 self.problems.push(format!(
                     "topic {0} is a global table and is read by its partitions, too: choose one",
                     global.topic
@@ -267,14 +266,14 @@ impl Plan {
         }
     }
 
-    /// The readers of a topic, by their places.
+    /// The indexes of the source nodes that read `topic`.
     pub(crate) fn readers_of(&self, topic: &Topic) -> Vec<usize> {
         let readers = self.readers.iter().enumerate();
         readers.filter(|(_, reader)| reader.topic == *topic).map(|(place, _)| place).collect()
     }
 
-    /// The parts, in the order of their first steps.
-    pub(crate) fn parts(&self) -> Vec<Part> {
+    /// Splits the graph into subtopologies, ordered by their first operator.
+    pub(crate) fn parts(&self) -> Vec<Subtopology> {
         let mut leaders: Vec<usize> = (0..self.nodes.len()).collect();
         let mut join = |one: usize, other: usize| {
             let [one, other] = [one, other].map(|node| leader(&leaders, node));
@@ -288,7 +287,7 @@ impl Plan {
             let first = *read.entry(&reader.topic).or_insert(reader.node.0);
             join(first, reader.node.0);
         }
-        let mut parts: BTreeMap<usize, Part> = BTreeMap::new();
+        let mut parts: BTreeMap<usize, Subtopology> = BTreeMap::new();
         for place in 0..self.nodes.len() {
             let part = parts.entry(leader(&leaders, place)).or_default();
             part.nodes.push(NodeId(place));

@@ -1,4 +1,4 @@
-//! Blobs, and who gets what.
+//! Tests of the consumer protocol encoding and the assignors.
 
 use super::*;
 use bytes::Bytes;
@@ -60,7 +60,7 @@ fn blobs_have_the_java_clients_bytes() {
     let blob = write_assignment(&[tp("a", 0), tp("a", 2)]);
     assert_eq!(read_assignment(&blob), Ok(vec![tp("a", 0), tp("a", 2)]));
     assert_eq!(read_assignment(&Bytes::new()), Ok(Vec::new()));
-    // Version 0 of another client, and a version of the future.
+    // Version 0 from another client, and an unknown future version.
     let old = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b'a', 255, 255, 255, 255]);
     assert_eq!(read_subscription(&old, None), Ok(subscription(&["a"])));
     let mut future = blob.to_vec();
@@ -174,7 +174,7 @@ fn partitions_of_one_number_stay_together_and_move_little() {
             let new = || subscription(&["a", "b", "c"]);
             group.entry((*id).to_owned()).or_insert_with(new);
         }
-        let assignment = balance::colocated(&group, &counts);
+        let assignment = algorithms::colocated(&group, &counts);
         for (id, partitions) in &assignment {
             let owned = partitions.iter().cloned().collect();
             let before = &group[id];
@@ -194,7 +194,7 @@ proptest! {
     #[test]
     fn every_partition_goes_to_one_member_that_reads_it(group in groups()) {
         let (members, counts) = group;
-        let all = [balance::range, balance::round_robin, balance::sticky, balance::colocated];
+        let all = [algorithms::range, algorithms::round_robin, algorithms::sticky, algorithms::colocated];
         for assign in all {
             let assignment = assign(&members, &counts);
             let mut given = BTreeSet::new();
@@ -213,7 +213,7 @@ proptest! {
     #[test]
     fn sticky_is_balanced_and_stays_when_nothing_changes(group in groups()) {
         let (mut members, counts) = group;
-        let first = balance::sticky(&members, &counts);
+        let first = algorithms::sticky(&members, &counts);
         for (from, partitions) in &first {
             for (to, others) in &first {
                 let helps = partitions.len() >= others.len() + 2;
@@ -225,6 +225,6 @@ proptest! {
             subscription.owned = first[member].iter().cloned().collect();
             subscription.generation = 9;
         }
-        prop_assert_eq!(balance::sticky(&members, &counts), first);
+        prop_assert_eq!(algorithms::sticky(&members, &counts), first);
     }
 }

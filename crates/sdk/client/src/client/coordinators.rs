@@ -1,5 +1,4 @@
-//! Who coordinates a group, or the transactions of a producer: asked for once, and forgotten when it
-//! turns out to be somebody else.
+//! Discovery of group and transaction coordinators. A result is cached until the coordinator moves.
 
 use super::Client;
 use crate::error::ClientError;
@@ -12,14 +11,14 @@ use std::time::Duration;
 /// The last version of FindCoordinator that asks for one key.
 const ONE_KEY_VERSION: i16 = 3;
 
-/// What has a coordinator.
+/// A coordinator lookup key: a group ID or a transactional ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Coordinated {
+pub(crate) enum CoordinatorKey {
     Group(GroupId),
     Transactions(TransactionalId),
 }
 
-impl Coordinated {
+impl CoordinatorKey {
     fn key(&self) -> Str {
         match self {
             Self::Group(group) => Str::from(group.as_str()),
@@ -27,7 +26,7 @@ impl Coordinated {
         }
     }
 
-    /// FindCoordinator's number of the kind.
+    /// The `key_type` of a FindCoordinator request.
     const fn key_type(&self) -> i8 {
         match self {
             Self::Group(_) => 0,
@@ -36,7 +35,7 @@ impl Coordinated {
     }
 }
 
-impl fmt::Display for Coordinated {
+impl fmt::Display for CoordinatorKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Group(group) => write!(f, "group {group}"),
@@ -45,13 +44,13 @@ impl fmt::Display for Coordinated {
     }
 }
 
-impl From<&GroupId> for Coordinated {
+impl From<&GroupId> for CoordinatorKey {
     fn from(group: &GroupId) -> Self {
         Self::Group(group.clone())
     }
 }
 
-impl From<&TransactionalId> for Coordinated {
+impl From<&TransactionalId> for CoordinatorKey {
     fn from(id: &TransactionalId) -> Self {
         Self::Transactions(id.clone())
     }
@@ -61,7 +60,7 @@ impl Client {
     /// Finds the coordinator, from the cache if it is there.
     pub(crate) async fn coordinator(
         &self,
-        of: impl Into<Coordinated>,
+        of: impl Into<CoordinatorKey>,
     ) -> Result<BrokerId, ClientError> {
         let of = of.into();
         if let Some(broker) = self.state().coordinators.get(&of) {
@@ -99,20 +98,20 @@ impl Client {
         Ok(broker)
     }
 
-    /// The versions of an API that the coordinator has.
+    /// The versions of `api` that both the client and the coordinator support.
     pub(crate) async fn coordinator_versions(
         &self,
-        of: impl Into<Coordinated>,
+        of: impl Into<CoordinatorKey>,
         api: ApiKey,
     ) -> Result<VersionRange, ClientError> {
         let broker = self.coordinator(of).await?;
         Ok(self.broker(broker).await?.1.versions(api))
     }
 
-    /// Sends to the coordinator, once; forgets who it is if there was no answer.
+    /// Sends a request to the coordinator without retries. A failure evicts the cached coordinator.
     pub(crate) async fn call_coordinator<R: Rpc>(
         &self,
-        of: impl Into<Coordinated>,
+        of: impl Into<CoordinatorKey>,
         request: R,
         version_max: i16,
         timeout: Duration,
@@ -126,8 +125,8 @@ impl Client {
         answer
     }
 
-    /// Forgets who coordinates, if the code says that it was somebody else.
-    pub(crate) fn check_coordinator(&self, of: impl Into<Coordinated>, code: ErrorCode) {
+    /// Evicts the cached coordinator if `code` says that it has moved or is unavailable.
+    pub(crate) fn check_coordinator(&self, of: impl Into<CoordinatorKey>, code: ErrorCode) {
         if matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE) {
             self.state().coordinators.remove(&of.into());
         }

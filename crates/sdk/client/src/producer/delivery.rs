@@ -1,6 +1,6 @@
-//! What becomes of records that were sent, for whoever waits.
+//! Delivery futures for produced records.
 //!
-//! The records of a batch share one answer: a record that nobody waits for costs no more than a count.
+//! The records of a batch share one result, so a record that is not awaited costs only a count.
 
 use super::RecordMetadata;
 use crate::error::ClientError;
@@ -12,14 +12,16 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// A record on its way. Dropping it does not stop the record.
+/// A future that resolves when a produced record is acknowledged or fails.
+///
+/// Dropping it does not cancel the send.
 #[derive(Debug)]
 pub struct Delivery {
-    answers: Arc<Answers>,
-    /// The record's place in its batch.
+    results: Arc<BatchResults>,
+    /// The record's index in its batch.
     place: usize,
     timestamp: i64,
-    /// Where its waker stands, and in which round.
+    /// The wake-up round and the index of this future's waker in it.
     waits: Option<(usize, usize)>,
 }
 
@@ -28,33 +30,33 @@ impl Future for Delivery {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        let mut answers = this.answers.lock();
-        let mut settled = answers.settled.iter();
-        if let Some((range, fate)) = settled.find(|(range, _)| range.contains(&this.place)) {
-            return Poll::Ready(fate.of(this.place - range.start, this.timestamp));
+        let mut results = this.results.lock();
+        let mut settled = results.settled.iter();
+        if let Some((range, result)) = settled.find(|(range, _)| range.contains(&this.place)) {
+            return Poll::Ready(result.of(this.place - range.start, this.timestamp));
         }
-        let round = answers.settled.len();
+        let round = results.settled.len();
         match this.waits {
-            Some((known, at)) if known == round => answers.waiting[at].clone_from(context.waker()),
+            Some((known, at)) if known == round => results.waiting[at].clone_from(context.waker()),
             _ => {
-                this.waits = Some((round, answers.waiting.len()));
-                answers.waiting.push(context.waker().clone());
+                this.waits = Some((round, results.waiting.len()));
+                results.waiting.push(context.waker().clone());
             }
         }
         Poll::Pending
     }
 }
 
-/// What became of several records.
+/// The result for a range of records.
 #[derive(Debug)]
-pub(super) enum Fate {
-    /// They are written from this offset on; with the broker's timestamp if it set one.
+pub(super) enum DeliveryResult {
+    /// Written from `base_offset`, with the broker's timestamp if it set one.
     Written { partition: TopicPartition, base_offset: Offset, log_append_time: Option<i64> },
-    /// They are not; with the broker's words about some of them, by place.
+    /// Failed, with any per-record messages from the broker, by record index.
     Failed { error: ClientError, record_errors: BTreeMap<usize, String> },
 }
 
-impl Fate {
+impl DeliveryResult {
     fn of(&self, place: usize, timestamp: i64) -> Result<RecordMetadata, ClientError> {
         match self {
             Self::Written { partition, base_offset, log_append_time } => Ok(RecordMetadata {
@@ -81,70 +83,70 @@ impl Fate {
     }
 }
 
-/// The answers for the records of a batch, which may come in parts.
+/// The results for a batch's records. A split batch completes in several ranges.
 #[derive(Debug, Default)]
-struct Answers(Mutex<State>);
+struct BatchResults(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    settled: Vec<(Range<usize>, Fate)>,
-    /// Those who wait for what is next.
+    settled: Vec<(Range<usize>, DeliveryResult)>,
+    /// Wakers of the pending `Delivery` futures.
     waiting: Vec<Waker>,
 }
 
-impl Answers {
+impl BatchResults {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The duty to say what became of records. Dropped without that, it says that the producer is closed.
+/// Completes the `Delivery` futures of a range of records. If dropped, fails them with `Closed`.
 #[derive(Debug, Default)]
 pub(super) struct Promise {
-    answers: Arc<Answers>,
+    results: Arc<BatchResults>,
     records: Range<usize>,
 }
 
 impl Promise {
-    /// Takes one more record in.
+    /// Adds a record and returns its future.
     pub(super) fn add(&mut self, timestamp: i64) -> Delivery {
         let place = self.records.end;
         self.records.end += 1;
-        Delivery { answers: Arc::clone(&self.answers), place, timestamp, waits: None }
+        Delivery { results: Arc::clone(&self.results), place, timestamp, waits: None }
     }
 
-    /// How many records it is for.
+    /// The number of records covered.
     pub(super) fn count(&self) -> usize {
         self.records.len()
     }
 
-    /// The place of its first record in the batch as it was made.
+    /// The index of the first covered record in the original, unsplit batch.
     pub(super) fn first(&self) -> usize {
         self.records.start
     }
 
-    /// Keeps the first `count` records, and gives the rest.
+    /// Keeps the first `count` records and returns the promise for the rest.
     pub(super) fn split_off(&mut self, count: usize) -> Self {
         let middle = self.records.end.min(self.records.start + count);
         let rest = middle..self.records.end;
         self.records.end = middle;
-        Self { answers: Arc::clone(&self.answers), records: rest }
+        Self { results: Arc::clone(&self.results), records: rest }
     }
 
-    /// Says what became of the records.
-    pub(super) fn keep(mut self, fate: Fate) {
-        self.settle(fate);
+    /// Resolves the records' futures.
+    pub(super) fn keep(mut self, result: DeliveryResult) {
+        self.settle(result);
     }
 
-    fn settle(&mut self, fate: Fate) {
+    fn settle(&mut self, result: DeliveryResult) {
         let records = std::mem::take(&mut self.records);
-        if records.is_empty() || Arc::strong_count(&self.answers) == 1 {
+        if records.is_empty() || Arc::strong_count(&self.results) == 1 {
             return;
         }
         let waiting = {
-            let mut answers = self.answers.lock();
-            answers.settled.push((records, fate));
-            std::mem::take(&mut answers.waiting)
+            let mut results = self.results.lock();
+            results.settled.push((records, result));
+            std::mem::take(&mut results.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
     }
@@ -153,6 +155,6 @@ impl Promise {
 impl Drop for Promise {
     fn drop(&mut self) {
         let record_errors = BTreeMap::new();
-        self.settle(Fate::Failed { error: ClientError::Closed, record_errors });
+        self.settle(DeliveryResult::Failed { error: ClientError::Closed, record_errors });
     }
 }

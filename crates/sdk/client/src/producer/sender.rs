@@ -1,8 +1,8 @@
-//! The task that sends batches to the leaders and reports what became of them.
+//! The sender task: sends batches to partition leaders and reports outcomes to the accumulator.
 
 use super::Shared;
-use super::accumulator::{Advice, Enlistment, Outcome};
-use super::batch::{Batch, Identity};
+use super::accumulator::{MetadataAction, Outcome, PartitionRegistration};
+use super::batch::{Batch, ProducerIdentity};
 use crate::client::Topics;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
@@ -25,12 +25,12 @@ use std::sync::Arc;
 const PRODUCE_BY_NAME_VERSION: i16 = 12;
 
 /// The last version of Produce that does not add partitions to a transaction.
-const PRODUCE_TO_ANNOUNCED_VERSION: i16 = 11;
+const PRODUCE_EXPLICIT_VERSION: i16 = 11;
 
 type Batches = Vec<(TopicPartition, Batch)>;
 
-/// One request that came back.
-struct Returned {
+/// A completed Produce request and its batches.
+struct CompletedRequest {
     broker: BrokerId,
     batches: Batches,
     answer: Result<Option<ProduceResponse>, ClientError>,
@@ -40,7 +40,7 @@ struct Returned {
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut sender = Sender {
         shared,
-        under_way: FuturesUnordered::new(),
+        in_flight: FuturesUnordered::new(),
         requests: BTreeMap::new(),
         refresh_at: None,
     };
@@ -51,16 +51,16 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 struct Sender {
     shared: Arc<Shared>,
-    under_way: FuturesUnordered<BoxFuture<Returned>>,
-    /// Requests under way to each broker.
+    in_flight: FuturesUnordered<BoxFuture<CompletedRequest>>,
+    /// The number of in-flight requests per broker.
     requests: BTreeMap<BrokerId, usize>,
-    /// When metadata may be asked for again.
+    /// The time of the next metadata refresh, if one is pending.
     refresh_at: Option<Monotonic>,
 }
 
 impl Sender {
     fn is_finished(&self) -> bool {
-        self.shared.accumulator().is_finished() && self.under_way.is_empty()
+        self.shared.accumulator().is_finished() && self.in_flight.is_empty()
     }
 
     async fn step(&mut self) {
@@ -69,7 +69,7 @@ impl Sender {
         self.shared.accumulator().fail_unsent();
         self.shared.progress.notify_waiters();
         self.get_identity().await;
-        // Until here batches may have failed, and nothing be left that would end the wait below.
+        // The steps above may have failed the last batches, leaving nothing to end the wait below.
         self.shared.progress.notify_waiters();
         if self.is_finished() {
             return;
@@ -80,10 +80,10 @@ impl Sender {
         let deadline = self.next_deadline(is_held_up);
         let shared = Arc::clone(&self.shared);
         let clock = &*shared.client.env().clock;
-        // In a fixed order: the simulator must see the same run for the same seed.
+        // `biased` keeps simulation runs deterministic.
         tokio::select! {
             biased;
-            Some(returned) = self.under_way.next() => self.take_back(returned),
+            Some(returned) = self.in_flight.next() => self.handle_response(returned),
             () = shared.wake.notified() => {}
             () = async {
                 match deadline {
@@ -93,9 +93,9 @@ impl Sender {
             } => {}
         }
         while let Some(Some(returned)) =
-            futures_util::FutureExt::now_or_never(self.under_way.next())
+            futures_util::FutureExt::now_or_never(self.in_flight.next())
         {
-            self.take_back(returned);
+            self.handle_response(returned);
         }
         self.shared.progress.notify_waiters();
     }
@@ -104,16 +104,18 @@ impl Sender {
         self.shared.client.env().clock.monotonic()
     }
 
-    /// `is_held_up`: batches wait for a leader or an identity, of which no answer under way will tell.
+    /// The next wake-up time. `is_held_up` means that batches wait for a leader or a producer ID,
+    /// which no in-flight response will provide.
     fn next_deadline(&self, is_held_up: bool) -> Option<Monotonic> {
         let next = self.shared.accumulator().next_deadline();
-        // A deadline in the past means that something waits for an answer or for metadata.
+        // A past deadline means that a batch is waiting for a response or for metadata.
         let soon = self.now() + self.shared.client.config().retry_backoff;
         let next = next.map(|at| if at <= self.now() { soon } else { at });
         next.into_iter().chain(is_held_up.then_some(soon)).min()
     }
 
-    /// Asks for a producer id when one is needed; once, so that expiry goes on.
+    /// Requests a producer ID if one is needed. Failures return to the loop, so batches still
+    /// expire.
     async fn get_identity(&mut self) {
         if !self.shared.accumulator().needs_identity() {
             return;
@@ -129,7 +131,7 @@ impl Sender {
                     ClientError::check(|| "InitProducerId".to_owned(), response.error_code, None);
                 match checked {
                     Ok(()) => {
-                        self.shared.accumulator().set_identity(Identity {
+                        self.shared.accumulator().set_identity(ProducerIdentity {
                             id: ProducerId::new(response.producer_id),
                             epoch: ProducerEpoch::new(response.producer_epoch),
                         });
@@ -149,7 +151,8 @@ impl Sender {
         }
     }
 
-    /// Sends what is ready and has a leader with room; gives the topics without a leader.
+    /// Sends ready batches to leaders below the in-flight limit. Returns the topics without a
+    /// leader.
     fn send_ready(&mut self) -> BTreeSet<TopicName> {
         let mut leaderless = BTreeSet::new();
         loop {
@@ -215,9 +218,9 @@ impl Sender {
         let client = self.shared.client.clone();
         let timeout = client.config().request_timeout;
         let acks = self.shared.config.acks;
-        let version_max = match self.shared.accumulator().enlistment() {
-            Some(Enlistment::Announced) => PRODUCE_TO_ANNOUNCED_VERSION,
-            Some(Enlistment::Written) | None => PRODUCE_BY_NAME_VERSION,
+        let version_max = match self.shared.accumulator().registration() {
+            Some(PartitionRegistration::Explicit) => PRODUCE_EXPLICIT_VERSION,
+            Some(PartitionRegistration::Implicit) | None => PRODUCE_BY_NAME_VERSION,
         };
         let transactional_id = self.shared.transactional_id.as_ref();
         let request = ProduceRequest {
@@ -235,7 +238,7 @@ impl Sender {
             ..ProduceRequest::default()
         };
         *self.requests.entry(broker).or_default() += 1;
-        self.under_way.push(Box::pin(async move {
+        self.in_flight.push(Box::pin(async move {
             let answer = match acks {
                 RequiredAcks::None => {
                     client.send_unanswered(broker, request, version_max).await.map(|()| None)
@@ -244,12 +247,12 @@ impl Sender {
                     client.call_broker(broker, request, version_max, timeout).await.map(Some)
                 }
             };
-            Returned { broker, batches, answer }
+            CompletedRequest { broker, batches, answer }
         }));
     }
 
-    fn take_back(&mut self, returned: Returned) {
-        let Returned { broker, batches, answer } = returned;
+    fn handle_response(&mut self, returned: CompletedRequest) {
+        let CompletedRequest { broker, batches, answer } = returned;
         if let Some(count) = self.requests.get_mut(&broker) {
             *count = count.saturating_sub(1);
         }
@@ -274,13 +277,13 @@ impl Sender {
             }
             let retry_at = now + self.shared.client.config().backoff(batch.attempts());
             let advice = self.shared.accumulator().finish(&partition, batch, outcome, retry_at);
-            if advice == Advice::RefreshMetadata {
+            if advice == MetadataAction::RefreshMetadata {
                 self.refresh_at.get_or_insert(now);
             }
         }
     }
 
-    /// Asks for metadata after a failure, for topics without a leader, and when it is old.
+    /// Refreshes metadata after a failure, for leaderless topics, or when it is stale.
     async fn refresh(&mut self, leaderless: BTreeSet<TopicName>) {
         let client = self.shared.client.clone();
         let now = self.now();
@@ -293,7 +296,7 @@ impl Sender {
         }
         let mut topics = leaderless;
         topics.extend(client.metadata().topics.keys().cloned());
-        // No more often than this, however many batches fail.
+        // One refresh covers any number of failed batches.
         self.refresh_at = None;
         let pause = client.config().retry_backoff;
         let create = self.shared.config.create_topics;

@@ -1,10 +1,10 @@
-//! Membership in a share group: heartbeats in a task of their own, whose answers say which partitions
-//! to read.
+//! Share group membership: a background task sends heartbeats, whose responses carry the
+//! assignment.
 
 use super::ShareConsumerConfig;
 use crate::client::Client;
 use crate::error::{ApiError, ClientError};
-use crate::heartbeats::Pace;
+use crate::heartbeats::HeartbeatSchedule;
 use keld_types::{ErrorCode, GroupId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 use keld_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use keld_wire::{Message as _, Str};
@@ -13,12 +13,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The epoch by which a member joins.
+/// The member epoch that joins the group.
 const JOIN: i32 = 0;
-/// That by which it leaves.
+/// The member epoch that leaves the group.
 const LEAVE: i32 = -1;
 
-/// A consumer's side of its group. It ends when this is dropped.
+/// A share consumer's group membership. Dropping it stops the heartbeats.
 #[derive(Debug)]
 pub(super) struct Member(Arc<Shared>);
 
@@ -29,9 +29,9 @@ struct Shared {
     id: Str,
     rack: Option<Str>,
     state: Mutex<State>,
-    /// The coordinator has to be told something.
-    news: Notify,
-    /// The consumer has to look.
+    /// Notified to send a heartbeat immediately.
+    send_now: Notify,
+    /// Notifies the consumer of a new assignment or a failure.
     changed: Notify,
 }
 
@@ -39,8 +39,8 @@ struct Shared {
 struct State {
     epoch: i32,
     topics: BTreeSet<TopicName>,
-    /// The topics that the coordinator knows of.
-    told: Option<BTreeSet<TopicName>>,
+    /// The subscription that the coordinator has acknowledged.
+    sent_topics: Option<BTreeSet<TopicName>>,
     assignment: BTreeSet<TopicIdPartition>,
     failure: Option<ClientError>,
     is_running: bool,
@@ -50,7 +50,7 @@ struct State {
 impl Drop for Member {
     fn drop(&mut self) {
         self.0.state().is_closed = true;
-        self.0.news.notify_one();
+        self.0.send_now.notify_one();
     }
 }
 
@@ -62,7 +62,7 @@ impl Member {
             id: Str::from(client.env().random.uuid().to_string().as_str()),
             rack: config.rack.as_ref().map(Str::from),
             state: Mutex::default(),
-            news: Notify::new(),
+            send_now: Notify::new(),
             changed: Notify::new(),
         };
         Self(Arc::new(shared))
@@ -72,39 +72,39 @@ impl Member {
         &self.0.id
     }
 
-    /// Reads these topics from now on.
+    /// Replaces the subscription, and starts the heartbeat task on first use.
     pub(super) fn subscribe(&self, topics: BTreeSet<TopicName>) {
         let mut state = self.0.state();
         state.topics = topics;
         let is_running = std::mem::replace(&mut state.is_running, true);
         drop(state);
         if is_running {
-            self.0.news.notify_one();
+            self.0.send_now.notify_one();
         } else {
             let task = Arc::clone(&self.0).run();
             self.0.client.env().spawn.spawn("share group heartbeats", Box::pin(task));
         }
     }
 
-    /// The partitions to read; an error when the group does not take this member.
+    /// Returns the assigned partitions, or the error that ended the membership.
     pub(super) fn assignment(&self) -> Result<BTreeSet<TopicIdPartition>, ClientError> {
         let state = self.0.state();
         state.failure.clone().map_or_else(|| Ok(state.assignment.clone()), Err)
     }
 
-    /// Waits until [`assignment`](Self::assignment) may give something else.
+    /// Waits until [`assignment`](Self::assignment) may have changed.
     pub(super) async fn changed(&self) {
         self.0.changed.notified().await;
     }
 
-    /// Tells the group that this member goes.
+    /// Leaves the group.
     pub(super) async fn leave(&self) -> Result<(), ClientError> {
         let is_member = {
             let mut state = self.0.state();
             state.is_closed = true;
             state.epoch > JOIN
         };
-        self.0.news.notify_one();
+        self.0.send_now.notify_one();
         if !is_member {
             return Ok(());
         }
@@ -150,21 +150,22 @@ impl Shared {
         self.client.call_coordinator(&self.group, request, version_max, timeout).await
     }
 
-    /// Sends heartbeats until the consumer is gone or the group refuses it for good.
+    /// Sends heartbeats until the consumer closes or a non-retriable error occurs.
     async fn run(self: Arc<Self>) {
-        let mut pace = Pace::default();
+        let mut schedule = HeartbeatSchedule::default();
         loop {
             let (epoch, topics) = {
                 let state = self.state();
                 if state.is_closed {
                     return;
                 }
-                let is_told = state.epoch != JOIN && state.told.as_ref() == Some(&state.topics);
+                let is_told =
+                    state.epoch != JOIN && state.sent_topics.as_ref() == Some(&state.topics);
                 (state.epoch, (!is_told).then(|| state.topics.clone()))
             };
             let answer = self.call(self.request(epoch, topics.as_ref())).await;
             let answered = answer.and_then(|answer| self.take(answer, topics));
-            let waited = pace.wait((&self.client, &self.group), answered, &self.news).await;
+            let waited = schedule.wait((&self.client, &self.group), answered, &self.send_now).await;
             if let Err(error) = waited {
                 self.state().failure = Some(error);
                 self.changed.notify_one();
@@ -173,11 +174,11 @@ impl Shared {
         }
     }
 
-    /// Takes an answer; when the next heartbeat is due.
+    /// Applies a heartbeat response and returns the delay until the next heartbeat.
     fn take(
         &self,
         answer: ShareGroupHeartbeatResponse,
-        told: Option<BTreeSet<TopicName>>,
+        sent_topics: Option<BTreeSet<TopicName>>,
     ) -> Result<Duration, ClientError> {
         self.client.check_coordinator(&self.group, answer.error_code);
         let mut state = self.state();
@@ -197,8 +198,8 @@ impl Shared {
             }
         }
         state.epoch = answer.member_epoch;
-        if told.is_some() {
-            state.told = told;
+        if sent_topics.is_some() {
+            state.sent_topics = sent_topics;
         }
         if let Some(assignment) = answer.assignment {
             let partitions = assignment.topic_partitions.iter().flat_map(|topic| {

@@ -1,14 +1,14 @@
-//! What a transactional producer asks of coordinators: of its own, and of groups.
+//! A transactional producer's requests to the transaction and group coordinators.
 //!
-//! Each question is repeated until it is answered, or `default.api.timeout.ms` has passed.
+//! Each request is retried until it completes or `default.api.timeout.ms` elapses.
 
 use super::Ending;
 use super::error::TransactionError;
-use crate::client::{Client, Coordinated};
+use crate::client::{Client, CoordinatorKey};
 use crate::config::in_ms;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
-use crate::producer::{Enlistment, Identity};
+use crate::producer::{PartitionRegistration, ProducerIdentity};
 use keld_transport::timer;
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use keld_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -23,24 +23,24 @@ use keld_wire::{Message, Rpc, Str};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// From `transaction.version` 2 on whoever takes a write adds it to the transaction (KIP-890).
-const WRITTEN_FROM: i16 = 2;
+/// The first `transaction.version` in which a write adds its partition implicitly (KIP-890).
+const IMPLICIT_REGISTRATION_LEVEL: i16 = 2;
 
 /// The last version of AddPartitionsToTxn for producers; later ones are for brokers.
 const ADD_PARTITIONS_VERSION: i16 = 3;
 
-/// The last versions for partitions that were announced.
-const END_ANNOUNCED_VERSION: i16 = 4;
-const OFFSETS_ANNOUNCED_VERSION: i16 = 4;
+/// The last API versions in which partitions are added explicitly.
+const END_EXPLICIT_VERSION: i16 = 4;
+const OFFSETS_EXPLICIT_VERSION: i16 = 4;
 
-/// The last version of TxnOffsetCommit that names topics; later ones give their ids.
+/// The last version of TxnOffsetCommit that uses topic names instead of IDs.
 const OFFSETS_BY_NAME_VERSION: i16 = 5;
 
-/// The first pause while the markers of the transaction before are written, which takes
-/// milliseconds; pauses double up to `retry.backoff.max.ms`.
-const MARKERS_PAUSE: Duration = Duration::from_millis(20);
+/// The initial backoff after `CONCURRENT_TRANSACTIONS`. Writing the previous transaction's markers
+/// takes only milliseconds. The backoff doubles up to `retry.backoff.max.ms`.
+const CONCURRENT_TRANSACTIONS_BACKOFF: Duration = Duration::from_millis(20);
 
-/// See the module's documentation.
+/// Sends the coordinator requests of one transactional ID.
 #[derive(Debug)]
 pub(super) struct Coordinator {
     client: Client,
@@ -53,22 +53,23 @@ impl Coordinator {
         Self { client: client.separate(), id, transaction_timeout }
     }
 
-    /// How partitions come to take part in the next transaction.
-    pub(super) fn enlistment(&self) -> Enlistment {
-        if self.client.transaction_version() >= WRITTEN_FROM {
-            Enlistment::Written
+    /// How partitions are added to the next transaction.
+    pub(super) fn registration(&self) -> PartitionRegistration {
+        if self.client.transaction_version() >= IMPLICIT_REGISTRATION_LEVEL {
+            PartitionRegistration::Implicit
         } else {
-            Enlistment::Announced
+            PartitionRegistration::Explicit
         }
     }
 
-    /// Gets a producer id and epoch. Without a `known` identity every other producer of the name is
-    /// fenced; with one the producer keeps its place and gets the next epoch (KIP-360).
-    pub(super) async fn introduce(
+    /// Sends InitProducerId. Without `known`, this fences other producers with the transactional
+    /// ID. With it, the current producer gets the next epoch (KIP-360).
+    pub(super) async fn init_producer_id(
         &self,
-        known: Option<Identity>,
-    ) -> Result<Identity, TransactionError> {
-        let known = known.unwrap_or(Identity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE });
+        known: Option<ProducerIdentity>,
+    ) -> Result<ProducerIdentity, TransactionError> {
+        let known =
+            known.unwrap_or(ProducerIdentity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE });
         let request = InitProducerIdRequest {
             transactional_id: Some(self.name()),
             transaction_timeout_ms: in_ms(self.transaction_timeout),
@@ -77,18 +78,18 @@ impl Coordinator {
             ..InitProducerIdRequest::default()
         };
         let version_max = InitProducerIdRequest::LATEST_STABLE_VERSION;
-        let at = Coordinated::from(&self.id);
+        let at = CoordinatorKey::from(&self.id);
         let response = self.ask(at, request, version_max, |response| response.error_code).await?;
-        Ok(Identity {
+        Ok(ProducerIdentity {
             id: ProducerId::new(response.producer_id),
             epoch: ProducerEpoch::new(response.producer_epoch),
         })
     }
 
-    /// Announces a partition.
+    /// Adds a partition to the transaction.
     pub(super) async fn add_partition(
         &self,
-        identity: Identity,
+        identity: ProducerIdentity,
         partition: &TopicPartition,
     ) -> Result<(), TransactionError> {
         let request = AddPartitionsToTxnRequest {
@@ -102,7 +103,7 @@ impl Coordinator {
             }],
             ..AddPartitionsToTxnRequest::default()
         };
-        let at = Coordinated::from(&self.id);
+        let at = CoordinatorKey::from(&self.id);
         let answer = self.ask(at, request, ADD_PARTITIONS_VERSION, |response| {
             let topics = response.results_by_topic_v3_and_below.iter();
             let partitions = topics.flat_map(|topic| &topic.results_by_partition);
@@ -114,14 +115,14 @@ impl Coordinator {
     /// Commits a group's offsets as part of the transaction.
     pub(super) async fn commit_offsets(
         &self,
-        (identity, enlistment): (Identity, Enlistment),
+        (identity, registration): (ProducerIdentity, PartitionRegistration),
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
         group: &GroupMetadata,
     ) -> Result<(), TransactionError> {
         let group_id = Str::from(group.group.as_str());
-        let version_max = match enlistment {
-            Enlistment::Written => OFFSETS_BY_NAME_VERSION,
-            Enlistment::Announced => {
+        let version_max = match registration {
+            PartitionRegistration::Implicit => OFFSETS_BY_NAME_VERSION,
+            PartitionRegistration::Explicit => {
                 let request = AddOffsetsToTxnRequest {
                     transactional_id: self.name(),
                     producer_id: identity.id.get(),
@@ -130,9 +131,9 @@ impl Coordinator {
                     ..AddOffsetsToTxnRequest::default()
                 };
                 let version_max = AddOffsetsToTxnRequest::LATEST_STABLE_VERSION;
-                let at = Coordinated::from(&self.id);
+                let at = CoordinatorKey::from(&self.id);
                 self.ask(at, request, version_max, |response| response.error_code).await?;
-                OFFSETS_ANNOUNCED_VERSION
+                OFFSETS_EXPLICIT_VERSION
             }
         };
         let request = TxnOffsetCommitRequest {
@@ -146,7 +147,7 @@ impl Coordinator {
             topics: by_topic(offsets),
             ..TxnOffsetCommitRequest::default()
         };
-        let at = Coordinated::from(&group.group);
+        let at = CoordinatorKey::from(&group.group);
         let answer = self.ask(at, request, version_max, |response| {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             worst(partitions.map(|partition| partition.error_code))
@@ -154,12 +155,13 @@ impl Coordinator {
         answer.await.map(drop)
     }
 
-    /// Ends the transaction; gives the identity for the next one, if the coordinator made it.
+    /// Sends EndTxn. Returns the producer ID and epoch for the next transaction, if the response
+    /// has them.
     pub(super) async fn end(
         &self,
-        (identity, enlistment): (Identity, Enlistment),
+        (identity, registration): (ProducerIdentity, PartitionRegistration),
         how: Ending,
-    ) -> Result<Option<Identity>, TransactionError> {
+    ) -> Result<Option<ProducerIdentity>, TransactionError> {
         let request = EndTxnRequest {
             transactional_id: self.name(),
             producer_id: identity.id.get(),
@@ -167,13 +169,13 @@ impl Coordinator {
             committed: how == Ending::Commit,
             ..EndTxnRequest::default()
         };
-        let version_max = match enlistment {
-            Enlistment::Announced => END_ANNOUNCED_VERSION,
-            Enlistment::Written => EndTxnRequest::LATEST_STABLE_VERSION,
+        let version_max = match registration {
+            PartitionRegistration::Explicit => END_EXPLICIT_VERSION,
+            PartitionRegistration::Implicit => EndTxnRequest::LATEST_STABLE_VERSION,
         };
-        let at = Coordinated::from(&self.id);
+        let at = CoordinatorKey::from(&self.id);
         let response = self.ask(at, request, version_max, |response| response.error_code).await?;
-        let next = Identity {
+        let next = ProducerIdentity {
             id: ProducerId::new(response.producer_id),
             epoch: ProducerEpoch::new(response.producer_epoch),
         };
@@ -186,7 +188,7 @@ impl Coordinator {
 
     async fn ask<R: Rpc + Clone>(
         &self,
-        at: Coordinated,
+        at: CoordinatorKey,
         request: R,
         version_max: i16,
         code: impl Fn(&R::Response) -> ErrorCode,
@@ -195,7 +197,7 @@ impl Coordinator {
         let timeout = client.config().request_timeout;
         let api = R::API_KEY.name();
         let answer = client.retrying(api, || async {
-            let mut pause = MARKERS_PAUSE;
+            let mut pause = CONCURRENT_TRANSACTIONS_BACKOFF;
             loop {
                 let call =
                     client.call_coordinator(at.clone(), request.clone(), version_max, timeout);
@@ -214,7 +216,7 @@ impl Coordinator {
     }
 }
 
-/// Of several codes the one that decides: a refusal for good, else one that may pass.
+/// Returns the most severe code: non-retriable, then retriable, then `NONE`.
 fn worst(codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
     let rank = |code: &ErrorCode| (!code.is_none(), !code.is_none() && !code.is_retriable());
     codes.max_by_key(rank).unwrap_or(ErrorCode::NONE)

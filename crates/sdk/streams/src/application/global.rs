@@ -1,7 +1,7 @@
-//! Keeps the global tables of a process as their topics are: all partitions, from the beginning.
+//! Keeps a process's global tables up to date by reading all partitions of their topics.
 
 use super::process::Process;
-use super::{ApplicationError, logs};
+use super::{ApplicationError, changelog_reader};
 use crate::data::BadData;
 use crate::state::GlobalId;
 use keld_client::{Client, ConsumerRecord};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(500);
 
-/// Reads the tables' topics until the process stops. Tasks wait until it has come to their ends.
+/// Consumes the global topics until the process stops. Tasks wait for the initial catch-up.
 pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), ApplicationError> {
     let plans = process.layout.plan.globals.iter().enumerate();
     let tables: BTreeMap<TopicName, GlobalId> =
@@ -26,20 +26,21 @@ pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), 
         partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
     }
     let all = partitions.iter().cloned();
-    let mut ends = logs::ends(&client, all, IsolationLevel::ReadCommitted).await?;
-    let mut consumer = logs::reader(&client)?;
+    let mut ends = changelog_reader::ends(&client, all, IsolationLevel::ReadCommitted).await?;
+    let mut consumer = changelog_reader::reader(&client)?;
     consumer.assign(partitions)?;
     while !process.is_stopping() {
         if !ends.is_empty() {
-            logs::keep_unread(&mut ends, &consumer);
+            changelog_reader::keep_unread(&mut ends, &consumer);
         }
         if ends.is_empty() {
-            process.are_globals_there.send_if_modified(|there| !std::mem::replace(there, true));
+            process.are_globals_loaded.send_if_modified(|there| !std::mem::replace(there, true));
         }
         match consumer.poll(POLL).await {
             Ok(records) => {
                 for record in &records {
-                    // A registry of schemas may have to answer first; without it no record counts.
+                    // Retry while the schema registry is unreachable, because no record can be
+                    // decoded without it.
                     while let Err(error) = take(&process, &tables, record) {
                         if process.is_stopping() {
                             return Ok(());
@@ -59,7 +60,7 @@ pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), 
     Ok(())
 }
 
-/// Records that are not of the table's types, or have no key, are left out.
+/// Applies a record to its global table. Skips records that have no key or do not deserialize.
 fn take(
     process: &Process,
     tables: &BTreeMap<TopicName, GlobalId>,

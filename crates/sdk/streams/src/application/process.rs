@@ -1,9 +1,9 @@
-//! What the threads of a process share.
+//! State shared by the threads of one application instance.
 
 use super::layout::{Layout, TaskId};
 use super::{ApplicationError, Settings};
-use crate::state::{Counts, Globals, Manners, StoreId};
-use crate::store::{Afterwards, DiskError, OpenError, Raw, Shelf, Snapshot, Store};
+use crate::state::{Counts, Globals, StoreId, TaskConfig};
+use crate::store::{AfterSave, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
 use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -11,24 +11,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
-/// Processes on one machine that may share a directory.
+/// The maximum number of processes that can share a state directory.
 const PROCESSES_MAX: usize = 1_000;
 
-/// A question about the state of a task.
+/// An interactive query on one task's store.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct StateQuery {
     pub(super) task: TaskId,
     pub(super) store: StoreId,
-    pub(super) wanted: Wanted,
-    /// None if the task is not there, or not ready.
-    pub(super) answer: oneshot::Sender<Option<Vec<Found>>>,
+    pub(super) wanted: KeySelection,
+    /// Receives `None` if the task is not assigned here or is still restoring.
+    pub(super) answer: oneshot::Sender<Option<Vec<QueryRow>>>,
 }
 
-/// What is asked for.
+/// The keys that a query selects.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Wanted {
+pub(super) enum KeySelection {
     Key(Vec<u8>),
-    /// Both ends included.
+    /// Both bounds are inclusive.
     Range {
         from: Vec<u8>,
         to: Vec<u8>,
@@ -36,9 +36,9 @@ pub(super) enum Wanted {
     },
 }
 
-impl Wanted {
-    /// What a store had of it at the last commit.
-    pub(super) fn find_in(&self, store: &mut Store) -> Result<Vec<Found>, DiskError> {
+impl KeySelection {
+    /// Runs the query against the store's last committed state.
+    pub(super) fn find_in(&self, store: &mut Store) -> Result<Vec<QueryRow>, DiskError> {
         let found = match self {
             Self::Key(key) => {
                 let entry = store.committed(key)?;
@@ -46,80 +46,81 @@ impl Wanted {
             }
             Self::Range { from, to, count_max } => store.committed_range(from, to, *count_max)?,
         };
-        Ok(found.into_iter().map(|(key, entry)| Found { key, value: entry.value }).collect())
+        Ok(found.into_iter().map(|(key, entry)| QueryRow { key, value: entry.value }).collect())
     }
 }
 
-/// A key and what it has.
+/// A serialized key and value returned by a query.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Found {
+pub(super) struct QueryRow {
     pub(super) key: Raw,
     pub(super) value: Raw,
 }
 
-/// Where a thread is told of what others want.
+/// A worker thread's queue of pending queries, with its wakeup.
 #[derive(Debug, Default)]
-struct Desk {
-    bell: Notify,
-    questions: Mutex<Vec<Question>>,
+struct QueryInbox {
+    wakeup: Notify,
+    questions: Mutex<Vec<StateQuery>>,
 }
 
-/// The right to restore a task's state. Were there two at it, the slower would write old values over new.
-pub(super) type Claim = Arc<OwnedSemaphorePermit>;
+/// An exclusive permit to restore a task. With two concurrent restores, the slower could overwrite
+/// new values with old ones.
+pub(super) type RestorePermit = Arc<OwnedSemaphorePermit>;
 
-/// Changes on their way to the disk. They get there whether somebody waits or not.
+/// A background write of store changes. It completes even if this handle is dropped.
 #[derive(Debug)]
-pub(super) struct Saving {
+pub(super) struct PendingSave {
     freed: oneshot::Receiver<()>,
     done: oneshot::Receiver<Result<(), DiskError>>,
 }
 
-impl Saving {
-    /// Waits until they take no memory any more. Only once.
+impl PendingSave {
+    /// Waits until the changes no longer occupy memory. Call at most once.
     pub(super) async fn freed(&mut self) {
-        // Where writing has ended without a word they are gone, too.
+        // A dropped sender also means that the memory is released.
         (&mut self.freed).await.ok();
     }
 
-    /// Waits until the disk has them.
+    /// Waits until the changes are on disk.
     pub(super) async fn done(self) -> Result<(), DiskError> {
         self.done.await.unwrap_or_else(|_| Err(DiskError::panicked()))
     }
 }
 
-/// See the module's documentation.
+/// The state shared by all threads of one application instance.
 #[derive(Debug)]
 pub(super) struct Process {
-    /// The same for all of its threads, and no other process.
+    /// The unique ID of this process.
     pub(super) id: String,
     pub(super) env: Env,
     pub(super) settings: Settings,
     pub(super) layout: Layout,
     pub(super) globals: Arc<Globals>,
-    /// Whether the global tables are complete.
-    pub(super) are_globals_there: watch::Sender<bool>,
-    /// Where state is on disk.
-    pub(super) shelf: Option<Shelf>,
-    /// Where others find this process.
+    /// Whether the global tables have caught up.
+    pub(super) are_globals_loaded: watch::Sender<bool>,
+    /// The on-disk state database, if a state directory is configured.
+    pub(super) state_db: Option<StateDb>,
+    /// The address of the HTTP query server.
     pub(super) endpoint: OnceLock<String>,
-    /// What the topology does, for people.
+    /// The human-readable topology description.
     pub(super) description: String,
     is_stopping: AtomicBool,
     counts: Mutex<Counts>,
-    /// How many records each step has sent on, by its place.
+    /// Records forwarded per operator.
     steps: Mutex<Vec<u64>>,
-    desks: Vec<Desk>,
-    /// The thread that has a task.
-    homes: Mutex<BTreeMap<TaskId, usize>>,
-    /// One [`Claim`] for each task.
+    inboxes: Vec<QueryInbox>,
+    /// The thread that owns each task.
+    owners: Mutex<BTreeMap<TaskId, usize>>,
+    /// One [`RestorePermit`] for each task.
     claims: Mutex<BTreeMap<TaskId, Arc<Semaphore>>>,
-    /// What each thread said last.
-    reports: Mutex<BTreeMap<usize, Report>>,
+    /// The latest metrics of each thread.
+    reports: Mutex<BTreeMap<usize, ThreadMetrics>>,
 }
 
-/// How far a thread is, and how much it keeps.
+/// A thread's consumer lag and state size.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Report {
+pub(super) struct ThreadMetrics {
     pub(super) lags: Vec<(TopicPartition, i64)>,
     pub(super) state_bytes: usize,
 }
@@ -129,28 +130,28 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Process {
-    /// Opens the state on disk. Blocks.
+    /// Opens the state database. Blocks the thread.
     pub(super) fn new(
         env: Env,
         settings: Settings,
         layout: Layout,
         description: String,
     ) -> Result<Self, ApplicationError> {
-        let shelf = open(&env, &settings)?;
+        let state_db = open(&env, &settings)?;
         let globals = Globals::new(layout.plan.globals.len());
         Ok(Self {
             id: env.random.uuid().to_string(),
-            are_globals_there: watch::Sender::new(layout.plan.globals.is_empty()),
+            are_globals_loaded: watch::Sender::new(layout.plan.globals.is_empty()),
             globals,
-            shelf,
+            state_db,
             endpoint: OnceLock::new(),
             description,
             reports: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             counts: Mutex::default(),
             steps: Mutex::new(vec![0; layout.plan.nodes.len()]),
-            desks: (0..settings.threads.max(1)).map(|_| Desk::default()).collect(),
-            homes: Mutex::default(),
+            inboxes: (0..settings.threads.max(1)).map(|_| QueryInbox::default()).collect(),
+            owners: Mutex::default(),
             claims: Mutex::default(),
             env,
             settings,
@@ -162,13 +163,13 @@ impl Process {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Has all threads commit and end.
+    /// Signals all threads to commit and exit.
     pub(super) fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        self.desks.iter().for_each(|desk| desk.bell.notify_one());
+        self.inboxes.iter().for_each(|inbox| inbox.wakeup.notify_one());
     }
 
-    /// Adds what has happened since the last call.
+    /// Adds the difference between two of a task's counts to the process totals.
     pub(super) fn count(&self, before: Counts, now: Counts) {
         let mut all = lock(&self.counts);
         all.read += now.read - before.read;
@@ -176,7 +177,7 @@ impl Process {
         all.dead += now.dead - before.dead;
     }
 
-    /// Adds what steps have sent on, and has them begin anew.
+    /// Adds per-operator counts to the totals and resets them.
     pub(super) fn count_steps(&self, steps: &mut [u64]) {
         for (all, step) in lock(&self.steps).iter_mut().zip(steps) {
             *all += std::mem::take(step);
@@ -191,120 +192,121 @@ impl Process {
         *lock(&self.counts)
     }
 
-    pub(super) fn report(&self, thread: usize, report: Report) {
+    pub(super) fn report(&self, thread: usize, report: ThreadMetrics) {
         lock(&self.reports).insert(thread, report);
     }
 
-    /// How many records each partition has that are not read yet.
+    /// The consumer lag of each assigned partition.
     pub(super) fn lags(&self) -> Vec<(TopicPartition, i64)> {
         lock(&self.reports).values().flat_map(|report| report.lags.clone()).collect()
     }
 
-    /// What the state takes in memory.
+    /// The memory use of all state stores, in bytes.
     pub(super) fn state_bytes(&self) -> usize {
         lock(&self.reports).values().map(|report| report.state_bytes).sum()
     }
 
-    /// What the place on disk of a task's store is called.
-    pub(super) fn drawer_name(&self, store: StoreId, task: TaskId) -> String {
+    /// The name of the on-disk keyspace of a task's store.
+    pub(super) fn keyspace_name(&self, store: StoreId, task: TaskId) -> String {
         format!("{}-{}", self.layout.plan.stores[store.0].name, task.partition)
     }
 
-    /// Throws away what is on disk of some tasks, which nobody may have.
+    /// Deletes the on-disk state of `tasks`, which must not be running.
     pub(super) fn discard(&self, tasks: &[TaskId]) -> Result<(), ApplicationError> {
-        let Some(shelf) = &self.shelf else { return Ok(()) };
+        let Some(state_db) = &self.state_db else { return Ok(()) };
         for task in tasks {
-            for store in &self.layout.places[task.place].part.stores {
+            for store in &self.layout.subtopologies[task.place].part.stores {
                 let kind = self.layout.plan.stores[store.0].shape.kind;
-                let emptied = shelf.empty_drawer(&self.drawer_name(*store, *task), kind);
+                let emptied = state_db.empty_keyspace(&self.keyspace_name(*store, *task), kind);
                 emptied.map_err(|error| ApplicationError::Directory(error.to_string()))?;
             }
         }
         Ok(())
     }
 
-    pub(super) fn manners(&self) -> Manners {
-        Manners {
-            is_patient: self.settings.updates == super::Updates::Last,
+    pub(super) fn config(&self) -> TaskConfig {
+        TaskConfig {
+            emits_on_commit: self.settings.updates == super::Updates::Last,
             keeps_late: self.settings.keep_late,
         }
     }
 
-    /// How much memory the state of one thread may take.
-    pub(super) fn bytes_a_thread(&self) -> usize {
-        // A quarter is for what the disk's side keeps in memory, and for what is on its way.
-        self.settings.memory_bytes / 4 * 3 / self.desks.len()
+    /// The state memory budget of one thread, in bytes.
+    pub(super) fn bytes_per_thread(&self) -> usize {
+        // A quarter is reserved for the storage engine's caches and for writes in flight.
+        self.settings.memory_bytes / 4 * 3 / self.inboxes.len()
     }
 
-    /// How much memory a task may take while it is restored, if all of them should be here.
-    pub(super) fn bytes_a_task(&self) -> usize {
+    /// The memory budget of one restoring task, assuming that all stateful tasks run in this
+    /// process.
+    pub(super) fn bytes_per_task(&self) -> usize {
         self.settings.memory_bytes / 4 * 3 / self.layout.stateful_tasks().max(1)
     }
 
-    /// Waits until a thread is wanted.
+    /// Waits until `thread` has a query to serve or must stop.
     pub(super) async fn call(&self, thread: usize) {
-        self.desks[thread].bell.notified().await;
+        self.inboxes[thread].wakeup.notified().await;
     }
 
-    pub(super) fn take_questions(&self, thread: usize) -> Vec<Question> {
-        std::mem::take(&mut *lock(&self.desks[thread].questions))
+    pub(super) fn take_queries(&self, thread: usize) -> Vec<StateQuery> {
+        std::mem::take(&mut *lock(&self.inboxes[thread].questions))
     }
 
-    /// Hands a question to the thread that has the task; it is dropped where none has.
-    pub(super) fn ask(&self, question: Question) {
-        let home = lock(&self.homes).get(&question.task).copied();
-        if let Some(desk) = home.and_then(|thread| self.desks.get(thread)) {
-            lock(&desk.questions).push(question);
-            desk.bell.notify_one();
+    /// Queues a query for the thread that owns its task. Drops it if no thread does.
+    pub(super) fn ask(&self, question: StateQuery) {
+        let home = lock(&self.owners).get(&question.task).copied();
+        if let Some(inbox) = home.and_then(|thread| self.inboxes.get(thread)) {
+            lock(&inbox.questions).push(question);
+            inbox.wakeup.notify_one();
         }
     }
 
-    /// Notes which tasks a thread has.
-    pub(super) fn set_home(&self, thread: usize, tasks: impl Iterator<Item = TaskId>) {
-        let mut homes = lock(&self.homes);
-        homes.retain(|_, home| *home != thread);
-        homes.extend(tasks.map(|task| (task, thread)));
+    /// Records which tasks `thread` owns.
+    pub(super) fn set_tasks(&self, thread: usize, tasks: impl Iterator<Item = TaskId>) {
+        let mut owners = lock(&self.owners);
+        owners.retain(|_, home| *home != thread);
+        owners.extend(tasks.map(|task| (task, thread)));
     }
 
-    /// Waits until nobody else in this process restores a task or writes what was restored of it.
-    pub(super) async fn claim(&self, task: TaskId) -> Claim {
+    /// Waits until no other restore of `task`, or disk write from one, is running in this process.
+    pub(super) async fn claim(&self, task: TaskId) -> RestorePermit {
         let one = || Arc::new(Semaphore::new(1));
         let claims = Arc::clone(lock(&self.claims).entry(task).or_insert_with(one));
         Arc::new(claims.acquire_owned().await.expect("nobody closes it"))
     }
 
-    /// Begins to write to the disk what it lacks of a store, whose changes are kept in a topic up to this
-    /// offset. A claim lasts until that is done.
+    /// Starts writing a store's unsaved changes to disk, as a snapshot at changelog offset
+    /// `offset`. `claim` is held until the write completes.
     pub(super) fn save(
         &self,
         store: &mut Store,
         (topic, offset): ([u8; 16], Offset),
-        afterwards: Afterwards,
-        claim: Option<Claim>,
-    ) -> Option<Saving> {
-        let (drawer, changes, counters) = store.unsaved(afterwards)?;
+        afterwards: AfterSave,
+        claim: Option<RestorePermit>,
+    ) -> Option<PendingSave> {
+        let (keyspace, changes, counters) = store.unsaved(afterwards)?;
         let (offset, wall_ms) = (offset.get(), self.env.clock.wall_ms());
         let snapshot = Snapshot { topic, offset, wall_ms, counters };
         let ((free, freed), (end, done)) = (oneshot::channel(), oneshot::channel());
         let write = move || {
-            // Whoever began it may have gone.
-            let written = drawer.write(changes, &snapshot, || free.send(()).unwrap_or_default());
-            drop((drawer, claim));
+            // The receivers may have been dropped.
+            let written = keyspace.write(changes, &snapshot, || free.send(()).unwrap_or_default());
+            drop((keyspace, claim));
             end.send(written).ok();
         };
         drop(self.env.spawn.blocking("streams save", Box::new(write)));
-        Some(Saving { freed, done })
+        Some(PendingSave { freed, done })
     }
 }
 
-/// The first folder of the application that no other process has.
-fn open(env: &Env, settings: &Settings) -> Result<Option<Shelf>, ApplicationError> {
+/// Opens the first numbered state directory that no other process has locked.
+fn open(env: &Env, settings: &Settings) -> Result<Option<StateDb>, ApplicationError> {
     let Some(directory) = &settings.directory else { return Ok(None) };
     let directory = directory.join(&settings.application);
     for number in 0..PROCESSES_MAX {
         let path = directory.join(number.to_string());
-        match Shelf::open(&*env.disk, &path, settings.memory_bytes as u64 / 8) {
-            Ok(shelf) => return Ok(Some(shelf)),
+        match StateDb::open(&*env.disk, &path, settings.memory_bytes as u64 / 8) {
+            Ok(state_db) => return Ok(Some(state_db)),
             Err(OpenError::Taken) => {}
             Err(OpenError::Disk(error)) => {
                 return Err(ApplicationError::Directory(format!("{}: {error}", path.display())));

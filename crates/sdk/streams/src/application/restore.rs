@@ -1,17 +1,16 @@
-//! Brings back what a task had when it was last committed, by whichever process.
+//! Restores a task's stores to their last committed state.
 //!
-//! It begins with the snapshot on this machine's disk, if there is one of the same topic, and reads what
-//! has changed since. A copy of a task that runs elsewhere does the same and reads on, until it is told to
-//! take the task over.
+//! A restore starts from the local snapshot, if there is one for the same topic, and replays the
+//! changelog from there. A standby task does the same and keeps following until it is promoted.
 //!
-//! What memory has no room for goes to the disk, and reading goes on while the disk is waited for.
+//! State that exceeds the memory budget is written to disk while reading continues.
 
 use super::layout::TaskId;
-use super::process::{Claim, Process, Saving};
-use super::{ApplicationError, logs};
+use super::process::{PendingSave, Process, RestorePermit};
+use super::{ApplicationError, changelog_reader};
 use crate::plan::Topic;
 use crate::state::StoreId;
-use crate::store::{Afterwards, Shelf, Snapshot, Store};
+use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
 use keld_client::{Client, Consumer, ConsumerRecord};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
@@ -20,63 +19,63 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long to wait for more of a changelog before looking again.
+/// The poll timeout of the restore consumer.
 const POLL: Duration = Duration::from_millis(100);
 
-/// How old a snapshot may be: topics forget after a day that a key was deleted.
+/// The maximum age of a usable snapshot. Compaction removes tombstones after one day.
 const SNAPSHOT_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 
-/// Where a store's changes are.
+/// The restore progress of one store's changelog partition.
 #[derive(Debug)]
-struct Followed {
+struct ChangelogProgress {
     store: StoreId,
     topic: [u8; 16],
-    /// The first change that is not wanted, once that is known. The consumer reads beyond it.
+    /// The offset at which the restore ends, once known. The consumer may read past it.
     end: Option<Offset>,
-    saving: Option<Saving>,
+    saving: Option<PendingSave>,
 }
 
-impl Followed {
-    /// Waits until the disk has what was left to it.
+impl ChangelogProgress {
+    /// Waits for the pending disk write, if any.
     async fn saved(&mut self) -> Result<(), ApplicationError> {
         let Some(saving) = self.saving.take() else { return Ok(()) };
         saving.done().await.map_err(|error| ApplicationError::Directory(error.to_string()))
     }
 }
 
-/// A task whose state is brought back.
+/// Restores a task's stores, or follows their changelogs as a standby.
 #[derive(Debug)]
-pub(super) struct Copy {
+pub(super) struct Restorer {
     process: Arc<Process>,
     client: Client,
     at: TaskId,
-    claim: Claim,
+    claim: RestorePermit,
     task: Task,
     consumer: Consumer,
-    followed: BTreeMap<TopicPartition, Followed>,
+    followed: BTreeMap<TopicPartition, ChangelogProgress>,
 }
 
-/// A task as it was when it was last committed.
+/// A task restored to its last committed state.
 #[derive(Debug)]
 pub(super) struct Restored {
     pub(super) task: Task,
-    /// Where the changes of each store go on, and the id of their topic.
+    /// The changelog topic ID and next offset of each store.
     pub(super) logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
 }
 
-impl Copy {
-    /// Takes what the disk has.
+impl Restorer {
+    /// Loads the local snapshots and starts following the changelogs.
     pub(super) async fn begin(
         process: Arc<Process>,
         client: Client,
         at: TaskId,
     ) -> Result<Self, ApplicationError> {
         let claim = process.claim(at).await;
-        let mut task = Task::new(&process.layout.plan, &process.globals, process.manners());
+        let mut task = Task::new(&process.layout.plan, &process.globals, process.config());
         task.set_ahead_max(process.settings.ahead_max);
-        let (consumer, followed) = (logs::reader(&client)?, BTreeMap::new());
+        let (consumer, followed) = (changelog_reader::reader(&client)?, BTreeMap::new());
         let mut copy = Self { process, client, at, claim, task, consumer, followed };
-        let stores = copy.process.layout.places[at.place].part.stores.clone();
+        let stores = copy.process.layout.subtopologies[at.place].part.stores.clone();
         let logged = stores.into_iter().filter(|store| !copy.process.layout.is_table(*store));
         let logged: Vec<StoreId> = logged.collect();
         let ends = copy.ends(&logged).await?;
@@ -90,8 +89,8 @@ impl Copy {
         TopicPartition::new(name, PartitionIndex::new(self.at.partition))
     }
 
-    /// Where the changes of stores end. To the very end: what a dead process has left open there has to be
-    /// aborted first.
+    /// Returns the changelogs' high watermarks. Reading up to them waits for a dead instance's open
+    /// transaction to be aborted.
     async fn ends(
         &self,
         stores: &[StoreId],
@@ -101,7 +100,8 @@ impl Copy {
         }
         let mut partitions = stores.iter().map(|store| self.log(*store));
         let all = partitions.clone();
-        let ends = logs::ends(&self.client, all, IsolationLevel::ReadUncommitted).await?;
+        let ends =
+            changelog_reader::ends(&self.client, all, IsolationLevel::ReadUncommitted).await?;
         if let Some(partition) = partitions.find(|partition| !ends.contains_key(partition)) {
             let what = format!("{partition} is gone: make it anew, or stop the application");
             return Err(ApplicationError::Topics(what));
@@ -109,7 +109,8 @@ impl Copy {
         Ok(ends)
     }
 
-    /// Begins to read the changes of stores, which no snapshot may be ahead of.
+    /// Starts consuming the stores' changelogs. Snapshots ahead of the given end offsets are
+    /// discarded.
     async fn follow(&mut self, stores: Vec<(StoreId, Offset)>) -> Result<(), ApplicationError> {
         let names = stores.iter().map(|(store, _)| self.process.layout.logs[store.0].clone());
         let known = self.client.refresh_topics(names, false).await?;
@@ -119,7 +120,7 @@ impl Copy {
             let id = known.topics.get(&partition.topic).map(|topic| topic.id);
             let topic = id.map_or([0; 16], |id| *id.uuid().as_bytes());
             let snapshot = self.open(store, topic, end).await?;
-            let followed = Followed { store, topic, end: None, saving: None };
+            let followed = ChangelogProgress { store, topic, end: None, saving: None };
             self.followed.insert(partition.clone(), followed);
             begun.push((partition, snapshot));
         }
@@ -132,16 +133,17 @@ impl Copy {
         Ok(())
     }
 
-    /// Gives a store its place on disk, with what is there if that is of use.
+    /// Attaches a store to its on-disk keyspace. Returns the snapshot if it is usable, and
+    /// otherwise clears the keyspace.
     async fn open(
         &mut self,
         id: StoreId,
         topic: [u8; 16],
         end: Offset,
     ) -> Result<Option<Snapshot>, ApplicationError> {
-        let Some(shelf) = &self.process.shelf else { return Ok(None) };
+        let Some(state_db) = &self.process.state_db else { return Ok(None) };
         let plan = &self.process.layout.plan.stores[id.0];
-        let name = self.process.drawer_name(id, self.at);
+        let name = self.process.keyspace_name(id, self.at);
         let now = self.process.env.clock.wall_ms();
         let is_of_use = |snapshot: &Snapshot| {
             let age = now.saturating_sub(snapshot.wall_ms);
@@ -149,13 +151,13 @@ impl Copy {
                 && snapshot.offset <= end.get()
                 && (0..SNAPSHOT_AGE_MAX_MS).contains(&age)
         };
-        let bytes_max = self.process.bytes_a_task();
+        let bytes_max = self.process.bytes_per_task();
         let kind = plan.shape.kind;
         let store = self.task.state_mut().store_mut(id);
-        let found = shelf.drawer(&name, kind).and_then(|drawer| {
-            let snapshot = drawer.snapshot()?.filter(is_of_use);
+        let found = state_db.keyspace(&name, kind).and_then(|keyspace| {
+            let snapshot = keyspace.snapshot()?.filter(is_of_use);
             if let Some(snapshot) = &snapshot {
-                store.open(drawer, Some(snapshot), bytes_max)?;
+                store.open(keyspace, Some(snapshot), bytes_max)?;
             }
             Ok(snapshot)
         });
@@ -165,41 +167,44 @@ impl Copy {
         let snapshot = found.unwrap_or_default();
         if snapshot.is_none() {
             *store = Store::new(plan.shape);
-            let opened = shelf.empty_drawer(&name, kind).and_then(|it| store.open(it, None, 0));
+            let opened =
+                state_db.empty_keyspace(&name, kind).and_then(|it| store.open(it, None, 0));
             let failed = |error| ApplicationError::Directory(format!("{name}: {error}"));
             opened.map_err(failed)?;
         }
         Ok(snapshot)
     }
 
-    /// Reads some changes.
+    /// Polls once and applies the changelog records.
     async fn read(&mut self) -> Result<(), ApplicationError> {
         let records = self.consumer.poll(POLL).await?;
         let wall_ms = self.process.env.clock.wall_ms();
         for record in records {
-            if let Some(&Followed { store, end, .. }) = self.followed.get(&record.partition)
+            if let Some(&ChangelogProgress { store, end, .. }) =
+                self.followed.get(&record.partition)
                 && end.is_none_or(|end| record.offset < end)
             {
                 self.take(store, &record, wall_ms)?;
             }
         }
-        if self.process.shelf.is_some() && self.task.bytes() > self.process.bytes_a_task() {
+        if self.process.state_db.is_some() && self.task.bytes() > self.process.bytes_per_task() {
             self.save().await?;
         }
         Ok(())
     }
 
-    /// Leaves what has come to the disk; waits until there is room in memory, not until the disk has it.
+    /// Spills restored entries to disk. Waits until their memory is released, not until they are
+    /// durable.
     async fn save(&mut self) -> Result<(), ApplicationError> {
         let positions = self.consumer.next_offsets();
         for (partition, followed) in &mut self.followed {
             let Some(position) = positions.get(partition) else { continue };
             let offset = followed.end.map_or(position.offset, |end| end.min(position.offset));
-            // Of two files the later counts.
+            // Writes must stay in order, because the later file takes precedence.
             followed.saved().await?;
             let store = self.task.state_mut().store_mut(followed.store);
             let (log, claim) = ((followed.topic, offset), Some(Arc::clone(&self.claim)));
-            followed.saving = self.process.save(store, log, Afterwards::OnDiskOnly, claim);
+            followed.saving = self.process.save(store, log, AfterSave::OnDiskOnly, claim);
             if let Some(saving) = &mut followed.saving {
                 saving.freed().await;
             }
@@ -207,7 +212,7 @@ impl Copy {
         Ok(())
     }
 
-    /// Waits for the disk, after which the stores can be asked.
+    /// Completes all disk writes, after which the stores can be read.
     async fn settle(&mut self) -> Result<(), ApplicationError> {
         for followed in self.followed.values_mut() {
             self.task.state_mut().store_mut(followed.store).end_restore();
@@ -222,11 +227,12 @@ impl Copy {
         record: &ConsumerRecord,
         wall_ms: i64,
     ) -> Result<(), ApplicationError> {
-        // Only tables' topics have records without a key, and leave them out as well.
+        // Only source topics have records without a key, and tables ignore those.
         let Some(key) = &record.key else { return Ok(()) };
         let layout = &self.process.layout;
-        // What became a dead letter is no row.
-        if layout.is_table(store) && self.task.fault_of_time(record.timestamp, wall_ms).is_some() {
+        // A record that was dead-lettered never entered the table.
+        if layout.is_table(store) && self.task.timestamp_error(record.timestamp, wall_ms).is_some()
+        {
             return Ok(());
         }
         let value = record.value.as_ref();
@@ -243,7 +249,7 @@ impl Copy {
         Ok(())
     }
 
-    /// Reads on until somebody wants the task, or nobody wants the copy any more.
+    /// Follows the changelogs until the standby is promoted (`Some`) or cancelled (`None`).
     pub(super) async fn wait(
         mut self,
         mut wanted: oneshot::Receiver<()>,
@@ -262,18 +268,18 @@ impl Copy {
         }
     }
 
-    /// Reads all there is. `starts` says from where on the task reads its topics: tables are restored from
-    /// them up to there.
+    /// Reads the changelogs to their ends. Source tables are restored up to `starts`, the offsets
+    /// at which the task resumes processing.
     pub(super) async fn finish(
         mut self,
         starts: &BTreeMap<Topic, Offset>,
     ) -> Result<Restored, ApplicationError> {
-        let stores = self.process.layout.places[self.at.place].part.stores.clone();
+        let stores = self.process.layout.subtopologies[self.at.place].part.stores.clone();
         let (tables, logged): (Vec<StoreId>, Vec<StoreId>) =
             stores.into_iter().partition(|store| self.process.layout.is_table(*store));
         let mut ends = self.ends(&logged).await?;
         let tables = tables.into_iter().filter_map(|store| {
-            let topic = Topic::Outside(self.process.layout.plan.stores[store.0].name.clone());
+            let topic = Topic::External(self.process.layout.plan.stores[store.0].name.clone());
             Some((store, *starts.get(&topic)?))
         });
         let tables: Vec<(StoreId, Offset)> = tables.collect();
@@ -286,9 +292,9 @@ impl Copy {
             followed.end = Some(ends[partition]);
             logs.insert(followed.store, (followed.topic, ends[partition]));
         }
-        let _held = self.process.shelf.as_ref().map(Shelf::hold_merges);
+        let _held = self.process.state_db.as_ref().map(StateDb::pause_compaction);
         loop {
-            logs::keep_unread(&mut ends, &self.consumer);
+            changelog_reader::keep_unread(&mut ends, &self.consumer);
             if ends.is_empty() {
                 self.settle().await?;
                 return Ok(Restored { task: self.task, logs });

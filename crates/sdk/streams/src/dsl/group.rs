@@ -1,20 +1,20 @@
-//! Records of one key, counted and added up.
+//! Grouped streams and their aggregations, including cogroups.
 
 use super::Topology;
 use super::stream::Stream;
-use super::table::{Table, tell_rows};
-use super::windowed::{GroupedSessions, GroupedWindows, Place, SessionPlace};
+use super::table::{Table, emit_rows};
+use super::windowed::{GroupedSessions, GroupedWindows, SessionAggregation, WindowAggregation};
 use crate::data::Data;
-use crate::flow::{Change, Outlet, Record, Update};
+use crate::forwarding::{Change, Downstream, Record, Update};
 use crate::plan::NodeId;
 use crate::state::StoreId;
-use crate::store::{Kind, Shape};
+use crate::store::{Kind, StoreOptions};
 use crate::window::{Sessions, Windowed, Windows};
 use std::fmt;
 use std::sync::Arc;
 
 impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
-    /// Puts the records of each key together, to be counted or added up.
+    /// Groups records by their current key, for aggregation.
     pub fn group_by_key(&self) -> Grouped<'t, K, V>
     where
         K: Data,
@@ -23,7 +23,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         Grouped { stream: self.clone() }
     }
 
-    /// Gives each record another key, and puts those of each together.
+    /// Groups records by a new key. The aggregation then repartitions the stream.
     pub fn group_by<K2: Data>(
         &self,
         key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
@@ -35,20 +35,20 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     }
 }
 
-/// The records of a stream, those of each key together.
+/// A stream grouped by key and ready for aggregation, like Kafka Streams' `KGroupedStream`.
 #[derive(Clone, Debug)]
 pub struct Grouped<'t, K, V> {
     pub(super) stream: Stream<'t, K, V>,
 }
 
 impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
-    /// How many records each key has had. The name is that of the state.
+    /// Counts the records of each key. `name` names the state store.
     pub fn count(&self, name: &str) -> Table<'t, K, u64> {
         self.aggregate(name, || 0, |_, _, count| *count += 1)
     }
 
-    /// Makes one value of each key's, beginning with the first: `add` takes the next one in. The name is
-    /// that of the state.
+    /// Combines the values of each key with `add`, starting from the first value. `name` names the
+    /// state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -60,8 +60,7 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
         })
     }
 
-    /// Makes one value of each key's, beginning with `start`: `add` takes the next record in. The name is
-    /// that of the state.
+    /// Aggregates the records of each key, from `start` with `add`. `name` names the state store.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -86,24 +85,25 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
         let stream = self.stream.by_key(name);
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
-        let store = topology.store::<K, A>(name, Shape::new(Kind::Keys { kept: None }), node);
+        let store =
+            topology.store::<K, A>(name, StoreOptions::new(Kind::Keys { kept: None }), node);
         let (table, out) = Table::of_store(topology, node, store);
-        tell_rows(topology, store, &out);
+        emit_rows(topology, store, &out);
         feed(&stream, store, out, add);
         table
     }
 
-    /// Divides the records of each key by time.
+    /// Divides each key's records into time windows.
     pub fn windowed(&self, windows: Windows) -> GroupedWindows<'t, K, V> {
         GroupedWindows::new(self.stream.clone(), windows)
     }
 
-    /// Divides the records of each key where none came for a while.
+    /// Divides each key's records into session windows.
     pub fn sessions(&self, sessions: Sessions) -> GroupedSessions<'t, K, V> {
         GroupedSessions::new(self.stream.clone(), sessions)
     }
 
-    /// Begins a value that several streams add to.
+    /// Starts a cogroup, in which several streams update one aggregate per key.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -123,47 +123,46 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
     }
 }
 
-/// Adds each record of a stream to what its key has in a store.
+/// Attaches an operator that aggregates each record of `stream` into `store`.
 fn feed<K: Data, V: Data, A: Data>(
     stream: &Stream<'_, K, V>,
     store: StoreId,
-    out: Arc<Outlet<Update<K, A>>>,
+    out: Arc<Downstream<Update<K, A>>>,
     add: impl Fn(&K, &V, &mut Option<A>) + Send + Sync + 'static,
 ) {
     stream.attach(move |state, Record { key, value, timestamp }| {
         let at = state.raw(key)?;
         let (time, mut new) = state.get::<A>(store, &at)?.unzip();
         let timestamp = time.map_or(timestamp, |time| timestamp.max(time));
-        let old = if state.manners.is_patient { None } else { new.clone() };
+        let old = if state.config.emits_on_commit { None } else { new.clone() };
         add(key, value, &mut new);
         if let Some(new) = &new {
             state.put(store, &at, timestamp, new)?;
         }
-        if state.manners.is_patient {
+        if state.config.emits_on_commit {
             return Ok(());
         }
         out.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
     });
 }
 
-/// Where the streams of a [`Cogrouped`] meet.
-enum Meeting<K, A> {
-    Keys(StoreId, Arc<Outlet<Update<K, A>>>),
-    Windows(Place<K, A>),
-    Sessions(SessionPlace<K, A>),
+/// The shared store into which the streams of a [`Cogrouped`] aggregate.
+enum CogroupTarget<K, A> {
+    Keys(StoreId, Arc<Downstream<Update<K, A>>>),
+    Windows(WindowAggregation<K, A>),
+    Sessions(SessionAggregation<K, A>),
 }
 
-/// How a value begins.
+/// Creates the initial aggregate.
 type Start<A> = Arc<dyn Fn() -> A + Send + Sync>;
 
-/// Leads a stream to the meeting.
-type Lead<'t, K, A> = Box<dyn FnOnce(&Meeting<K, A>, Start<A>) + 't>;
+/// Connects one stream to the shared store.
+type Connector<'t, K, A> = Box<dyn FnOnce(&CogroupTarget<K, A>, Start<A>) + 't>;
 
-/// Brings a stream's records to the partitions of their keys, by a topic of this name if need be; gives
-/// the last step of it.
-type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Lead<'t, K, A>) + 't>;
+/// Repartitions one stream under the given name if needed. Returns its last node and its connector.
+type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Connector<'t, K, A>) + 't>;
 
-/// Several streams that add to one value a key.
+/// Several grouped streams that update one aggregate per key.
 pub struct Cogrouped<'t, K, A> {
     topology: &'t Topology,
     members: Vec<Member<'t, K, A>>,
@@ -176,7 +175,7 @@ impl<K, A> fmt::Debug for Cogrouped<'_, K, A> {
 }
 
 impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
-    /// Has another stream add to the value.
+    /// Adds another stream, with its own aggregator.
     #[must_use]
     pub fn cogroup<V: Data>(
         mut self,
@@ -187,14 +186,14 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         self.members.push(Box::new(move |name| {
             let stream = stream.by_key(name);
             let node = stream.node;
-            let lead: Lead<'t, K, A> = Box::new(move |meeting, start| {
+            let lead: Connector<'t, K, A> = Box::new(move |target, start| {
                 let add = move |key: &K, value: &V, sum: &mut Option<A>| {
                     add(key, value, sum.get_or_insert_with(|| start()));
                 };
-                match meeting {
-                    Meeting::Keys(store, out) => feed(&stream, *store, Arc::clone(out), add),
-                    Meeting::Windows(place) => place.feed(&stream, add),
-                    Meeting::Sessions(place) => place.feed(&stream, add),
+                match target {
+                    CogroupTarget::Keys(store, out) => feed(&stream, *store, Arc::clone(out), add),
+                    CogroupTarget::Windows(place) => place.feed(&stream, add),
+                    CogroupTarget::Sessions(place) => place.feed(&stream, add),
                 }
             });
             (node, lead)
@@ -202,19 +201,19 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         self
     }
 
-    /// Divides the records by time.
+    /// Divides the records into time windows.
     #[must_use]
     pub fn windowed(self, windows: Windows) -> CogroupedWindows<'t, K, A> {
         CogroupedWindows { group: self, windows, is_final: false }
     }
 
-    /// Divides the records where none came for a while.
+    /// Divides the records into session windows.
     #[must_use]
     pub fn sessions(self, sessions: Sessions) -> CogroupedSessions<'t, K, A> {
         CogroupedSessions { group: self, sessions }
     }
 
-    /// The values, each beginning with `start`. The name is that of the state.
+    /// Returns the table of aggregates, each initialized by `start`. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,
@@ -222,11 +221,11 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
     ) -> Table<'t, K, A> {
         let topology = self.topology;
         self.meet(name, Arc::new(start), |node| {
-            let shape = Shape::new(Kind::Keys { kept: None });
+            let shape = StoreOptions::new(Kind::Keys { kept: None });
             let store = topology.store::<K, A>(name, shape, node);
             let (table, out) = Table::of_store(topology, node, store);
-            tell_rows(topology, store, &out);
-            (table, Meeting::Keys(store, out))
+            emit_rows(topology, store, &out);
+            (table, CogroupTarget::Keys(store, out))
         })
     }
 
@@ -234,18 +233,18 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         self,
         name: &str,
         start: Start<A>,
-        make: impl FnOnce(NodeId) -> (T, Meeting<K, A>),
+        make: impl FnOnce(NodeId) -> (T, CogroupTarget<K, A>),
     ) -> T {
         let members = self.members.into_iter().enumerate();
         let members = members.map(|(place, member)| member(&format!("{name}-{place}")));
-        let (nodes, leads): (Vec<NodeId>, Vec<Lead<'t, K, A>>) = members.unzip();
-        let (table, meeting) = make(self.topology.step(&format!("cogroup {name}"), &nodes));
-        leads.into_iter().for_each(|lead| lead(&meeting, Arc::clone(&start)));
+        let (nodes, leads): (Vec<NodeId>, Vec<Connector<'t, K, A>>) = members.unzip();
+        let (table, target) = make(self.topology.step(&format!("cogroup {name}"), &nodes));
+        leads.into_iter().for_each(|lead| lead(&target, Arc::clone(&start)));
         table
     }
 }
 
-/// Several streams that add to one value a key and window.
+/// Several grouped streams that update one aggregate per key and time window.
 #[derive(Debug)]
 pub struct CogroupedWindows<'t, K, A> {
     group: Cogrouped<'t, K, A>,
@@ -254,13 +253,13 @@ pub struct CogroupedWindows<'t, K, A> {
 }
 
 impl<'t, K: Data, A: Data> CogroupedWindows<'t, K, A> {
-    /// Tells each window's result once, when the window closes, instead of at every record.
+    /// Emits each window's result once, when the window closes, instead of on every update.
     #[must_use]
     pub fn on_close(self) -> Self {
         Self { is_final: true, ..self }
     }
 
-    /// The values, each beginning with `start`. The name is that of the state.
+    /// Returns the table of aggregates, each initialized by `start`. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,
@@ -269,13 +268,13 @@ impl<'t, K: Data, A: Data> CogroupedWindows<'t, K, A> {
         let Self { group, windows, is_final } = self;
         let topology = group.topology;
         group.meet(name, Arc::new(start), |node| {
-            let (table, place) = Place::new(topology, node, name, windows, is_final);
-            (table, Meeting::Windows(place))
+            let (table, place) = WindowAggregation::new(topology, node, name, windows, is_final);
+            (table, CogroupTarget::Windows(place))
         })
     }
 }
 
-/// Several streams that add to one value a key and session.
+/// Several grouped streams that update one aggregate per key and session.
 #[derive(Debug)]
 pub struct CogroupedSessions<'t, K, A> {
     group: Cogrouped<'t, K, A>,
@@ -283,8 +282,8 @@ pub struct CogroupedSessions<'t, K, A> {
 }
 
 impl<'t, K: Data, A: Data> CogroupedSessions<'t, K, A> {
-    /// The values, each beginning with `start`; `merge` adds another session's value, when a record has joined
-    /// them. The name is that of the state.
+    /// Returns the table of aggregates, each initialized by `start`. `merge` combines two sessions
+    /// when a record bridges them. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,
@@ -300,8 +299,9 @@ impl<'t, K: Data, A: Data> CogroupedSessions<'t, K, A> {
         };
         group.meet(name, start, |node| {
             let sessions = (sessions, false);
-            let (table, place) = SessionPlace::new(topology, node, name, sessions, Arc::new(merge));
-            (table, Meeting::Sessions(place))
+            let (table, place) =
+                SessionAggregation::new(topology, node, name, sessions, Arc::new(merge));
+            (table, CogroupTarget::Sessions(place))
         })
     }
 }

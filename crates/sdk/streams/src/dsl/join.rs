@@ -1,32 +1,32 @@
-//! Records and rows that belong together.
+//! Stream-stream, stream-table and table-table joins.
 
 use super::stream::Stream;
 use super::table::{Row, Table};
 use crate::data::Data;
-use crate::flow::{Change, Done, Outlet, Record, Step};
+use crate::forwarding::{Change, Done, Downstream, Record, Step};
 use crate::state::{State, StateError, StoreId};
-use crate::store::{Kind, Raw, Shape, window_key};
+use crate::store::{Kind, Raw, StoreOptions, window_key};
 use crate::window::{JoinWindows, millis};
 use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
 
-/// Which side's records count without a partner.
+/// The sides whose unmatched records are emitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Alone {
+struct Unmatched {
     left: bool,
     right: bool,
 }
 
-impl Alone {
+impl Unmatched {
     const NONE: Self = Self { left: false, right: false };
     const LEFT: Self = Self { left: true, right: false };
     const BOTH: Self = Self { left: true, right: true };
 }
 
 impl<'t, K: Data, V: Data> Stream<'t, K, V> {
-    /// Makes a record of each pair of records that have one key and times close to each other. The name is
-    /// that of the state.
+    /// Inner windowed join: emits a record for each pair with equal keys and timestamps within
+    /// `windows`. `name` prefixes the state stores.
     pub fn join<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -37,11 +37,11 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.zip(right).map(|(left, right)| make(key, left, right))
         };
-        pair(name, (self, other), windows, Alone::NONE, make)
+        pair(name, (self, other), windows, Unmatched::NONE, make)
     }
 
-    /// As [`join`](Self::join), and when its window has closed, one of each record of this stream that has
-    /// found no partner.
+    /// Like [`join`](Self::join), but also emits each unmatched record of this stream when its
+    /// window closes.
     pub fn left_join<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -52,11 +52,11 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.map(|left| make(key, left, right))
         };
-        pair(name, (self, other), windows, Alone::LEFT, make)
+        pair(name, (self, other), windows, Unmatched::LEFT, make)
     }
 
-    /// As [`join`](Self::join), and when its window has closed, one of each record of either stream that has
-    /// found no partner.
+    /// Like [`join`](Self::join), but also emits each unmatched record of either stream when its
+    /// window closes.
     pub fn outer_join<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -66,11 +66,12 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
     ) -> Stream<'t, K, O> {
         let make =
             move |key: &K, left: Option<&V>, right: Option<&V2>| Some(make(key, left, right));
-        pair(name, (self, other), windows, Alone::BOTH, make)
+        pair(name, (self, other), windows, Unmatched::BOTH, make)
     }
 
-    /// Looks the key of each record up in a table, and makes a record of both; of none where the key is not
-    /// there. The name is that of the topic by which records with new keys get to the table's partitions.
+    /// Inner join with a table on the record key. Records without a match are dropped.
+    ///
+    /// `name` names the repartition topic, which is needed if this stream's key was changed.
     pub fn join_table<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -80,7 +81,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         self.look_up(name, table, move |key, value, row| row.map(|row| make(key, value, row)))
     }
 
-    /// As [`join_table`](Self::join_table), also where the key is not there.
+    /// Like [`join_table`](Self::join_table), but keeps records without a match.
     pub fn left_join_table<V2: Data, O: 'static>(
         &self,
         name: &str,
@@ -98,7 +99,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
     ) -> Stream<'t, K, O> {
         let stream = self.by_key(name);
         let node = self.topology.step(&format!("join {name}"), &[stream.node, table.node]);
-        let outlet: Arc<Outlet<Step<K, O>>> = Outlet::of(node.0);
+        let outlet: Arc<Downstream<Step<K, O>>> = Downstream::of(node.0);
         let (out, view) = (Arc::clone(&outlet), table.view());
         stream.attach(move |state, Record { key, value, timestamp }| {
             let row = view(state, key)?;
@@ -116,7 +117,7 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
     name: &str,
     (left, right): (&Stream<'t, K, A>, &Stream<'t, K, B>),
     windows: JoinWindows,
-    alone: Alone,
+    unmatched: Unmatched,
     make: impl Fn(&K, Option<&A>, Option<&B>) -> Option<O> + Send + Sync + 'static,
 ) -> Stream<'t, K, O> {
     let topology = left.topology;
@@ -125,16 +126,16 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
     let node = topology.step(&format!("join {name}"), &[left.node, right.node]);
     let [before, after, grace] = [windows.before, windows.after, windows.grace].map(millis);
     let retention = before + after + grace;
-    let kept = Shape::new(Kind::Windows { retention }).sorted();
+    let kept = StoreOptions::new(Kind::Windows { retention }).sorted();
     let own = topology.store::<Bytes, A>(&format!("{name}-this-join-store"), kept, node);
     let others = topology.store::<Bytes, B>(&format!("{name}-other-join-store"), kept, node);
-    let waiting = (alone != Alone::NONE).then(|| {
-        let side = if alone == Alone::BOTH { "outer" } else { "left" };
-        let shape = Shape::new(Kind::Keys { kept: None }).sorted();
+    let waiting = (unmatched != Unmatched::NONE).then(|| {
+        let side = if unmatched == Unmatched::BOTH { "outer" } else { "left" };
+        let shape = StoreOptions::new(Kind::Keys { kept: None }).sorted();
         let name = format!("{name}-{side}-shared-join-store");
         topology.store::<Bytes, Vec<Bytes>>(&name, shape, node)
     });
-    let outlet: Arc<Outlet<Step<K, O>>> = Outlet::of(node.0);
+    let outlet: Arc<Downstream<Step<K, O>>> = Downstream::of(node.0);
     let join = Arc::new(Join {
         stores: [own, others],
         waiting,
@@ -149,14 +150,14 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
             let other = other.map(|other| state.read::<B>(others, other)).transpose()?;
             Ok((join.make)(record.key, Some(record.value), other.as_ref()))
         };
-        join.take(state, record, LEFT, alone.left, made)
+        join.take(state, record, LEFT, unmatched.left, made)
     });
     right.attach(move |state, record| {
         let made = |state: &State, other: Option<&[u8]>| {
             let other = other.map(|other| state.read::<A>(own, other)).transpose()?;
             Ok((both.make)(record.key, other.as_ref(), Some(record.value)))
         };
-        both.take(state, record, RIGHT, alone.right, made)
+        both.take(state, record, RIGHT, unmatched.right, made)
     });
     Stream::new(topology, node, outlet)
 }
@@ -166,22 +167,22 @@ const RIGHT: usize = 1;
 
 type Make<K, A, B, O> = dyn Fn(&K, Option<&A>, Option<&B>) -> Option<O> + Send + Sync;
 
-/// Two streams that are joined; what there is of each side stands left first.
+/// A windowed stream-stream join. Per-side arrays are indexed by `LEFT` and `RIGHT`.
 struct Join<K, A, B, O> {
-    /// The records of each side.
+    /// The window store of each side.
     stores: [StoreId; 2],
-    /// Records that have found no partner yet: their time (8 bytes), side (0 for right, as Kafka has it),
-    /// key; and their values.
+    /// The store of unmatched records, for left and outer joins. Its key is the timestamp (8
+    /// bytes), the side (0 for right, as in Kafka Streams) and the record key.
     waiting: Option<StoreId>,
-    /// How much later a partner may be.
+    /// For each side, how much later a matching record may be, in milliseconds.
     reach: [i64; 2],
     grace: i64,
     make: Box<Make<K, A, B, O>>,
-    out: Arc<Outlet<Step<K, O>>>,
+    out: Arc<Downstream<Step<K, O>>>,
 }
 
 impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
-    /// Takes a record of a side in. `made` makes what comes out of it with a partner, or alone.
+    /// Processes a record of one side. `made` builds the result, with or without a match.
     fn take<V: Data>(
         &self,
         state: &mut State,
@@ -196,7 +197,7 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         let bytes = state.raw(value)?;
         let (_, now) = state.store_mut(self.stores[LEFT]).see(timestamp);
         if timestamp == now {
-            self.tell_waiting(state, now)?;
+            self.emit_unmatched(state, now)?;
         }
         let (from, to) = (timestamp - self.reach[other], timestamp + self.reach[side]);
         let partners = state.store_mut(self.stores[other]).windows(&at, from, to);
@@ -231,12 +232,12 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         Ok(())
     }
 
-    /// Tells of the records that can find no partner any more.
-    fn tell_waiting(&self, state: &mut State, now: i64) -> Done {
+    /// Emits the unmatched records whose join window has closed.
+    fn emit_unmatched(&self, state: &mut State, now: i64) -> Done {
         let Some(waiting) = self.waiting else { return Ok(()) };
         let is_open = |time: i64, reach: i64| time + reach + self.grace >= now;
         let shortest = self.reach[LEFT].min(self.reach[RIGHT]);
-        // Before the first key of the first time that may be open.
+        // The scan ends before the first timestamp whose window may still be open.
         let end = (now - shortest - self.grace).max(0).to_be_bytes();
         for (at, _) in state.range(waiting, &[], &end)? {
             let is_over = |(time, side, _)| !is_open(time, self.reach[side]);
@@ -277,7 +278,7 @@ fn waiting_key(time: i64, side: usize, key: &[u8]) -> Raw {
     bytes
 }
 
-/// The time, side and key of a record that waits.
+/// Splits an unmatched record's store key into timestamp, side and record key.
 fn waiting_of(at: &[u8]) -> Option<(i64, usize, &[u8])> {
     let (time, rest) = at.split_first_chunk::<8>()?;
     let (side, key) = rest.split_first()?;
@@ -285,7 +286,7 @@ fn waiting_of(at: &[u8]) -> Option<(i64, usize, &[u8])> {
 }
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// A row for each key that both tables have.
+    /// Inner join: has a row for each key that is in both tables.
     pub fn join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -294,10 +295,10 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.zip(right).map(|(left, right)| make(key, left, right))
         };
-        self.beside(other, Alone::NONE, make)
+        self.beside(other, Unmatched::NONE, make)
     }
 
-    /// A row for each key that this table has.
+    /// Left join: has a row for each key in this table.
     pub fn left_join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -306,10 +307,10 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             left.map(|left| make(key, left, right))
         };
-        self.beside(other, Alone::LEFT, make)
+        self.beside(other, Unmatched::LEFT, make)
     }
 
-    /// A row for each key that one of the tables has.
+    /// Outer join: has a row for each key in either table.
     pub fn outer_join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -318,13 +319,13 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let make = move |key: &K, left: Option<&V>, right: Option<&V2>| {
             (left.is_some() || right.is_some()).then(|| make(key, left, right))
         };
-        self.beside(other, Alone::BOTH, make)
+        self.beside(other, Unmatched::BOTH, make)
     }
 
     fn beside<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
-        alone: Alone,
+        unmatched: Unmatched,
         make: impl Fn(&K, Option<&V>, Option<&V2>) -> Option<O> + Send + Sync + 'static,
     ) -> Table<'t, K, O> {
         let node = self.topology.step("join", &[self.node, other.node]);
@@ -342,14 +343,18 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         let (next, made) = (Arc::clone(&out), Arc::clone(&make));
         self.attach(move |state, key, change| {
             let row = right(state, key)?;
-            let Some((timestamp, row)) = partner(row, &change, alone.left) else { return Ok(()) };
+            let Some((timestamp, row)) = partner(row, &change, unmatched.left) else {
+                return Ok(());
+            };
             let old = made(key, change.old, row.as_ref());
             let new = made(key, change.new, row.as_ref());
             next.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
         });
         other.attach(move |state, key, change| {
             let row = left(state, key)?;
-            let Some((timestamp, row)) = partner(row, &change, alone.right) else { return Ok(()) };
+            let Some((timestamp, row)) = partner(row, &change, unmatched.right) else {
+                return Ok(());
+            };
             let old = make(key, row.as_ref(), change.old);
             let new = make(key, row.as_ref(), change.new);
             out.send(state, key, Change { old: old.as_ref(), new: new.as_ref(), timestamp })
@@ -358,7 +363,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     }
 }
 
-/// The row beside one that changes, and the time of what comes of both; none where nothing can.
+/// Returns the result timestamp and the other table's row, or `None` if the change has no result.
 fn partner<A, B>(
     row: Option<(i64, B)>,
     change: &Change<'_, A>,

@@ -1,25 +1,26 @@
-//! Streams: records that each stand for something that happened.
+//! Streams and their stateless operators.
 
 use super::Topology;
 use crate::data::{Data, Field};
-use crate::flow::{Done, Outlet, Record, Step, caught};
+use crate::forwarding::{Done, Downstream, Record, Step, catch_panic};
 use crate::plan::{NodeId, Topic};
 use crate::state::{Failure, State};
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// Records of one key and value type, one after the other. Functions get both, key first.
+/// A stream of independent records, like Kafka Streams' `KStream`. Callbacks receive the key, then
+/// the value.
 #[derive(Debug)]
 pub struct Stream<'t, K, V> {
     pub(super) topology: &'t Topology,
     pub(super) node: NodeId,
-    outlet: Arc<Outlet<Step<K, V>>>,
-    /// Whether records may lie in other partitions than their keys belong to.
+    outlet: Arc<Downstream<Step<K, V>>>,
+    /// Whether the key may have changed, so that key-based operators must repartition.
     is_rekeyed: bool,
 }
 
-/// A stream behind a step, and where its records are sent to.
-type Next<'t, K, V> = (Stream<'t, K, V>, Arc<Outlet<Step<K, V>>>);
+/// A downstream stream and the handle that feeds it.
+type Next<'t, K, V> = (Stream<'t, K, V>, Arc<Downstream<Step<K, V>>>);
 
 impl<K, V> Clone for Stream<'_, K, V> {
     fn clone(&self) -> Self {
@@ -31,12 +32,12 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     pub(super) fn new(
         topology: &'t Topology,
         node: NodeId,
-        outlet: Arc<Outlet<Step<K, V>>>,
+        outlet: Arc<Downstream<Step<K, V>>>,
     ) -> Self {
         Self { topology, node, outlet, is_rekeyed: false }
     }
 
-    /// Has a function called with each record.
+    /// Adds a downstream operator that is called with each record.
     pub(super) fn attach(
         &self,
         step: impl Fn(&mut State, Record<'_, K, V>) -> Done + Send + Sync + 'static,
@@ -44,10 +45,10 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         self.outlet.add(Arc::new(step));
     }
 
-    /// A stream behind this one, and where its records are sent to.
+    /// Adds a node and returns its stream with the handle that feeds it.
     pub(super) fn next<K2: 'static, V2: 'static>(&self, name: &str) -> Next<'t, K2, V2> {
         let node = self.topology.step(name, &[self.node]);
-        let outlet = Outlet::of(node.0);
+        let outlet = Downstream::of(node.0);
         let next = Stream {
             topology: self.topology,
             node,
@@ -63,70 +64,70 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         (next, outlet)
     }
 
-    /// Keeps the records for which this is true.
+    /// Keeps the records for which `keep` returns `true`.
     pub fn filter(
         &self,
         keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static,
     ) -> Stream<'t, K, V> {
         let (next, out) = self.next("filter");
-        self.attach(move |state, record| match caught(|| keep(record.key, record.value))? {
+        self.attach(move |state, record| match catch_panic(|| keep(record.key, record.value))? {
             true => out.send(state, record),
             false => Ok(()),
         });
         next
     }
 
-    /// Makes another record of each. Where the key stays, [`map_values`](Self::map_values) saves the
-    /// way through a topic.
+    /// Transforms each record's key and value. If the key is unchanged, prefer
+    /// [`map_values`](Self::map_values), which avoids a repartition.
     pub fn map<K2: 'static, V2: 'static>(
         &self,
         make: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
     ) -> Stream<'t, K2, V2> {
         let (next, out) = self.rekeyed("map");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let (key, value) = caught(|| make(key, value))?;
+            let (key, value) = catch_panic(|| make(key, value))?;
             out.send(state, Record { key: &key, value: &value, timestamp })
         });
         next
     }
 
-    /// Makes another value of each record.
+    /// Transforms each record's value.
     pub fn map_values<V2: 'static>(
         &self,
         make: impl Fn(&K, &V) -> V2 + Send + Sync + 'static,
     ) -> Stream<'t, K, V2> {
         let (next, out) = self.next("map_values");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let made = caught(|| make(key, value))?;
+            let made = catch_panic(|| make(key, value))?;
             out.send(state, Record { key, value: &made, timestamp })
         });
         next
     }
 
-    /// Makes another value of each record where it can. A record with which it cannot becomes a dead
-    /// letter, with the error as its reason.
+    /// Transforms each record's value. On an error, the record goes to the dead-letter topic with
+    /// the error as its reason.
     pub fn try_map_values<V2: 'static, E: Display>(
         &self,
         make: impl Fn(&K, &V) -> Result<V2, E> + Send + Sync + 'static,
     ) -> Stream<'t, K, V2> {
         let (next, out) = self.next("try_map_values");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let made = caught(|| make(key, value))?;
+            let made = catch_panic(|| make(key, value))?;
             let made = made.map_err(|error| Failure::Record(error.to_string()))?;
             out.send(state, Record { key, value: &made, timestamp })
         });
         next
     }
 
-    /// Makes any number of records of each.
+    /// Transforms each record into zero or more records.
     pub fn flat_map<K2: 'static, V2: 'static, I: IntoIterator<Item = (K2, V2)>>(
         &self,
         make: impl Fn(&K, &V) -> I + Send + Sync + 'static,
     ) -> Stream<'t, K2, V2> {
         let (next, out) = self.rekeyed("flat_map");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let mut made = caught(|| make(key, value).into_iter())?;
-            while let Some((key, value)) = caught(|| made.next())? {
+            let mut made = catch_panic(|| make(key, value).into_iter())?;
+            while let Some((key, value)) = catch_panic(|| made.next())? {
                 out.send(state, Record { key: &key, value: &value, timestamp })?;
             }
             Ok(())
@@ -134,15 +135,15 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Makes any number of values of each record, with its key.
+    /// Transforms each record into zero or more values with the same key.
     pub fn flat_map_values<V2: 'static, I: IntoIterator<Item = V2>>(
         &self,
         make: impl Fn(&K, &V) -> I + Send + Sync + 'static,
     ) -> Stream<'t, K, V2> {
         let (next, out) = self.next("flat_map_values");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let mut made = caught(|| make(key, value).into_iter())?;
-            while let Some(value) = caught(|| made.next())? {
+            let mut made = catch_panic(|| make(key, value).into_iter())?;
+            while let Some(value) = catch_panic(|| made.next())? {
                 out.send(state, Record { key, value: &value, timestamp })?;
             }
             Ok(())
@@ -150,30 +151,31 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
-    /// Gives each record another key.
+    /// Replaces each record's key.
     pub fn select_key<K2: 'static>(
         &self,
         key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
     ) -> Stream<'t, K2, V> {
         let (next, out) = self.rekeyed("select_key");
         self.attach(move |state, Record { key, value, timestamp }| {
-            let key = caught(|| key_of(key, value))?;
+            let key = catch_panic(|| key_of(key, value))?;
             out.send(state, Record { key: &key, value, timestamp })
         });
         next
     }
 
-    /// Looks at each record. What is done here may be done again after a failure.
+    /// Calls `look` for each record. Its side effects may be repeated after a failure.
     pub fn peek(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<'t, K, V> {
         let (next, out) = self.next("peek");
         self.attach(move |state, record| {
-            caught(|| look(record.key, record.value))?;
+            catch_panic(|| look(record.key, record.value))?;
             out.send(state, record)
         });
         next
     }
 
-    /// Divides the stream: each record goes to the branch of this number, or nowhere if there is none.
+    /// Splits the stream into `N` branches. `choose` returns the branch index of each record. Records
+    /// with an index out of range are dropped.
     ///
     /// ```
     /// # let topology = keld_streams::Topology::new();
@@ -188,16 +190,16 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         let branches = [(); N].map(|()| self.next("branch"));
         let outlets = branches.each_ref().map(|(_, outlet)| Arc::clone(outlet));
         self.attach(move |state, record| {
-            let chosen = outlets.get(caught(|| choose(record.key, record.value))?);
+            let chosen = outlets.get(catch_panic(|| choose(record.key, record.value))?);
             chosen.map_or(Ok(()), |out| out.send(state, record))
         });
         branches.map(|(next, _)| next)
     }
 
-    /// The records of both, in no order between them.
+    /// Merges two streams, with no ordering guarantee between them.
     pub fn merge(&self, other: &Stream<'t, K, V>) -> Stream<'t, K, V> {
         let node = self.topology.step("merge", &[self.node, other.node]);
-        let outlet: Arc<Outlet<Step<K, V>>> = Outlet::of(node.0);
+        let outlet: Arc<Downstream<Step<K, V>>> = Downstream::of(node.0);
         for stream in [self, other] {
             let out = Arc::clone(&outlet);
             stream.attach(move |state, record| out.send(state, record));
@@ -206,13 +208,13 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         Stream { topology: self.topology, node, outlet, is_rekeyed }
     }
 
-    /// Writes each record to a topic, which is made if it is missing.
+    /// Writes each record to `topic`, which is created if it does not exist.
     pub fn to(&self, topic: &str)
     where
         K: Field,
         V: Field,
     {
-        self.write(Topic::Outside(topic.to_owned()));
+        self.write(Topic::External(topic.to_owned()));
     }
 
     fn write(&self, topic: Topic)
@@ -230,8 +232,10 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         });
     }
 
-    /// Sends the records through a topic of the application's own, so that each lies in the partition of
-    /// its key. Steps that need it do so by themselves; it is there to share the way among several.
+    /// Repartitions the stream by key through an internal topic.
+    ///
+    /// Key-based operators do this automatically. Call it explicitly to share one repartition topic
+    /// among several.
     pub fn repartition(&self, name: &str) -> Stream<'t, K, V>
     where
         K: Data,
@@ -248,7 +252,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         self.topology.read(topic)
     }
 
-    /// The same records, each in the partition of its key.
+    /// Repartitions the stream if its key may have changed.
     pub(super) fn by_key(&self, name: &str) -> Stream<'t, K, V>
     where
         K: Data,

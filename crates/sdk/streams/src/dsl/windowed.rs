@@ -1,16 +1,16 @@
-//! Records of one key, counted and added up by time.
+//! Windowed aggregations.
 //!
-//! A window is open until records come that are later than its end by more than the grace. What comes for
-//! a closed one is late: it is counted, and left out.
+//! A window closes when stream time passes its end plus the grace period. Records for a closed
+//! window are counted as late and dropped.
 
 use super::Topology;
 use super::stream::Stream;
-use super::table::{Row, Table, tell_changes};
+use super::table::{Row, Table, emit_changes};
 use crate::data::Data;
-use crate::flow::{Change, Done, Outlet, Record, Update};
+use crate::forwarding::{Change, Done, Downstream, Record, Update};
 use crate::plan::{NodeId, StorePlan, Types};
 use crate::state::{State, StateError, StoreId};
-use crate::store::{Kind, Shape, window_key, window_of};
+use crate::store::{Kind, StoreOptions, window_key, window_of};
 use crate::window::{Fixed, Window, Windowed, Windows, millis};
 use std::fmt;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ mod sessions;
 mod sliding;
 
 pub use sessions::GroupedSessions;
-pub(super) use sessions::Place as SessionPlace;
+pub(super) use sessions::SessionAggregation;
 
-pub(super) type Results<K, A> = Outlet<Update<Windowed<K>, A>>;
+pub(super) type Results<K, A> = Downstream<Update<Windowed<K>, A>>;
 
-/// Takes a record into what a window has.
+/// Adds a record to a window's aggregate.
 type Add<K, V, A> = dyn Fn(&K, &V, &mut Option<A>) + Send + Sync;
 
-/// The records of each key, divided by time.
+/// A grouped stream divided into time windows and ready for aggregation.
 #[derive(Clone, Debug)]
 pub struct GroupedWindows<'t, K, V> {
     stream: Stream<'t, K, V>,
@@ -39,19 +39,19 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         Self { stream, windows, is_final: false }
     }
 
-    /// Tells each window's result once, when the window closes, instead of at every record.
+    /// Emits each window's result once, when the window closes, instead of on every update.
     #[must_use]
     pub fn on_close(self) -> Self {
         Self { is_final: true, ..self }
     }
 
-    /// How many records each key has had in each window. The name is that of the state.
+    /// Counts the records of each key and window. `name` names the state store.
     pub fn count(&self, name: &str) -> Table<'t, Windowed<K>, u64> {
         self.aggregate(name, || 0, |_, _, count| *count += 1)
     }
 
-    /// Makes one value of each key's in a window, beginning with the first: `add` takes the next one in.
-    /// The name is that of the state.
+    /// Combines the values of each key and window with `add`, starting from the first value. `name`
+    /// names the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -63,8 +63,8 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         })
     }
 
-    /// Makes one value of each key's in a window, beginning with `start`: `add` takes the next record in.
-    /// The name is that of the state.
+    /// Aggregates the records of each key and window, from `start` with `add`. `name` names the
+    /// state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,
@@ -82,14 +82,15 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         let stream = self.stream.by_key(name);
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
-        let (table, place) = Place::new(topology, node, name, self.windows, self.is_final);
+        let (table, place) =
+            WindowAggregation::new(topology, node, name, self.windows, self.is_final);
         place.feed(&stream, add);
         table
     }
 }
 
-/// Where the windows of a step are kept, and their results go.
-pub(super) struct Place<K, A> {
+/// The store and output of a windowed aggregation, which several streams can feed.
+pub(super) struct WindowAggregation<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
     is_final: bool,
@@ -99,7 +100,7 @@ pub(super) struct Place<K, A> {
     grace: i64,
 }
 
-impl<K: Data, A: Data> Place<K, A> {
+impl<K: Data, A: Data> WindowAggregation<K, A> {
     pub(super) fn new<'t>(
         topology: &'t Topology,
         node: NodeId,
@@ -124,9 +125,9 @@ impl<K: Data, A: Data> Place<K, A> {
             ));
         }
         let is_sliding = matches!(windows, Windows::Sliding { .. });
-        // What slides is found by what came up to two lengths before.
+        // A sliding window is derived from windows that started up to twice its size earlier.
         let retention = if is_sliding { 2 * size } else { size }.saturating_add(grace);
-        let shape = Shape::new(Kind::Windows { retention }).timed(is_final);
+        let shape = StoreOptions::new(Kind::Windows { retention }).timed(is_final);
         let shape = if is_sliding { shape.sorted() } else { shape };
         let types = Types::of_windows::<K, A>();
         let store = topology.plan().store(StorePlan::new(name, shape, types, node));
@@ -137,12 +138,12 @@ impl<K: Data, A: Data> Place<K, A> {
         let (mut table, out) = Table::new(topology, node, Arc::new(view));
         table.closes_after = Some(grace);
         if !is_final {
-            tell_changes(topology, store, &out, move |state, at| windowed(state, store, at, size));
+            emit_changes(topology, store, &out, move |state, at| windowed(state, store, at, size));
         }
         (table, Self { store, out, is_final, windows, size, advance, grace })
     }
 
-    /// Has a stream's records added.
+    /// Attaches an operator that aggregates the records of `stream`.
     pub(super) fn feed<V: Data>(
         &self,
         stream: &Stream<'_, K, V>,
@@ -150,18 +151,18 @@ impl<K: Data, A: Data> Place<K, A> {
     ) {
         let Self { store, is_final, size, grace, .. } = *self;
         let (out, add) = (Arc::clone(&self.out), Arc::new(add));
-        let windows = Store { store, out, add, is_final, size, grace };
+        let windows = WindowOperator { store, out, add, is_final, size, grace };
         if let Windows::Sliding { .. } = self.windows {
             stream.attach(move |state, record| windows.slide(state, record));
         } else {
-            // An advance of nothing is refused above, before any record comes.
+            // A zero advance is a topology error, so the clamp never takes effect at runtime.
             let fixed = Fixed { size, advance: self.advance.max(1), grace };
             stream.attach(move |state, record| windows.add_fixed(state, record, fixed));
         }
     }
 }
 
-/// The key and window that an entry of a store is of.
+/// Decodes a window store key into the record key and its window.
 fn windowed<K: Data>(
     state: &State,
     store: StoreId,
@@ -173,8 +174,8 @@ fn windowed<K: Data>(
     Ok(Some(Windowed { key: state.read(store, key)?, window }))
 }
 
-/// Windows of each key in a store, and where their results go.
-struct Store<K, V, A> {
+/// The operator that aggregates one stream into time windows.
+struct WindowOperator<K, V, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
     add: Arc<Add<K, V, A>>,
@@ -183,25 +184,25 @@ struct Store<K, V, A> {
     grace: i64,
 }
 
-impl<K: Data, V: Data, A: Data> Store<K, V, A> {
+impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
     fn add_fixed(&self, state: &mut State, record: Record<'_, K, V>, windows: Fixed) -> Done {
         let key = state.raw(record.key)?;
         let (before, now) = state.store_mut(self.store).see(record.timestamp);
         let closed = now - windows.grace;
         for window in windows.at(record.timestamp) {
             if window.end <= closed {
-                state.leave_out();
+                state.drop_late();
                 continue;
             }
             let old = state.get::<A>(self.store, &window_key(&key, window.start, 0))?;
             self.update(state, record, &key, window, old)?;
         }
-        // Ends are exclusive: a window is closed from its end plus the grace on.
+        // Ends are exclusive: a window is closed once stream time reaches its end plus the grace.
         let first = if before < 0 { 0 } else { before - windows.grace - self.size + 1 };
-        self.tell_closed(state, first, closed - self.size)
+        self.emit_closed(state, first, closed - self.size)
     }
 
-    /// Takes a record into a window that has, or had nothing.
+    /// Adds a record to a window whose current aggregate is `old`.
     fn update(
         &self,
         state: &mut State,
@@ -212,19 +213,19 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     ) -> Done {
         let (time, mut new) = old.unzip();
         let timestamp = time.map_or(record.timestamp, |time| record.timestamp.max(time));
-        let old = if self.is_told(state) { new.clone() } else { None };
+        let old = if self.emits_immediately(state) { new.clone() } else { None };
         (self.add)(record.key, record.value, &mut new);
         let Some(new) = new else { return Ok(()) };
         state.put(self.store, &window_key(key, window.start, 0), timestamp, &new)?;
-        self.tell(state, record.key, window, (old.as_ref(), &new), timestamp)
+        self.emit(state, record.key, window, (old.as_ref(), &new), timestamp)
     }
 
-    /// Whether changes are told of when they happen.
-    fn is_told(&self, state: &State) -> bool {
-        !self.is_final && !state.manners.is_patient
+    /// Whether updates are emitted immediately.
+    fn emits_immediately(&self, state: &State) -> bool {
+        !self.is_final && !state.config.emits_on_commit
     }
 
-    fn tell(
+    fn emit(
         &self,
         state: &mut State,
         key: &K,
@@ -232,15 +233,15 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
         (old, new): (Option<&A>, &A),
         timestamp: i64,
     ) -> Done {
-        if !self.is_told(state) {
+        if !self.emits_immediately(state) {
             return Ok(());
         }
         let key = Windowed { key: key.clone(), window };
         self.out.send(state, &key, Change { old, new: Some(new), timestamp })
     }
 
-    /// Tells the results of the windows that began between two times, both included.
-    fn tell_closed(&self, state: &mut State, first: i64, last: i64) -> Done {
+    /// With `on_close`, emits the final results of the windows that start in `first..=last`.
+    fn emit_closed(&self, state: &mut State, first: i64, last: i64) -> Done {
         if !self.is_final || last < 0 {
             return Ok(());
         }
@@ -254,13 +255,13 @@ impl<K: Data, V: Data, A: Data> Store<K, V, A> {
     }
 }
 
-impl<K, V, A> fmt::Debug for Store<K, V, A> {
+impl<K, V, A> fmt::Debug for WindowOperator<K, V, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Store").field("store", &self.store).finish_non_exhaustive()
     }
 }
 
-impl<K, A> fmt::Debug for Place<K, A> {
+impl<K, A> fmt::Debug for WindowAggregation<K, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Place").field("store", &self.store).finish_non_exhaustive()
     }

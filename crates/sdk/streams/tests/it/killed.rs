@@ -1,10 +1,11 @@
-//! Processes that come, die and stand still at random moments: every record counts once.
+//! Exactly-once processing while instances start, crash and freeze at random.
 //!
-//! `KELD_TEST_MINUTES` has it go on for so long, `KELD_TEST_SEED` repeats a run.
+//! `KELD_TEST_MINUTES` sets the duration. `KELD_TEST_SEED` repeats a run.
 
 use crate::answers::Random;
 use crate::support::{
-    PATIENCE, WATCHFUL, connect, read_updates, reader, seed, start_node, topics, write_lines,
+    FAST_FAILURE_DETECTION, RECORD_TIMEOUT, connect, read_updates, reader, seed, start_node,
+    topics, write_lines,
 };
 use keld_client::Client;
 use keld_env::os::OsRuntime;
@@ -25,10 +26,10 @@ const PARTITIONS: i32 = 4;
 const RECORDS: u64 = 1_500;
 const PROCESSES_MAX: usize = 3;
 
-/// By which a process of this test knows what it is to do.
+/// The environment variable that configures a child process.
 const ORDERS: &str = "KELD_TEST_INSTANCE";
 
-/// Counts the words of lines: they get new keys, so there are two parts with a topic between them.
+/// A word count. It rekeys records, so it has two subtopologies and a repartition topic.
 fn words(name: &str) -> Topology {
     let topology = Topology::new();
     topology
@@ -40,12 +41,12 @@ fn words(name: &str) -> Topology {
     topology
 }
 
-/// One of the applications tells of each change, the other of the last before each commit.
+/// One application emits every update, and the other only the last before each commit.
 fn updates(name: &str) -> Updates {
     if name == "streams" { Updates::Each } else { Updates::Last }
 }
 
-/// By itself it looks for a cluster where there is none; the other test starts it as a process of its own.
+/// Run directly, this tests a missing cluster. The other tests run it as an application instance.
 #[test]
 fn a_process_that_finds_no_cluster_says_so() {
     let Ok(orders) = std::env::var(ORDERS) else {
@@ -72,7 +73,7 @@ fn a_process_that_finds_no_cluster_says_so() {
     panic!("it ended by itself: {ended:?}");
 }
 
-/// A process of the application; killed when dropped, and its last words are shown when the test failed.
+/// An application instance. It is killed on drop, and its log is printed if the test failed.
 struct Instance {
     child: Child,
     log: PathBuf,
@@ -98,7 +99,7 @@ impl Instance {
         kill_process(pid, signal).expect("it lives");
     }
 
-    /// Has it stand still, or go on as if nothing had happened.
+    /// Freezes or resumes the process.
     fn pause(&mut self) {
         self.is_paused = !self.is_paused;
         self.signal(if self.is_paused { Signal::STOP } else { Signal::CONT });
@@ -107,7 +108,7 @@ impl Instance {
 
 impl Drop for Instance {
     fn drop(&mut self) {
-        // It may have ended by itself; both calls then say so, and that is fine.
+        // Both calls fail harmlessly if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {
@@ -119,8 +120,8 @@ impl Drop for Instance {
     }
 }
 
-/// Does something to the processes, none of which may have ended by itself; one at least works on.
-fn meddle(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u64) {
+/// Injects a random fault. No instance may have exited by itself, and at least one keeps running.
+fn inject_fault(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u64) {
     for instance in instances.iter_mut() {
         let ended = instance.child.try_wait().expect("a process");
         assert!(ended.is_none(), "a process has ended by itself");
@@ -136,7 +137,7 @@ fn meddle(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u
     }
 }
 
-/// Counts words by one of the protocols, for some rounds and until a time.
+/// Runs the word count with one protocol, for at least `rounds` rounds and until `until`.
 async fn count(
     (env, client, bootstrap): (&Env, &Client, &str),
     (name, folder): (&str, &Path),
@@ -155,12 +156,12 @@ async fn count(
             break;
         }
         write_lines(client, &lines, (round, RECORDS), &mut written).await;
-        // Some of it is counted, and then something happens in the middle of the rest.
+        // Inject the fault while part of the round is still unprocessed.
         let total: u64 = written.values().sum();
         let some = total - random.below(RECORDS);
         told += read_updates(&mut consumer, &mut counted, some, updates).await;
         done.fetch_add(1, Ordering::Relaxed);
-        meddle(&mut instances, start, random.below(1 << 40));
+        inject_fault(&mut instances, start, random.below(1 << 40));
     }
     for paused in instances.iter_mut().filter(|instance| instance.is_paused) {
         paused.pause();
@@ -171,7 +172,7 @@ async fn count(
     assert_eq!(told < total, updates == Updates::Last, "{name} told {told} of {total} changes");
 }
 
-/// Counts by both protocols at once; `rounds_done` has the rounds of both.
+/// Runs both protocols concurrently. `rounds_done` counts the rounds of both.
 fn count_all(bootstrap: String, rounds: u64, seed: u64, rounds_done: Arc<AtomicU64>) {
     let minutes = std::env::var("KELD_TEST_MINUTES")
         .map_or(0, |minutes| minutes.parse::<u64>().expect("a number"));
@@ -201,7 +202,8 @@ fn every_record_counts_once_though_leaders_die_too() {
     let plan = ClusterPlan::keld(3)
         .with("transaction.state.log.replication.factor", "3")
         .with("transaction.state.log.min.isr", "2");
-    let plan = WATCHFUL.iter().fold(plan, |plan, (name, value)| plan.with(name, value));
+    let plan =
+        FAST_FAILURE_DETECTION.iter().fold(plan, |plan, (name, value)| plan.with(name, value));
     let mut cluster = TestCluster::start(plan).unwrap_or_else(|error| panic!("{error:#}"));
     let (bootstrap, seed) = (cluster.bootstrap(), seed());
     let mut random = Random(seed / 2);
@@ -212,8 +214,8 @@ fn every_record_counts_once_though_leaders_die_too() {
         let led = ["__transaction_state", "__consumer_offsets", "lines-streams", "counts-classic"];
         let mut seen = 0;
         loop {
-            // Between two deaths something is counted.
-            eventually_within("words are counted", PATIENCE, || {
+            // Require progress between two broker failures.
+            eventually_within("words are counted", RECORD_TIMEOUT, || {
                 let is_on = rounds_done.load(Ordering::Relaxed) > seen || counting.is_finished();
                 is_on.then_some(()).ok_or("not yet")
             });

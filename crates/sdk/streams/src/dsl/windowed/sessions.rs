@@ -1,18 +1,18 @@
-//! Windows that last for as long as records of a key keep coming.
+//! Session window aggregations.
 
 use super::super::Topology;
 use super::super::stream::Stream;
 use super::super::table::{Row, Table};
 use super::Results;
 use crate::data::Data;
-use crate::flow::{Change, Done, Record};
+use crate::forwarding::{Change, Done, Record};
 use crate::plan::{NodeId, StorePlan, Types};
 use crate::state::{State, StateError, StoreId};
-use crate::store::{Kind, Raw, Shape, session_key, session_of};
+use crate::store::{Kind, Raw, StoreOptions, session_key, session_of};
 use crate::window::{Sessions, Window, Windowed, millis};
 use std::sync::Arc;
 
-/// The records of each key, divided where none came for a while.
+/// A grouped stream divided into session windows and ready for aggregation.
 #[derive(Clone, Debug)]
 pub struct GroupedSessions<'t, K, V> {
     stream: Stream<'t, K, V>,
@@ -25,19 +25,19 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         Self { stream, sessions, is_final: false }
     }
 
-    /// Tells each session's result once, when the session closes, instead of at every record.
+    /// Emits each session's result once, when the session closes, instead of on every update.
     #[must_use]
     pub fn on_close(self) -> Self {
         Self { is_final: true, ..self }
     }
 
-    /// How many records each session has had. The name is that of the state.
+    /// Counts the records of each session. `name` names the state store.
     pub fn count(&self, name: &str) -> Table<'t, Windowed<K>, u64> {
         self.aggregate(name, || 0, |_, _, count| *count += 1, |_, count, other| *count += other)
     }
 
-    /// Makes one value of each session's, beginning with the first: `add` takes the next one in. The name
-    /// is that of the state.
+    /// Combines the values of each session with `add`, starting from the first value. `name` names
+    /// the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -55,8 +55,8 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         })
     }
 
-    /// Makes one value of each session's, beginning with `start`: `add` takes the next record in, and
-    /// `merge` another session's value, when a record has joined them. The name is that of the state.
+    /// Aggregates the records of each session, from `start` with `add`. `merge` combines two
+    /// sessions when a record bridges them. `name` names the state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,
@@ -83,17 +83,18 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         let topology = stream.topology;
         let node = topology.step(&format!("aggregate {name}"), &[stream.node]);
         let sessions = (self.sessions, self.is_final);
-        let (table, place) = Place::new(topology, node, name, sessions, Arc::new(merge));
+        let (table, place) =
+            SessionAggregation::new(topology, node, name, sessions, Arc::new(merge));
         place.feed(&stream, add);
         table
     }
 }
 
-/// Takes what another session has into that of a key.
+/// Merges another session's aggregate into the current one.
 type Merge<K, A> = dyn Fn(&K, &mut Option<A>, A) + Send + Sync;
 
-/// Where the sessions of a step are kept, and their results go.
-pub(in crate::dsl) struct Place<K, A> {
+/// The store and output of a session aggregation, which several streams can feed.
+pub(in crate::dsl) struct SessionAggregation<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,
     merge: Arc<Merge<K, A>>,
@@ -102,7 +103,7 @@ pub(in crate::dsl) struct Place<K, A> {
     retention: i64,
 }
 
-impl<K: Data, A: Data> Place<K, A> {
+impl<K: Data, A: Data> SessionAggregation<K, A> {
     pub(in crate::dsl) fn new<'t>(
         topology: &'t Topology,
         node: NodeId,
@@ -112,7 +113,7 @@ impl<K: Data, A: Data> Place<K, A> {
     ) -> (Table<'t, Windowed<K>, A>, Self) {
         let gap = millis(sessions.gap);
         let retention = gap + millis(sessions.grace);
-        let shape = Shape::new(Kind::Sessions { retention }).sorted().timed(is_final);
+        let shape = StoreOptions::new(Kind::Sessions { retention }).sorted().timed(is_final);
         let types = Types::of_sessions::<K, A>();
         let store = topology.plan().store(StorePlan::new(name, shape, types, node));
         let view = move |state: &mut State, key: &Windowed<K>| -> Row<A> {
@@ -124,7 +125,7 @@ impl<K: Data, A: Data> Place<K, A> {
         (table, Self { store, out, merge, is_final, gap, retention })
     }
 
-    /// Has a stream's records added.
+    /// Attaches an operator that aggregates the records of `stream`.
     pub(in crate::dsl) fn feed<V: Data>(
         &self,
         stream: &Stream<'_, K, V>,
@@ -147,7 +148,7 @@ impl<K: Data, A: Data> Place<K, A> {
                 merged.push((Window { start, end }, old));
             }
             if window.end < closed {
-                state.leave_out();
+                state.drop_late();
             } else {
                 let is_wider = window.start != window.end;
                 for (window, old) in merged.into_iter().filter(|_| is_wider) {
@@ -168,14 +169,15 @@ impl<K: Data, A: Data> Place<K, A> {
             }
             if is_final {
                 let first = if before < 0 { 0 } else { before - retention };
-                tell_closed(state, store, &out, first.max(0), closed - 1)?;
+                emit_closed(state, store, &out, first.max(0), closed - 1)?;
             }
             Ok(())
         });
     }
 }
 
-/// The sessions of a key that a record joins, by their ends: end, start, value.
+/// Returns the sessions of `key` within `gap` of the record, as `(end, start, value)` ordered by
+/// end.
 fn joined(
     state: &State,
     id: StoreId,
@@ -192,8 +194,8 @@ fn joined(
     Ok(found.collect())
 }
 
-/// Tells the results of the sessions that ended between two times, both included.
-fn tell_closed<K: Data, A: Data>(
+/// Emits the final results of the sessions that end in `first..=last`.
+fn emit_closed<K: Data, A: Data>(
     state: &mut State,
     store: StoreId,
     out: &Results<K, A>,

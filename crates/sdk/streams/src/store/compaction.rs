@@ -1,0 +1,91 @@
+//! Pauses LSM compaction during a restore. Otherwise restored data would be rewritten repeatedly,
+//! using the disk and CPU that the restore needs.
+
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The number of level-0 files at which compaction resumes anyway, since a range scan reads them
+/// all.
+const FILES_MAX: usize = 64;
+
+/// The longest that a compaction waits for a stalled restore.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Controls whether a process's compactions may run.
+#[derive(Debug, Default)]
+pub(super) struct CompactionGate {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    holds: usize,
+    /// Whether a store has reached `FILES_MAX` during the current pause.
+    is_crowded: bool,
+}
+
+/// Pauses compaction until it is dropped.
+#[derive(Debug)]
+pub(crate) struct CompactionPause(Arc<CompactionGate>);
+
+impl State {
+    fn is_held(&self) -> bool {
+        self.holds > 0 && !self.is_crowded
+    }
+}
+
+impl CompactionGate {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn hold(self: &Arc<Self>) -> CompactionPause {
+        let mut state = self.state();
+        state.is_crowded &= state.holds > 0;
+        state.holds += 1;
+        CompactionPause(Arc::clone(self))
+    }
+
+    /// Reports a store's current number of level-0 files.
+    pub(super) fn note_files(&self, count: usize) {
+        if count >= FILES_MAX {
+            self.state().is_crowded = true;
+            self.changed.notify_all();
+        }
+    }
+
+    /// Blocks while compaction is paused, for up to `WAIT_MAX`.
+    pub(super) fn wait(&self) {
+        drop(self.changed.wait_timeout_while(self.state(), WAIT_MAX, |state| state.is_held()));
+    }
+}
+
+impl Drop for CompactionPause {
+    fn drop(&mut self) {
+        self.0.state().holds -= 1;
+        self.0.changed.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merges_wait_for_the_last_restore_unless_files_become_too_many() {
+        let compaction: Arc<CompactionGate> = Arc::default();
+        let (first, second) = (compaction.hold(), compaction.hold());
+        drop(first);
+        compaction.note_files(FILES_MAX - 1);
+        assert!(compaction.state().is_held());
+        compaction.note_files(FILES_MAX);
+        let third = compaction.hold();
+        assert!(!compaction.state().is_held());
+        drop((second, third));
+        let later = compaction.hold();
+        assert!(compaction.state().is_held());
+        drop(later);
+        assert!(!compaction.state().is_held());
+    }
+}
