@@ -138,8 +138,15 @@ mod tests {
 
         #[test]
         fn garbage_is_an_error_and_never_a_panic(bytes: Vec<u8>) {
-            let _ = decode_offsets(&bytes);
-            let _ = decode_epochs(&bytes);
+            // 0xff is never valid UTF-8, and no entry begins with a line that has only `x`.
+            for content in [[&bytes[..], b"\xff"].concat(), [b"0\n1\nx\n", &bytes[..]].concat()] {
+                assert!(decode_offsets(&content).is_err());
+                assert!(decode_epochs(&content).is_err());
+            }
+            // Only an empty file or one that starts with version 0 is accepted.
+            let may_be_valid = bytes.is_empty() || bytes.contains(&b'0');
+            assert!(may_be_valid || decode_offsets(&bytes).is_err());
+            assert!(may_be_valid || decode_epochs(&bytes).is_err());
         }
     }
 }

@@ -159,7 +159,15 @@ mod tests {
         #[test]
         fn garbage_is_refused_and_never_a_panic(bytes: Vec<u8>) {
             let mut rest = &bytes[..];
-            while !rest.is_empty() && take_record(&mut rest).is_ok() {}
+            let mut before = rest;
+            while let Ok(record) = take_record(&mut rest) {
+                // Whatever passes as a record is exactly the bytes consumed, and no prefix of it does.
+                assert_eq!([record.bytes, rest].concat(), before);
+                assert!(take_record(&mut &record.bytes[..record.bytes.len() - 1]).is_err());
+                before = rest;
+            }
+            // A length of -1 is never a record.
+            assert!(take_record(&mut &[&[1], &bytes[..]].concat()[..]).is_err());
         }
     }
 }

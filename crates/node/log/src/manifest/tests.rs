@@ -89,6 +89,10 @@ proptest::proptest! {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&keld_record::crc32c(&body).to_be_bytes());
         bytes.extend_from_slice(&body);
-        let _ = decode(&bytes);
+        // A body with a valid checksum is accepted only if it has exactly the entries it announces.
+        let announced = body.first_chunk().map(|count| u32::from_be_bytes(*count) as usize);
+        assert!(decode(&bytes).is_none_or(|manifest| Some(manifest.len()) == announced));
+        bytes[MAGIC.len()] ^= 1;
+        assert!(decode(&bytes).is_none());
     }
 }
