@@ -147,6 +147,13 @@ impl Table {
         self.version
     }
 
+    /// Whether this version still has the snapshot that was current in `earlier`.
+    pub fn includes(&self, earlier: &Self) -> bool {
+        let id = &earlier.document["current-snapshot-id"];
+        let mut snapshots = self.document["snapshots"].as_array().into_iter().flatten();
+        snapshots.any(|snapshot| snapshot["snapshot-id"] == *id)
+    }
+
     /// The file of the version behind this one.
     pub fn next_path(&self) -> String {
         Self::path_of(self.version + 1)
@@ -219,6 +226,10 @@ impl Table {
         if change.merged.iter().any(|path| !known.contains(&**path)) {
             return Err(Refused::Moved);
         }
+        // Delete files committed since the merge began refer to the files that it would replace.
+        if !change.merged.is_empty() && self.manifests.iter().any(Manifest::has_deletes) {
+            return Err(Refused::Moved);
+        }
         let now_ms =
             stamp.now_ms.max(self.document["last-updated-ms"].as_i64().unwrap_or_default());
         let mut document = self.document.clone();
@@ -256,10 +267,18 @@ impl Table {
                 json!({ "timestamp-ms": since, "metadata-file": path }),
             );
         }
-        let expired = self.expire(&mut document, now_ms.saturating_sub(stamp.history_ms));
+        let mut expired = self.expire(&mut document, now_ms.saturating_sub(stamp.history_ms));
         let metadata = (self.next_path(), document.to_string().into_bytes());
         let location = self.location.clone();
         let table = Self { location, version: self.version + 1, document, manifests };
+        if !expired.is_empty() {
+            // Another engine may have added a replaced file again.
+            let manifests = table.manifests.iter().filter_map(|it| table.below(it.path()));
+            let live: BTreeSet<&str> =
+                table.entries().map(|entry| &*entry.file.path).chain(manifests).collect();
+            let is_inside = |path: &str| path.split('/').all(|part| !matches!(part, "" | ".."));
+            expired.retain(|path| is_inside(path) && !live.contains(&**path));
+        }
         let files = manifest.into_iter().chain([(list_path, list)]).collect();
         Ok(Commit { files, metadata, expired, table })
     }
@@ -362,21 +381,36 @@ impl Table {
     /// Forgets what is older, and gives the files that only that had.
     fn expire(&self, document: &mut Value, before_ms: i64) -> Vec<String> {
         // Somebody has given names to snapshots, and decides himself how long they stay.
-        if document["refs"].as_object().is_some_and(|refs| refs.len() > 1) {
+        if document["refs"].as_object().is_some_and(|refs| refs.len() > 1)
+            || self.property("gc.enabled").is_some_and(|it| it.eq_ignore_ascii_case("false"))
+        {
             return Vec::new();
         }
+        // After a rollback, files that an abandoned snapshot replaced are live again. Only the unbroken
+        // line of parents that ends in the new snapshot proves that a replaced file is unused.
+        let snapshots = document["snapshots"].as_array().map_or(&[][..], Vec::as_slice);
+        let mut pairs = snapshots.iter().zip(snapshots.iter().skip(1));
+        let last_fork =
+            pairs.rposition(|(before, after)| after["parent-snapshot-id"] != before["snapshot-id"]);
+        let linear_from = last_fork.map_or(0, |index| index + 1);
+        let parent = &self.document["current-snapshot-id"];
         // One that was replaced only now may be as old as it likes: somebody may just have begun with it.
         let is_old = |next: &Value| next["timestamp-ms"].as_i64().unwrap_or_default() < before_ms;
         let mut take = |name: &str| {
             let Some(entries) = document[name].as_array_mut() else { return Vec::new() };
-            let nexts = entries.iter().skip(1);
-            let length = nexts.take_while(|next| is_old(next)).count();
+            let is_parent = |entry: &Value| name == "snapshots" && entry["snapshot-id"] == *parent;
+            let pairs = entries.iter().zip(entries.iter().skip(1));
+            let length =
+                pairs.take_while(|(entry, next)| is_old(next) && !is_parent(entry)).count();
             entries.drain(..length).collect::<Vec<Value>>()
         };
         let mut paths = Vec::new();
-        for snapshot in take("snapshots") {
+        for (index, snapshot) in take("snapshots").into_iter().enumerate() {
             let list = snapshot["manifest-list"].as_str().and_then(|path| self.below(path));
             paths.extend(list.map(str::to_owned));
+            if index < linear_from {
+                continue;
+            }
             let replaced = snapshot["summary"][REPLACED].as_str().unwrap_or_default();
             paths.extend(serde_json::from_str::<Vec<String>>(replaced).unwrap_or_default());
         }

@@ -4,6 +4,7 @@
 //! in the table itself and changes with its files, so whoever goes on after a kill, or beside somebody who
 //! is thought to be dead, writes what is not there yet and nothing else.
 
+mod catalog;
 mod objects;
 mod s3;
 
@@ -14,9 +15,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use keld_pipes::{Form, Kind, Setting};
 use keld_schemas::Schema;
-use keld_tables::{Change, Columns, File, Refused, Row, Span, Stamp, Table, merged, written};
+use keld_tables::{Change, Columns, File, Refused, Row, Span, Stamp, merged, written};
 use keld_types::{Offset, TopicName, TopicPartition};
 
+use self::catalog::{Catalog, CommitOutcome};
 use self::objects::Objects;
 use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
 use crate::place::{AUTHORITIES, Place};
@@ -98,7 +100,7 @@ struct Tables {
     place: Place,
     /// Before the names of properties that say how far partitions are.
     prefix: String,
-    objects: Objects,
+    catalog: Catalog,
     interval: Duration,
     file_bytes_max: i64,
     history_ms: i64,
@@ -107,8 +109,6 @@ struct Tables {
     /// The same with what the last schema says.
     kinds: Arc<BTreeMap<String, keld_tables::Kind>>,
     schema: Option<Arc<Schema>>,
-    /// As they were when this was the last to commit; perhaps somebody else has since.
-    open: BTreeMap<TopicName, Arc<Table>>,
     held: BTreeMap<TopicPartition, Held>,
 }
 
@@ -143,14 +143,13 @@ fn open(flow: Outflow) -> Opening {
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
         let tables = Tables {
             prefix: format!("keld.{}.", flow.pipe.name),
-            objects: Objects::new(&flow.place, options).await?,
+            catalog: Catalog::new(Objects::new(&flow.place, options).await?),
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),
             history_ms: signed("history.ms"),
             kinds: Arc::new(told.clone()),
             told,
             schema: None,
-            open: BTreeMap::new(),
             held: BTreeMap::new(),
             place: flow.place.clone(),
         };
@@ -165,45 +164,8 @@ fn position(told: Option<&str>, topic_id: &str) -> i64 {
 }
 
 impl Tables {
-    fn path(topic: &TopicName, path: &str) -> String {
-        format!("{topic}/{path}")
-    }
-
     fn property(&self, partition: &TopicPartition) -> String {
         format!("{}{}", self.prefix, partition.partition)
-    }
-
-    /// Reads the newest version of a table.
-    async fn load(&self, topic: &TopicName) -> Result<Table, String> {
-        let get = |path: &str| self.objects.get(Self::path(topic, path));
-        let whole = async |path: &str| {
-            get(path).await?.ok_or_else(|| format!("{} is missing", Self::path(topic, path)))
-        };
-        let location = self.objects.location(topic.as_str());
-        let hint = get(Table::HINT).await?.unwrap_or_default();
-        let hint = String::from_utf8_lossy(&hint).trim().parse().unwrap_or(0);
-        let mut table = match hint {
-            0 => Table::new(&location),
-            hint => Table::read(&location, hint, &whole(&Table::path_of(hint)).await?)?,
-        };
-        while let Some(bytes) = get(&table.next_path()).await? {
-            table = Table::read(&location, table.version() + 1, &bytes)?;
-        }
-        if let Some(list) = table.list_path()?.map(str::to_owned) {
-            for path in table.take_list(&whole(&list).await?)? {
-                table.take_manifest(&path, &whole(&path).await?)?;
-            }
-        }
-        Ok(table)
-    }
-
-    async fn table(&mut self, topic: &TopicName) -> Result<Arc<Table>, String> {
-        if let Some(table) = self.open.get(topic) {
-            return Ok(Arc::clone(table));
-        }
-        let table = Arc::new(self.load(topic).await?);
-        self.open.insert(topic.clone(), Arc::clone(&table));
-        Ok(table)
     }
 
     fn token(&self) -> String {
@@ -215,11 +177,14 @@ impl Tables {
         let mut is_there = false;
         for _ in 0..ATTEMPTS_MAX {
             let made = self.make(topic).await?;
-            if made.files.is_empty() || self.commit(topic, &made).await? {
-                is_there = true;
-                break;
+            if made.files.is_empty() {
+                // The writer that committed these rows may have stopped before it updated the hint.
+                self.catalog.update_hint(topic).await?;
+            } else if !self.commit(topic, &made).await? {
+                continue;
             }
-            self.take_back(topic, &made).await;
+            is_there = true;
+            break;
         }
         if !is_there {
             return Err(format!("too many others write to the table {topic} at the same time"));
@@ -242,7 +207,7 @@ impl Tables {
 
     /// Writes files of what is not in the table yet.
     async fn make(&mut self, topic: &TopicName) -> Result<Made, String> {
-        let table = self.table(topic).await?;
+        let table = self.catalog.current(topic).await?;
         let (mut made, mut columns) = (Vec::new(), table.columns());
         let mut moves = Vec::new();
         for (partition, held) in self.held.iter().filter(|(at, _)| at.topic == *topic) {
@@ -265,23 +230,29 @@ impl Tables {
             let file = self.place.env.block("write a table's file", write).await;
             let ((file, bytes), grown) = file.ok_or("a table's file was not written")??;
             columns = grown;
-            self.objects.put(Self::path(topic, &file.path), bytes).await?;
+            self.catalog.put(topic, &file.path, bytes).await?;
             made.push(file);
             moves.push((name, told.map(str::to_owned), format!("{} {}", held.topic_id, held.next)));
         }
         Ok(Made { columns, files: made, merged: BTreeSet::new(), moves })
     }
 
-    /// Makes files part of a table, also while others commit; false if they have to be made anew.
+    /// Commits data files, and retries on conflicts. Returns false if the files are outdated: they are
+    /// then deleted, unless a version may refer to them.
     async fn commit(&mut self, topic: &TopicName, made: &Made) -> Result<bool, String> {
         let env = self.place.env.clone();
-        loop {
-            let table = self.table(topic).await?;
+        // The catalog rejects a commit on a stale version, so the first attempt may use the cache.
+        let mut cached = self.catalog.cached(topic);
+        for _ in 0..ATTEMPTS_MAX {
+            let table = match cached.take() {
+                Some(table) => table,
+                None => self.catalog.current(topic).await?,
+            };
             let is_same = |(name, told, _): &(String, Option<String>, String)| {
                 table.property(name) == told.as_deref()
             };
             if !made.moves.iter().all(is_same) {
-                return Ok(false);
+                break;
             }
             let properties = made.moves.iter().map(|(name, _, next)| (name.clone(), next.clone()));
             let change = Change {
@@ -297,63 +268,29 @@ impl Tables {
             };
             let commit = match table.next(&change, stamp) {
                 Ok(commit) => commit,
-                Err(Refused::Moved) => return Ok(false),
+                Err(Refused::Moved) => break,
                 Err(Refused::Failed(reason)) => return Err(reason),
             };
-            let mut paths = Vec::new();
-            for (path, bytes) in commit.files {
-                self.objects.put(Self::path(topic, &path), bytes).await?;
-                paths.push(path);
-            }
-            let (path, bytes) = commit.metadata;
-            // Whatever comes of it: the table that is known may not be the newest.
-            self.open.remove(topic);
-            if self.objects.put_new(Self::path(topic, &path), bytes).await? {
-                self.tell(topic, commit.table.version()).await?;
-                self.open.insert(topic.clone(), Arc::new(commit.table));
-                self.forget(topic, commit.expired).await;
-                return Ok(true);
-            }
-            self.forget(topic, paths).await;
-        }
-    }
-
-    /// Says which version is the newest. Others may have said so of an older one meanwhile.
-    async fn tell(&self, topic: &TopicName, mut version: u64) -> Result<(), String> {
-        loop {
-            let hint = version.to_string().into_bytes();
-            self.objects.put(Self::path(topic, Table::HINT), hint).await?;
-            version += 1;
-            if self.objects.get(Self::path(topic, &Table::path_of(version))).await?.is_none() {
-                return Ok(());
+            match self.catalog.commit(topic, commit).await? {
+                CommitOutcome::Committed => return Ok(true),
+                CommitOutcome::Unknown => return Ok(false),
+                CommitOutcome::Conflict => {}
             }
         }
-    }
-
-    /// Deletes files; one that stays is in nobody's way.
-    async fn forget(&self, topic: &TopicName, paths: Vec<String>) {
-        for path in paths {
-            let path = Self::path(topic, &path);
-            if let Err(reason) = self.objects.delete(path).await {
-                tracing::debug!(reason, "a file of a table was not deleted");
-            }
-        }
-    }
-
-    async fn take_back(&self, topic: &TopicName, made: &Made) {
-        self.forget(topic, made.files.iter().map(|file| file.path.clone()).collect()).await;
+        self.catalog.delete(topic, made.files.iter().map(|file| file.path.clone()).collect()).await;
+        Ok(false)
     }
 
     /// Makes one of a partition's small files, where there are many.
     async fn merge(&mut self, partition: &TopicPartition) -> Result<(), String> {
         let topic = &partition.topic;
-        let table = self.table(topic).await?;
+        let Some(table) = self.catalog.cached(topic) else { return Ok(()) };
         let due = table.due(partition.partition.get(), self.file_bytes_max);
         let mut spans = due.iter().filter_map(|file| Span::of_path(&file.path));
         let (Some(first), Some(last)) = (spans.next(), spans.next_back()) else { return Ok(()) };
         let mut parts = Vec::with_capacity(due.len());
         for file in due {
-            let bytes = self.objects.get(Self::path(topic, &file.path)).await?;
+            let bytes = self.catalog.get(topic, &file.path).await?;
             parts.push((file, bytes.ok_or("one of them is missing")?));
         }
         let merged_paths = parts.iter().map(|(file, _)| file.path.clone()).collect();
@@ -362,12 +299,9 @@ impl Tables {
         let merge = move || merged(path, &columns, &parts).map(|file| (file, columns));
         let file = self.place.env.block("merge a table's files", merge).await.flatten();
         let ((file, bytes), columns) = file.ok_or("one of them cannot be read")?;
-        self.objects.put(Self::path(topic, &file.path), bytes).await?;
+        self.catalog.put(topic, &file.path, bytes).await?;
         let made = Made { columns, files: vec![file], merged: merged_paths, moves: Vec::new() };
-        if !self.commit(topic, &made).await? {
-            self.take_back(topic, &made).await;
-        }
-        Ok(())
+        self.commit(topic, &made).await.map(drop)
     }
 }
 
@@ -380,7 +314,14 @@ impl Sink for Tables {
         Box::pin(async move {
             let topic = self.place.client.topic(&partition.topic, false).await;
             let topic_id = topic.map_err(|error| error.to_string())?.id.to_string();
-            let table = self.table(&partition.topic).await?;
+            let table = match self.catalog.cached(&partition.topic) {
+                // A stale offset is too low at worst, and `make` skips rows that the table has.
+                Some(table) => table,
+                None => {
+                    self.catalog.update_hint(&partition.topic).await?;
+                    self.catalog.current(&partition.topic).await?
+                }
+            };
             let next = position(table.property(&self.property(partition)), &topic_id);
             let held = Held { topic_id, rows: Arc::default(), bytes: 0, next, since: None };
             self.held.insert(partition.clone(), held);
@@ -390,8 +331,9 @@ impl Sink for Tables {
 
     fn leave(&mut self, partitions: &[TopicPartition]) {
         self.held.retain(|partition, _| !partitions.contains(partition));
-        // Others write to their tables until they come back: they are read again then, once each.
-        self.open.retain(|topic, _| partitions.iter().all(|partition| partition.topic != *topic));
+        for partition in partitions {
+            self.catalog.evict(&partition.topic);
+        }
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {

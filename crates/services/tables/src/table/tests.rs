@@ -127,3 +127,32 @@ fn what_is_no_table_of_ours_is_refused_with_the_reason() {
         assert!(table.take_list(bytes).is_err());
     }
 }
+
+#[test]
+fn expiry_keeps_the_files_that_a_rollback_made_live_again() {
+    let mut files = Files::new();
+    let base = append(&mut files, &Table::new(PLACE), &[row(1, "{}")], 1);
+    let parts: Vec<(File, Vec<u8>)> =
+        base.entries().map(|it| (it.file.clone(), files[&it.file.path].clone())).collect();
+    let columns = base.columns();
+    let (file, bytes) = merged("data/m".to_owned(), &columns, &parts).expect("merged");
+    files.insert(file.path.clone(), bytes);
+    let replaced = [parts[0].0.path.clone()].into();
+    let properties = BTreeMap::new();
+    let change = Change { added: &[file], merged: &replaced, columns: &columns, properties };
+    let compacted = keep(&mut files, base.next(&change, stamp(2)).expect("a commit"));
+
+    // Another engine rolls the compaction back.
+    let mut document = compacted.document;
+    document["current-snapshot-id"] = base.document["current-snapshot-id"].clone();
+    files.insert(Table::path_of(3), document.to_string().into_bytes());
+    let mut table = load(&files, 3);
+    for offset in 10..30 {
+        table = append(&mut files, &table, &[row(offset, "{}")], offset.unsigned_abs().into());
+    }
+    assert!(!table.includes(&base), "the old snapshots have expired");
+    assert_eq!(table.entries().count(), 21);
+    for entry in table.entries() {
+        assert!(files.contains_key(&entry.file.path), "{} was deleted", entry.file.path);
+    }
+}

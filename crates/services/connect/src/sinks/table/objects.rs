@@ -72,6 +72,24 @@ impl Objects {
         Self::work(env, root.join(path), read).await
     }
 
+    /// The names of the files in `directory` that start with `prefix`. The directory need not exist.
+    pub(super) async fn list(
+        &self,
+        directory: String,
+        prefix: &str,
+    ) -> Result<Vec<String>, String> {
+        let (env, root) = match self {
+            Self::Folder { env, root } => (env, root),
+            Self::Store(store) => return store.list(&directory, prefix).await,
+        };
+        let list = |disk: &dyn Disk, path: &Path| match disk.list(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries,
+        };
+        let entries = Self::work(env, root.join(directory), list).await?;
+        Ok(entries.into_iter().map(|it| it.name).filter(|name| name.starts_with(prefix)).collect())
+    }
+
     /// Writes a file whole, over one that may be there.
     pub(super) async fn put(&self, path: String, bytes: Vec<u8>) -> Result<(), String> {
         self.write(path, bytes, false).await.map(drop)

@@ -60,6 +60,18 @@ fn escaped(path: &str) -> String {
     path.bytes().map(letter).collect()
 }
 
+/// The text of each `<name>` element of an XML response.
+fn elements(xml: &str, name: &str) -> Vec<String> {
+    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
+    let texts = xml.split(&open).skip(1).filter_map(|rest| rest.split_once(&close));
+    let entities =
+        [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
+    let unescape = |text: &str| {
+        entities.iter().fold(text.to_owned(), |text, (entity, plain)| text.replace(entity, plain))
+    };
+    texts.map(|(text, _)| unescape(text)).collect()
+}
+
 impl Signer {
     /// The headers that say who asks.
     fn signed(&self, method: &str, target: &str, body: &[u8], now_ms: i64) -> String {
@@ -70,7 +82,8 @@ impl Signer {
         let names = "host;x-amz-content-sha256;x-amz-date";
         let headers =
             format!("host:{}\nx-amz-content-sha256:{body}\nx-amz-date:{now}\n", self.host);
-        let request = format!("{method}\n{target}\n\n{headers}\n{names}\n{body}");
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let request = format!("{method}\n{path}\n{query}\n{headers}\n{names}\n{body}");
         let scope = format!("{day}/{}/s3/aws4_request", self.region);
         let to_sign = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{}", sha256(request.as_bytes()));
         let sign = |key: &[u8], text: &str| {
@@ -132,9 +145,20 @@ impl S3 {
         more: &str,
     ) -> Result<Answer, String> {
         let target = escaped(&format!("/{}/{}{path}", self.bucket, self.prefix));
+        self.send(method, &target, body, more).await
+    }
+
+    /// Sends a signed request. `target` is escaped, and its query parameters are sorted by name.
+    async fn send(
+        &self,
+        method: &str,
+        target: &str,
+        body: &[u8],
+        more: &str,
+    ) -> Result<Answer, String> {
         let told = |error: String| format!("{}: {error}", self.url);
-        let object = self.server.at(&target).map_err(|error| told(error.to_string()))?;
-        let signature = self.signer.signed(method, &target, body, self.env.clock.wall_ms());
+        let object = self.server.at(target).map_err(|error| told(error.to_string()))?;
+        let signature = self.signer.signed(method, target, body, self.env.clock.wall_ms());
         let head = format!("{signature}{more}");
         let request = Request {
             method,
@@ -160,6 +184,33 @@ impl S3 {
             200 => Ok(Some(answer.body)),
             404 if !String::from_utf8_lossy(&answer.body).contains("NoSuchBucket") => Ok(None),
             _ => Err(self.refusal(path, &answer)),
+        }
+    }
+
+    /// The names of the objects in `directory` that start with `prefix` (`ListObjectsV2`).
+    pub(super) async fn list(&self, directory: &str, prefix: &str) -> Result<Vec<String>, String> {
+        let parameter = |value: &str| escaped(value).replace('/', "%2F");
+        let prefix = parameter(&format!("{}{directory}/{prefix}", self.prefix));
+        let (mut names, mut page) = (Vec::new(), String::new());
+        loop {
+            let bucket = escaped(&self.bucket);
+            let target = format!("/{bucket}?{page}delimiter=%2F&list-type=2&prefix={prefix}");
+            let answer = self.send("GET", &target, &[], "").await?;
+            let xml = String::from_utf8_lossy(&answer.body);
+            let failed = || {
+                let refusal = self.refusal(directory, &answer);
+                format!("{refusal} (listing a table's metadata needs s3:ListBucket)")
+            };
+            if answer.status != 200 || !xml.contains("</ListBucketResult>") {
+                return Err(failed());
+            }
+            let keys = elements(&xml, "Key");
+            names.extend(keys.iter().filter_map(|key| key.rsplit('/').next()).map(str::to_owned));
+            if elements(&xml, "IsTruncated") != ["true"] {
+                return Ok(names);
+            }
+            let token = elements(&xml, "NextContinuationToken").pop().ok_or_else(failed)?;
+            page = format!("continuation-token={}&", parameter(&token));
         }
     }
 
@@ -202,5 +253,9 @@ mod tests {
         let signature = "1b41eba796bfcde8c7baec27d89fa6e3608a3194c25785c8a070923a3cfda46f";
         assert!(head.contains(&format!("Signature={signature}\r\n")), "{head}");
         assert!(head.contains("x-amz-date: 20261224T120000Z\r\n"), "{head}");
+        let target = "/lake?delimiter=%2F&list-type=2&prefix=t%2Fmetadata%2Fv";
+        let head = signer.signed("GET", target, b"", 1_798_113_600_999);
+        let signature = "78ff31fa872cca851655e9c7343d128c2d77e4c6511a273cc0abc9125b61df55";
+        assert!(head.contains(&format!("Signature={signature}\r\n")), "{head}");
     }
 }

@@ -1,6 +1,7 @@
 //! Tables are read by DuckDB and PyIceberg while they are written and the node that does so is killed.
 
 use super::{certify, create, node, protect};
+use crate::registry::call;
 use crate::support::unique;
 use crate::transactions::verbs::keld;
 use keld_testkit::{TestNode, eventually, setup};
@@ -124,6 +125,51 @@ fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
     let told = reader.ask(&format!("{folder}/{typed}"), sql).expect("a table");
     assert_eq!(told["rows"], json!([["DOUBLE", 5.0, 1_798_113_600]]));
     assert!(!node.output().contains("very-secret"));
+}
+
+#[test]
+fn an_idle_writer_commits_after_the_versions_it_knew_have_expired() {
+    let root = tempfile::tempdir().expect("a directory");
+    let mut reader = Reader::start();
+    let node = node(root.path());
+    let root = root.path().display().to_string();
+    let store = reader.endpoint.trim_start_matches("http://").to_owned();
+    let endpoint = format!("sink.s3.endpoint={}", reader.endpoint);
+    for (topic, location) in [("local", &*root), ("remote", "s3://lake")] {
+        keld(&node, &["topic", "create", topic], "").expect("created");
+        let (from, sink) = (format!("from={topic}"), format!("sink.location={location}"));
+        let common = ["sink=table", "sink.interval.ms=100", &from, &sink, &endpoint];
+        let keys = ["sink.s3.key=keld", "sink.s3.secret=very-secret"];
+        for writer in ["idle", "busy"] {
+            let filter = format!("step.1=filter .writer == {writer}");
+            create(&node, &format!("{topic}-{writer}"), &[&common[..], &keys, &[&filter]].concat());
+        }
+        let mut append = |writer: &str, rows: usize| {
+            let record = format!("{}\n", json!({ "writer": writer }));
+            keld(&node, &["produce", topic], &record).expect("produced");
+            eventually("the table has the row", || {
+                let told =
+                    reader.ask(&format!("{location}/{topic}"), "select count(*) from events")?;
+                (told["rows"] == json!([[rows]])).then_some(()).ok_or(told.to_string())
+            });
+        };
+        append("idle", 1);
+        (2..=5).for_each(|rows| append("busy", rows));
+        // The shortest history is a minute, so the test expires the metadata itself.
+        for name in
+            ["v1.metadata.json", "v2.metadata.json", "v3.metadata.json", "version-hint.text"]
+        {
+            let path = format!("{topic}/metadata/{name}");
+            if location == root {
+                std::fs::remove_file(format!("{root}/{path}")).expect("deleted");
+            } else {
+                let deleted = call(&store, "DELETE", &format!("/lake/{path}"), &Value::Null);
+                assert_eq!(deleted.expect("a response").0, 204);
+            }
+        }
+        append("idle", 6);
+        append("busy", 7);
+    }
 }
 
 /// A topic with a record of Avro, whose schema is in the registry.

@@ -1,0 +1,228 @@
+//! The commit protocol of Iceberg tables that have no catalog service.
+//!
+//! The current version is the highest `metadata/vN.metadata.json` in a listing. Neither the version hint
+//! nor a cached table can decide that: both may be older than versions that have expired since.
+//!
+//! Creating the file of version N + 1 exclusively does not prove a commit either, because an earlier file
+//! of that name may have expired. A commit counts only once the current version contains its snapshot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use keld_tables::{Commit, Table};
+use keld_types::TopicName;
+
+use super::objects::Objects;
+
+/// Loads and commits the tables below one location, one table per topic.
+pub(super) struct Catalog {
+    objects: Objects,
+    /// The last version read of each table, with the bytes of its metadata file. It saves reading the
+    /// manifests again while those bytes are still current.
+    cache: BTreeMap<TopicName, (Vec<u8>, Arc<Table>)>,
+}
+
+/// The result of one commit attempt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum CommitOutcome {
+    /// The current version contains the new snapshot.
+    Committed,
+    /// Another writer committed first. No version refers to the new data files.
+    Conflict,
+    /// The snapshot is not in the current version, but may have been committed and have expired since.
+    /// Its data files must not be deleted.
+    Unknown,
+}
+
+fn key(topic: &TopicName, path: &str) -> String {
+    format!("{topic}/{path}")
+}
+
+impl Catalog {
+    pub(super) fn new(objects: Objects) -> Self {
+        Self { objects, cache: BTreeMap::new() }
+    }
+
+    /// Reads a file of a table, if it exists.
+    pub(super) async fn get(
+        &self,
+        topic: &TopicName,
+        path: &str,
+    ) -> Result<Option<Vec<u8>>, String> {
+        self.objects.get(key(topic, path)).await
+    }
+
+    pub(super) async fn put(
+        &self,
+        topic: &TopicName,
+        path: &str,
+        bytes: Vec<u8>,
+    ) -> Result<(), String> {
+        self.objects.put(key(topic, path), bytes).await
+    }
+
+    /// Deletes files of a table. Failures are only logged, since an orphan file does no harm.
+    pub(super) async fn delete(&self, topic: &TopicName, paths: Vec<String>) {
+        for path in paths {
+            if let Err(reason) = self.objects.delete(key(topic, &path)).await {
+                tracing::debug!(reason, "cannot delete a table file");
+            }
+        }
+    }
+
+    /// The version read last, which may be stale.
+    pub(super) fn cached(&self, topic: &TopicName) -> Option<Arc<Table>> {
+        self.cache.get(topic).map(|(_, table)| Arc::clone(table))
+    }
+
+    pub(super) fn evict(&mut self, topic: &TopicName) {
+        self.cache.remove(topic);
+    }
+
+    async fn require(&self, topic: &TopicName, path: &str) -> Result<Vec<u8>, String> {
+        let missing = || format!("{} is missing", self.objects.location(&key(topic, path)));
+        self.get(topic, path).await?.ok_or_else(missing)
+    }
+
+    /// The highest version in storage, or 0 for a table without commits.
+    async fn latest_version(&self, topic: &TopicName) -> Result<u64, String> {
+        let names = self.objects.list(key(topic, "metadata"), "v").await?;
+        let versions = names.iter().filter_map(|name| {
+            let stem = name.strip_prefix('v')?;
+            let (number, suffix) = stem.split_once('.')?;
+            let is_metadata = ["metadata.json", "gz.metadata.json", "metadata.json.gz"];
+            is_metadata.contains(&suffix).then_some((number.parse::<u64>().ok()?, suffix, name))
+        });
+        match versions.max() {
+            None => Ok(0),
+            Some((version, "metadata.json", _)) => Ok(version),
+            Some((.., name)) => Err(format!(
+                "{}/{name} is compressed, which is not supported: commit to the table with \
+                 write.metadata.compression-codec=none",
+                self.objects.location(&key(topic, "metadata"))
+            )),
+        }
+    }
+
+    async fn hint(&self, topic: &TopicName) -> Result<Option<u64>, String> {
+        let hint = self.get(topic, Table::HINT).await?.unwrap_or_default();
+        Ok(String::from_utf8_lossy(&hint).trim().parse().ok())
+    }
+
+    /// The current version of a table.
+    pub(super) async fn current(&mut self, topic: &TopicName) -> Result<Arc<Table>, String> {
+        let mut version = self.latest_version(topic).await?;
+        loop {
+            let reason = match self.load(topic, version).await {
+                Ok(table) => return Ok(table),
+                Err(reason) => reason,
+            };
+            // Files of a version may expire while it is read, but only after a later commit.
+            let latest = self.latest_version(topic).await?;
+            if latest <= version {
+                return Err(reason);
+            }
+            version = latest;
+        }
+    }
+
+    async fn load(&mut self, topic: &TopicName, version: u64) -> Result<Arc<Table>, String> {
+        let location = self.objects.location(topic.as_str());
+        if version == 0 {
+            self.evict(topic);
+            return match self.hint(topic).await? {
+                None | Some(0) => Ok(Arc::new(Table::new(&location))),
+                Some(hint) => Err(format!(
+                    "{location}/{} is missing: restore it, or delete the table to start a new one",
+                    Table::path_of(hint)
+                )),
+            };
+        }
+        let bytes = self.require(topic, &Table::path_of(version)).await?;
+        if let Some((cached, table)) = self.cache.get(topic)
+            && table.version() == version
+            && *cached == bytes
+        {
+            return Ok(Arc::clone(table));
+        }
+        let mut table = Table::read(&location, version, &bytes)?;
+        if let Some(list) = table.list_path()?.map(str::to_owned) {
+            for path in table.take_list(&self.require(topic, &list).await?)? {
+                table.take_manifest(&path, &self.require(topic, &path).await?)?;
+            }
+        }
+        let table = Arc::new(table);
+        self.cache.insert(topic.clone(), (bytes, Arc::clone(&table)));
+        Ok(table)
+    }
+
+    /// Points the version hint at the current version. Some readers trust the hint alone, and a writer
+    /// may have been killed before it updated the hint, or have overwritten a newer one.
+    pub(super) async fn update_hint(&self, topic: &TopicName) -> Result<(), String> {
+        let mut hint = self.hint(topic).await?;
+        loop {
+            let latest = self.latest_version(topic).await?;
+            if latest == 0 || hint == Some(latest) {
+                return Ok(());
+            }
+            self.put(topic, Table::HINT, latest.to_string().into_bytes()).await?;
+            hint = Some(latest);
+        }
+    }
+
+    /// Writes the manifests of `commit` and tries to make it the next version.
+    pub(super) async fn commit(
+        &mut self,
+        topic: &TopicName,
+        mut commit: Commit,
+    ) -> Result<CommitOutcome, String> {
+        let mut manifests = Vec::new();
+        for (path, bytes) in std::mem::take(&mut commit.files) {
+            self.put(topic, &path, bytes).await?;
+            manifests.push(path);
+        }
+        let outcome = if self.latest_version(topic).await? + 1 == commit.table.version() {
+            self.publish(topic, commit).await?
+        } else {
+            CommitOutcome::Conflict
+        };
+        if outcome == CommitOutcome::Conflict {
+            self.delete(topic, manifests).await;
+        }
+        Ok(outcome)
+    }
+
+    /// Creates the metadata file and finds out whether that committed. Any amount of time may pass
+    /// between two steps.
+    async fn publish(
+        &mut self,
+        topic: &TopicName,
+        commit: Commit,
+    ) -> Result<CommitOutcome, String> {
+        let Commit { metadata: (path, bytes), expired, table, .. } = commit;
+        if !self.objects.put_new(key(topic, &path), bytes.clone()).await? {
+            // A proxy or NFS may repeat the request, which then conflicts with its own first attempt.
+            match self.get(topic, &path).await? {
+                Some(stored) if stored == bytes => {}
+                Some(_) => return Ok(CommitOutcome::Conflict),
+                None => return Ok(CommitOutcome::Unknown),
+            }
+        }
+        let table = Arc::new(table);
+        self.cache.insert(topic.clone(), (bytes, Arc::clone(&table)));
+        let current = self.current(topic).await.inspect_err(|_| self.evict(topic))?;
+        if !current.includes(&table) {
+            if current.version() > table.version() {
+                // A reader with a stale hint must not find this dead end.
+                self.delete(topic, vec![path]).await;
+            }
+            return Ok(CommitOutcome::Unknown);
+        }
+        self.update_hint(topic).await?;
+        self.delete(topic, expired).await;
+        Ok(CommitOutcome::Committed)
+    }
+}
+
+#[cfg(test)]
+mod tests;
