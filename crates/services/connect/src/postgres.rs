@@ -93,9 +93,14 @@ fn message(kind: Option<u8>, content: &[u8]) -> Vec<u8> {
     kind.into_iter().chain(length.to_be_bytes()).chain(content.iter().copied()).collect()
 }
 
+/// The SQLSTATE code at the end of a server error.
+pub(crate) fn sqlstate(error: &str) -> &str {
+    error.rsplit_once('(').map_or("", |(_, code)| code.trim_end_matches(')'))
+}
+
 /// Whether a complaint is about values, which no second attempt makes better.
 pub(crate) fn is_of_values(complaint: &str) -> bool {
-    let code = complaint.rsplit_once('(').map_or("", |(_, code)| code);
+    let code = sqlstate(complaint);
     code.starts_with("22") || code.starts_with("23")
 }
 
@@ -269,14 +274,33 @@ impl Wire {
     /// Asks, and gives all rows of a short answer.
     pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>, String> {
         self.ask(sql).await?;
-        let mut rows = Vec::new();
+        let (mut rows, mut error) = (Vec::new(), None);
         loop {
-            match self.next_row().await? {
-                Row::Columns(_) => {}
-                Row::Values(row) => rows.push(row),
-                Row::End => return Ok(rows),
+            // A fatal error is followed by the end of the connection instead of `ReadyForQuery`.
+            match self.receive().await.map_err(|lost| error.take().unwrap_or(lost))? {
+                (b'D', mut content) => rows.push(values(&mut content).ok_or_else(cut)?),
+                (b'E', content) => error = Some(complaint(&content)),
+                (b'Z', _) => return error.map_or(Ok(rows), Err),
+                _ => {}
             }
         }
+    }
+
+    /// Runs a query with `N` columns. `NULL` becomes an empty string.
+    pub(crate) async fn texts<const N: usize>(
+        &mut self,
+        sql: &str,
+    ) -> Result<Vec<[String; N]>, String> {
+        let row = |row: Vec<Option<String>>| {
+            let texts: Vec<String> = row.into_iter().map(Option::unwrap_or_default).collect();
+            texts.try_into().map_err(|_row| cut())
+        };
+        self.rows(sql).await?.into_iter().map(row).collect()
+    }
+
+    /// Runs a query for one value, which is empty if there is no row.
+    pub(crate) async fn value(&mut self, sql: &str) -> Result<String, String> {
+        Ok(self.texts(sql).await?.pop().map(|[value]| value).unwrap_or_default())
     }
 
     /// Does something that the server may complain of, which the inner error is: the connection goes on.
@@ -324,10 +348,15 @@ impl Wire {
     }
 
     /// Says up to where changes are written: the server may forget them.
-    pub(crate) async fn confirm(&mut self, place: u64, now_ms: i64) -> Result<(), String> {
+    pub(crate) async fn confirm(
+        &mut self,
+        place: u64,
+        now_ms: i64,
+        wants_reply: bool,
+    ) -> Result<(), String> {
         let place = place.to_be_bytes();
         let time = (now_ms.saturating_mul(1000) - EPOCH_US).to_be_bytes();
-        let status = [&b"r"[..], &place, &place, &place, &time, &[0]].concat();
+        let status = [&b"r"[..], &place, &place, &place, &time, &[u8::from(wants_reply)]].concat();
         self.send(&message(Some(b'd'), &status)).await
     }
 }

@@ -19,6 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Report {
     clock: Arc<dyn Clock>,
     status: Mutex<Status>,
+    /// Shown as the reason while the pipe is running.
+    warning: Mutex<String>,
     /// Somebody should hear of it now.
     news: Arc<Notify>,
 }
@@ -27,7 +29,7 @@ impl Report {
     pub(crate) fn new(clock: &Arc<dyn Clock>, news: &Arc<Notify>) -> Arc<Self> {
         let status = Status { since_ms: clock.wall_ms(), ..Status::default() };
         let (clock, news) = (Arc::clone(clock), Arc::clone(news));
-        Arc::new(Self { clock, status: Mutex::new(status), news })
+        Arc::new(Self { clock, status: Mutex::new(status), warning: Mutex::default(), news })
     }
 
     fn lock(&self) -> MutexGuard<'_, Status> {
@@ -35,7 +37,22 @@ impl Report {
     }
 
     pub(crate) fn status(&self) -> Status {
-        self.lock().clone()
+        let mut status = self.lock().clone();
+        if status.state == "running" && status.reason.is_empty() {
+            status.reason.clone_from(&self.warning.lock().unwrap_or_else(PoisonError::into_inner));
+        }
+        status
+    }
+
+    /// Sets the warning of a running pipe, or clears it if empty. Returns whether it changed.
+    pub(crate) fn warn(&self, text: &str) -> bool {
+        let mut warning = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_changed = *warning != text;
+        if is_changed {
+            text.clone_into(&mut warning);
+            self.news.notify_one();
+        }
+        is_changed
     }
 
     /// Says how it is from now on, with one sentence on what is wrong.

@@ -76,8 +76,8 @@ pub enum Told {
     End(u64),
     /// A change, as records.
     Change(Vec<Item>),
-    /// The relation of this number calls all its columns its key (`REPLICA IDENTITY FULL`): its primary key
-    /// has to be told, by [`Changes::set_keys`].
+    /// The relation with this OID has `REPLICA IDENTITY FULL` or no replica identity, so the message does
+    /// not identify its primary key. The caller supplies it with [`Changes::set_keys`].
     WithoutKey(u32),
     /// Nothing that changes a table.
     Nothing,
@@ -192,9 +192,10 @@ impl Changes {
                     Some(Column { name, of, is_key })
                 };
                 let columns = (0..reader.short()?).map(|_| column(&mut reader));
-                let columns = columns.collect::<Option<_>>()?;
+                let columns: Vec<Column> = columns.collect::<Option<_>>()?;
+                let has_key = !is_whole && columns.iter().any(|column| column.is_key);
                 self.tables.insert(id, Table { schema, name, columns });
-                if is_whole { Told::WithoutKey(id) } else { Told::Nothing }
+                if has_key { Told::Nothing } else { Told::WithoutKey(id) }
             }
             kind @ (b'I' | b'U' | b'D') => {
                 let table = self.tables.get(&reader.int()?)?;

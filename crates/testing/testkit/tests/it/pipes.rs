@@ -8,6 +8,7 @@ mod killing;
 mod postgres;
 mod recipes;
 mod sinks;
+mod source_safety;
 mod tables;
 
 use crate::console::http;

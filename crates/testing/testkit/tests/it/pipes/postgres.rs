@@ -66,7 +66,8 @@ impl Database {
             "wal_level=logical",
         ]);
         command.arg("-c").arg(format!("unix_socket_directories={}", self.folder.display()));
-        command.args(["-c", "ssl=on"]);
+        // Without a timeout the server never asks a pipe to confirm its position.
+        command.args(["-c", "ssl=on", "-c", "wal_sender_timeout=0"]);
         for setting in ["ssl_cert_file", "ssl_key_file"] {
             let path = self.folder.join("certs/node.pem");
             command.arg("-c").arg(format!("{setting}={}", path.display()));
@@ -106,14 +107,16 @@ impl Database {
     }
 
     pub(super) fn ask_in(&self, database: &str, sql: &str) -> Result<String, String> {
-        let output = Command::new(self.programs.join("psql"))
-            .args(["-h", "127.0.0.1", "-p", &self.port, "-U", "keld", "-d", database, "-qAt"])
-            .args(["-v", "ON_ERROR_STOP=1", "-c", sql])
-            .env("PGPASSWORD", PASSWORD)
-            .output()
-            .expect("psql runs");
+        let output = self.psql(database).args(["-c", sql]).output().expect("psql runs");
         let [out, err] =
             [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
         if output.status.success() { Ok(out) } else { Err(err) }
+    }
+
+    pub(super) fn psql(&self, database: &str) -> Command {
+        let mut command = Command::new(self.programs.join("psql"));
+        command.args(["-h", "127.0.0.1", "-p", &self.port, "-U", "keld", "-d", database, "-qAt"]);
+        command.args(["-v", "ON_ERROR_STOP=1"]).env("PGPASSWORD", PASSWORD);
+        command
     }
 }

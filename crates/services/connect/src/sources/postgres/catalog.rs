@@ -1,0 +1,136 @@
+//! Queries of PostgreSQL's system catalogs about publications and their tables.
+
+use keld_pipes::postgres::literal;
+
+use crate::postgres::Wire;
+
+/// An SQL condition: `UPDATE` and `DELETE` work on the `pg_class` row `c` while it is published.
+///
+/// PostgreSQL ignores deferrable and invalid indexes as replica identities. From version 18 on it also
+/// rejects an identity that contains an unpublished generated column.
+pub(super) const HAS_IDENTITY: &str = "EXISTS (\
+    SELECT FROM (\
+        SELECT NULL::int2[] WHERE c.relreplident = 'f' \
+        UNION ALL SELECT i.indkey::int2[] FROM pg_index i \
+        WHERE i.indrelid = c.oid AND i.indisvalid AND i.indislive AND i.indimmediate \
+        AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)\
+    ) k (columns) \
+    WHERE current_setting('server_version_num')::int < 180000 OR NOT EXISTS (\
+        SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped \
+        AND to_jsonb(a) ->> 'attgenerated' <> '' AND (k.columns IS NULL OR a.attnum = ANY (k.columns))))";
+
+/// A table whose changes a publication covers. Partitioned tables appear as their partitions.
+#[derive(Debug)]
+pub(super) struct PublishedTable {
+    pub(super) oid: u32,
+    /// Schema-qualified and quoted for SQL.
+    pub(super) name: String,
+    pub(super) has_identity: bool,
+    /// False for unlogged and foreign partitions, which write no WAL.
+    pub(super) is_logged: bool,
+    /// Only the owner of a table may add it to a publication.
+    pub(super) is_owned: bool,
+}
+
+/// The tables of a publication, by name.
+pub(super) async fn tables(
+    control: &mut Wire,
+    publication: &str,
+) -> Result<Vec<PublishedTable>, String> {
+    let query = format!(
+        "SELECT c.oid, format('%I.%I', n.nspname, c.relname), {HAS_IDENTITY}, \
+         c.relkind IN ('r', 'p') AND c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE') \
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+         WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({})) ORDER BY 2",
+        literal(publication)
+    );
+    let table = |[oid, name, has_identity, is_logged, is_owned]: [String; 5]| PublishedTable {
+        oid: oid.parse().unwrap_or_default(),
+        name,
+        has_identity: has_identity == "t",
+        is_logged: is_logged == "t",
+        is_owned: is_owned == "t",
+    };
+    Ok(control.texts(&query).await?.into_iter().map(table).collect())
+}
+
+/// A row of `pg_publication`.
+#[derive(Debug)]
+pub(super) struct Publication {
+    pub(super) comment: String,
+    pub(super) is_for_all_tables: bool,
+    /// It belongs to the pipe's user and has no options, column lists, row filters or schemas, like
+    /// the publications that earlier releases created.
+    pub(super) is_plain: bool,
+    /// Which of `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE` it leaves out, comma separated.
+    pub(super) omitted: String,
+}
+
+pub(super) async fn publication(
+    control: &mut Wire,
+    name: &str,
+) -> Result<Option<Publication>, String> {
+    // `to_jsonb` reads columns that older servers do not have.
+    let query = format!(
+        "SELECT obj_description(p.oid, 'pg_publication'), p.puballtables, \
+         pg_get_userbyid(p.pubowner) = current_user \
+         AND to_jsonb(p) ->> 'pubviaroot' IS DISTINCT FROM 'true' \
+         AND coalesce(to_jsonb(p) ->> 'pubgencols', 'n') = 'n' \
+         AND NOT EXISTS (SELECT FROM pg_publication_rel r WHERE r.prpubid = p.oid \
+             AND coalesce(to_jsonb(r) ->> 'prattrs', to_jsonb(r) ->> 'prqual') IS NOT NULL) \
+         AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.refobjid = p.oid \
+             AND d.classid = to_regclass('pg_catalog.pg_publication_namespace')), \
+         concat_ws(', ', CASE WHEN NOT p.pubinsert THEN 'INSERT' END, \
+             CASE WHEN NOT p.pubupdate THEN 'UPDATE' END, CASE WHEN NOT p.pubdelete THEN 'DELETE' END, \
+             CASE WHEN NOT p.pubtruncate THEN 'TRUNCATE' END) \
+         FROM pg_publication p WHERE p.pubname = {}",
+        literal(name)
+    );
+    Ok(control.texts(&query).await?.pop().map(|[comment, is_all, is_plain, omitted]| Publication {
+        comment,
+        is_for_all_tables: is_all == "t",
+        is_plain: is_plain == "t" && omitted.is_empty(),
+        omitted,
+    }))
+}
+
+/// The tables that a publication lists by name, quoted for SQL.
+pub(super) async fn members(control: &mut Wire, publication: &str) -> Result<Vec<String>, String> {
+    let query = format!(
+        "SELECT r.prrelid::regclass FROM pg_publication_rel r \
+         JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = {}",
+        literal(publication)
+    );
+    Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
+}
+
+/// Those of `names`, given as SQL, that a publication covers neither directly nor through partitions.
+pub(super) async fn unpublished(
+    control: &mut Wire,
+    publication: &str,
+    names: &[String],
+) -> Result<Vec<String>, String> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let names: Vec<String> = names.iter().map(|name| literal(name)).collect();
+    let query = format!(
+        "SELECT name FROM unnest(ARRAY[{names}]) name WHERE NOT EXISTS (\
+         SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid \
+         WHERE p.pubname = {publication} AND r.prrelid = to_regclass(name)) AND NOT EXISTS (\
+         SELECT FROM pg_get_publication_tables({publication}) t WHERE t.relid = to_regclass(name) \
+         OR t.relid IN (SELECT h.inhrelid FROM pg_inherits h JOIN pg_class c ON c.oid = h.inhrelid \
+             WHERE c.relispartition AND h.inhparent = to_regclass(name)))",
+        names = names.join(", "),
+        publication = literal(publication)
+    );
+    Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
+}
+
+/// All unlogged tables of the database.
+pub(super) async fn unlogged(control: &mut Wire) -> Result<Vec<String>, String> {
+    let query = "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \
+                 JOIN pg_namespace n ON n.oid = c.relnamespace \
+                 WHERE c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1";
+    Ok(control.texts(query).await?.into_iter().map(|[name]| name).collect())
+}

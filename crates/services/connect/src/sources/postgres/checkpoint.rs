@@ -1,0 +1,137 @@
+//! The durable state of a `postgres` source, kept in the positions topic.
+
+use std::collections::BTreeSet;
+
+use keld_pipes::Item;
+use serde_json::{Value, json};
+
+use crate::interface::Inflow;
+use crate::positions::{Positions, Whose};
+
+/// The key of the [`WalPosition`].
+const POSITION_KEY: &str = "place";
+
+/// The key of all other state. Earlier releases did not write it.
+const SOURCE_KEY: &str = "source";
+
+/// How far changes have been written to topics.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct WalPosition {
+    /// All transactions that committed before this LSN are written.
+    pub(super) end: u64,
+    /// The commit LSN of a partly written transaction.
+    pub(super) at: u64,
+    /// How many changes of that transaction are written.
+    pub(super) changes: u64,
+}
+
+/// A replication slot that the pipe has created or is about to create.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct SlotClaim {
+    pub(super) name: String,
+    /// The server's system identifier and the database, as `SYSTEM/DATABASE`.
+    pub(super) server: String,
+}
+
+/// The state of the source, and the transactional producer that stores it with the records.
+pub(super) struct Checkpoint<'a> {
+    pub(super) flow: &'a Inflow,
+    positions: Positions,
+    /// `None` until the initial snapshot is complete.
+    pub(super) position: Option<WalPosition>,
+    pub(super) claim: Option<SlotClaim>,
+    /// Transactions that committed before this LSN may predate the insert-only publication. `pgoutput`
+    /// fails on them if it is asked for that publication.
+    pub(super) split_lsn: u64,
+    /// OIDs of tables that still need a snapshot.
+    pub(super) pending: BTreeSet<u32>,
+    /// Counts additions to `pending`, so that a snapshot exported before one of them is discarded.
+    pub(super) snapshot_requests: u64,
+    /// Why the last snapshot could not start, as the end of a warning. Empty if it did.
+    pub(super) snapshot_error: String,
+}
+
+impl<'a> Checkpoint<'a> {
+    /// Fences the previous instance of the pipe and reads its state.
+    pub(super) async fn load(flow: &'a Inflow) -> Result<Self, String> {
+        let (positions, stored) = Positions::begin(flow, Whose::Cluster).await?;
+        let position = stored.get(POSITION_KEY).and_then(|value| {
+            let number = |name: &str| value[name].as_u64();
+            Some(WalPosition {
+                end: number("end")?,
+                at: number("at")?,
+                changes: number("changes")?,
+            })
+        });
+        let source = stored.get(SOURCE_KEY).unwrap_or(&Value::Null);
+        let text = |name: &str| source[name].as_str().map(str::to_owned);
+        let pending = source["pending"].as_array().into_iter().flatten();
+        Ok(Self {
+            flow,
+            positions,
+            position,
+            claim: text("slot")
+                .zip(text("server"))
+                .map(|(name, server)| SlotClaim { name, server }),
+            split_lsn: source["split"].as_u64().unwrap_or_default(),
+            pending: pending.filter_map(|oid| oid.as_u64()?.try_into().ok()).collect(),
+            snapshot_requests: 0,
+            snapshot_error: String::new(),
+        })
+    }
+
+    /// Writes records without changing the stored state.
+    pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), String> {
+        self.positions.write(self.flow, items, Vec::new()).await
+    }
+
+    /// Writes records and the position after them in one transaction.
+    pub(super) async fn advance(
+        &mut self,
+        items: Vec<Item>,
+        position: WalPosition,
+    ) -> Result<(), String> {
+        self.position = Some(position);
+        self.positions.write(self.flow, items, vec![self.position_entry()]).await
+    }
+
+    fn position_entry(&self) -> (String, Option<Value>) {
+        let value = |it: WalPosition| json!({ "end": it.end, "at": it.at, "changes": it.changes });
+        (POSITION_KEY.to_owned(), self.position.map(value))
+    }
+
+    /// Stores the whole state.
+    pub(super) async fn save(&mut self) -> Result<(), String> {
+        let source = json!({
+            "slot": self.claim.as_ref().map(|claim| &claim.name),
+            "server": self.claim.as_ref().map(|claim| &claim.server),
+            "split": self.split_lsn,
+            "pending": self.pending,
+        });
+        let entries = vec![self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))];
+        self.positions.write(self.flow, Vec::new(), entries).await
+    }
+
+    /// Discards the position, so that all tables are read again.
+    pub(super) async fn reset(&mut self, reason: &str) -> Result<(), String> {
+        (self.split_lsn, self.pending) = (0, BTreeSet::new());
+        if self.position.take().is_none() {
+            return Ok(());
+        }
+        tracing::warn!(
+            pipe = self.flow.pipe.name,
+            "{reason}: taking a new snapshot of all tables; rows deleted meanwhile get no event"
+        );
+        self.save().await
+    }
+
+    /// Records that tables need a snapshot, unless the initial snapshot is still to come.
+    pub(super) async fn request_snapshot(&mut self, oids: Vec<u32>) -> Result<(), String> {
+        if self.position.is_none() || oids.is_empty() {
+            return Ok(());
+        }
+        self.pending.extend(oids);
+        self.snapshot_requests += 1;
+        self.save().await
+    }
+}

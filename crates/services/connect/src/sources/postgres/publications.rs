@@ -1,0 +1,383 @@
+//! The two publications of a pipe, which never make the application's `UPDATE` or `DELETE` fail.
+//!
+//! PostgreSQL rejects both statements on a table that has no replica identity and is in a publication of
+//! updates or deletes. So the pipe reads from two publications:
+//!
+//! | publication | publishes | tables |
+//! |---|---|---|
+//! | `SLOT-inserts` | `INSERT`, `TRUNCATE` | `source.tables`, or all tables |
+//! | `SLOT` | everything | those of them that have a replica identity, each partition by itself |
+//!
+//! A publication named `SLOT` that an administrator has customized is read as it is, and never altered.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use keld_pipes::postgres::{literal, quoted};
+use keld_transport::timer;
+
+use super::catalog::{self, HAS_IDENTITY, Publication, PublishedTable};
+use super::checkpoint::Checkpoint;
+use super::slot::{OwnerLabel, companion_name, parse_lsn};
+use super::trigger;
+use crate::postgres::{Wire, sqlstate};
+
+/// How often the split checks whether older transactions have ended.
+const TRANSACTION_POLL: Duration = Duration::from_millis(200);
+
+/// A warning names at most this many tables.
+const NAMED_TABLES_MAX: usize = 20;
+
+/// The publications that a pipe reads from.
+pub(super) struct Publications {
+    full: String,
+    /// `None` if the pipe does not manage its publication.
+    inserts: Option<String>,
+    owner: OwnerLabel,
+    /// Warnings that hold until the pipe restarts.
+    notes: Vec<String>,
+}
+
+/// `FOR TABLE` with the given names, or nothing.
+fn for_tables(names: impl Iterator<Item = String>) -> String {
+    let names = names.collect::<Vec<_>>().join(", ");
+    if names.is_empty() { names } else { format!("FOR TABLE {names}") }
+}
+
+/// Adds a warning about some tables, if there are any.
+fn warn_of<T: AsRef<str>>(warnings: &mut Vec<String>, before: &str, names: &[T], after: &str) {
+    let shown: Vec<&str> = names.iter().take(NAMED_TABLES_MAX).map(T::as_ref).collect();
+    let more = match names.len() - shown.len() {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    if !shown.is_empty() {
+        warnings.push(format!("{before} {}{more}{after}", shown.join(", ")));
+    }
+}
+
+/// Whether a statement failed only because concurrent DDL has added or dropped the table.
+fn is_race(error: &str) -> bool {
+    matches!(sqlstate(error), "42710" | "42704" | "42P01")
+}
+
+impl Publications {
+    /// Creates the publications of a slot, or takes over those that exist.
+    pub(super) async fn open(
+        control: &mut Wire,
+        checkpoint: &mut Checkpoint<'_>,
+        slot: &str,
+        owner: OwnerLabel,
+    ) -> Result<Self, String> {
+        let inserts = companion_name(slot, "inserts");
+        let mut this = Self { full: slot.to_owned(), inserts: None, owner, notes: Vec::new() };
+        let full = catalog::publication(control, slot).await?;
+        let has_inserts = catalog::publication(control, &inserts).await?.is_some();
+        let is_standby = control.value("SELECT pg_is_in_recovery()").await? == "t";
+        let is_labelled = |it: &Publication| OwnerLabel::parse(&it.comment).is_some();
+        match full {
+            Some(full) if is_labelled(&full) && has_inserts => {}
+            Some(full) if !is_labelled(&full) => {
+                if is_standby || !full.is_plain || !full.comment.is_empty() {
+                    return Ok(this);
+                }
+                match this.split(control, checkpoint, &inserts, &full).await {
+                    Ok(()) => {}
+                    Err(error) if sqlstate(&error) == "42501" => {
+                        this.notes.push(format!("cannot manage publication {slot}: {error}"));
+                        return Ok(this);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            full => {
+                // `pgoutput` cannot decode WAL from a time at which one of its publications was missing.
+                checkpoint.reset("a publication of the pipe was dropped").await?;
+                let mut create = create_inserts(&inserts, &this.configured_scope(), &this.owner);
+                if full.is_none() {
+                    let label = this.owner.statement(slot);
+                    create = format!("CREATE PUBLICATION {}; {label}; {create}", quoted(slot));
+                }
+                control.rows(&create).await?;
+            }
+        }
+        this.inserts = Some(inserts.clone());
+        if let Err(reason) = trigger::install(control, slot, &inserts).await? {
+            tracing::info!(
+                pipe = this.owner.pipe,
+                reason,
+                "no event trigger is installed: a table that loses its replica identity rejects \
+                 UPDATE and DELETE until the running pipe notices"
+            );
+        }
+        let current = catalog::publication(control, &inserts).await?;
+        let label = current.and_then(|it| OwnerLabel::parse(&it.comment));
+        if label.is_none_or(|label| label.tables != this.owner.tables) {
+            let create = create_inserts(&inserts, &this.configured_scope(), &this.owner);
+            change_scope(control, checkpoint, &inserts, &create).await??;
+        }
+        Ok(this)
+    }
+
+    fn configured_names(&self) -> Vec<String> {
+        self.owner.tables.iter().map(|name| quoted(name)).collect()
+    }
+
+    fn configured_scope(&self) -> String {
+        match self.owner.tables.is_empty() {
+            true => "FOR ALL TABLES".to_owned(),
+            false => for_tables(self.configured_names().into_iter()),
+        }
+    }
+
+    /// Splits the single publication of an earlier release in two, without losing a change.
+    async fn split(
+        &self,
+        control: &mut Wire,
+        checkpoint: &mut Checkpoint<'_>,
+        inserts: &str,
+        old: &Publication,
+    ) -> Result<(), String> {
+        let mut label = self.owner.clone();
+        let scope = if old.is_for_all_tables {
+            label.tables.clear();
+            "FOR ALL TABLES".to_owned()
+        } else {
+            let members = catalog::members(control, &self.full).await?;
+            for_tables(members.into_iter().map(|name| format!("ONLY {name}")))
+        };
+        control.rows(&create_inserts(inserts, &scope, &label)).await?;
+        if checkpoint.position.is_some() {
+            // Transactions that are open now may have changes from before the new publication. The old
+            // one must stay complete until they have ended.
+            let xid = control.value("SELECT txid_current()").await?;
+            let ended = format!("SELECT txid_snapshot_xmin(txid_current_snapshot()) > {xid}");
+            let flow = checkpoint.flow;
+            while control.value(&ended).await? != "t" {
+                flow.report.warn(&format!(
+                    "waiting for transactions older than {xid} to end before updating publication {}",
+                    self.full
+                ));
+                timer::sleep(&*flow.place.env.clock, TRANSACTION_POLL).await;
+            }
+            checkpoint.split_lsn =
+                parse_lsn(&control.value("SELECT pg_current_wal_insert_lsn()").await?)?;
+            checkpoint.save().await?;
+        }
+        let tables = catalog::tables(control, inserts).await?;
+        let safe = tables.iter().filter(|table| table.has_identity && table.is_logged);
+        let replace = format!(
+            "DROP PUBLICATION {name}; CREATE PUBLICATION {name} {}; {}",
+            for_tables(safe.map(|table| format!("ONLY {}", table.name))),
+            self.owner.statement(&self.full),
+            name = quoted(&self.full),
+        );
+        control.rows(&replace).await.map(drop)
+    }
+
+    pub(super) fn is_managed(&self) -> bool {
+        self.inserts.is_some()
+    }
+
+    /// The publication that lists every table of the pipe.
+    pub(super) fn scope(&self) -> &str {
+        self.inserts.as_ref().unwrap_or(&self.full)
+    }
+
+    /// The value of `publication_names`.
+    pub(super) fn names(&self, is_before_split: bool) -> String {
+        let inserts = self.inserts.iter().filter(|_| !is_before_split);
+        let names: Vec<String> = inserts.chain([&self.full]).map(|name| quoted(name)).collect();
+        literal(&names.join(","))
+    }
+
+    /// Adds a warning that holds until the pipe restarts.
+    pub(super) fn note(&mut self, warning: String) {
+        self.notes.push(warning);
+    }
+
+    /// Brings the publications up to date with the tables, and reports what is not captured.
+    pub(super) async fn reconcile(
+        &self,
+        control: &mut Wire,
+        checkpoint: &mut Checkpoint<'_>,
+    ) -> Result<(), String> {
+        let mut warnings = Vec::new();
+        let tables = match &self.inserts {
+            Some(inserts) => self.update(control, checkpoint, inserts, &mut warnings).await?,
+            None => self.inspect(control, &mut warnings).await?,
+        };
+        let names = |is_named: &dyn Fn(&PublishedTable) -> bool| -> Vec<String> {
+            tables.iter().filter(|table| is_named(table)).map(|it| it.name.clone()).collect()
+        };
+        let mut unlogged = names(&|table| !table.is_logged);
+        if self.owner.tables.is_empty() {
+            unlogged = catalog::unlogged(control).await?;
+        }
+        warn_of(&mut warnings, "no changes are captured for", &unlogged, " (unlogged or foreign)");
+        let pending = names(&|table| checkpoint.pending.contains(&table.oid));
+        warn_of(&mut warnings, "a snapshot is pending for", &pending, &checkpoint.snapshot_error);
+        warnings.extend(self.notes.iter().cloned());
+        let warning = warnings.join("; ");
+        if checkpoint.flow.report.warn(&warning) && !warning.is_empty() {
+            tracing::warn!(pipe = self.owner.pipe, "{warning}");
+        }
+        Ok(())
+    }
+
+    /// Collects warnings about a publication that the pipe does not manage.
+    async fn inspect(
+        &self,
+        control: &mut Wire,
+        warnings: &mut Vec<String>,
+    ) -> Result<Vec<PublishedTable>, String> {
+        let name = &self.full;
+        let tables = catalog::tables(control, name).await?;
+        let omitted = catalog::publication(control, name).await?.map(|it| it.omitted);
+        let omitted = omitted.unwrap_or_default();
+        if !omitted.is_empty() {
+            warnings.push(format!("publication {name} does not publish {omitted}"));
+        }
+        if !omitted.contains("UPDATE, DELETE") {
+            let keyless = tables.iter().filter(|table| !table.has_identity);
+            let keyless: Vec<&str> = keyless.map(|table| &*table.name).collect();
+            let advice = format!(
+                " (no replica identity): add a primary key, set REPLICA IDENTITY FULL, or ask the \
+                 owner of publication {name} to remove the table"
+            );
+            warn_of(warnings, "PostgreSQL rejects UPDATE and DELETE on", &keyless, &advice);
+        }
+        let missing = catalog::unpublished(control, name, &self.configured_names()).await?;
+        let advice = format!(": ask the owner of publication {name} to add the table");
+        warn_of(warnings, "no changes are captured for", &missing, &advice);
+        Ok(tables)
+    }
+
+    /// Adds and removes tables. Each gets its own transaction, so that few locks are held at a time.
+    async fn update(
+        &self,
+        control: &mut Wire,
+        checkpoint: &mut Checkpoint<'_>,
+        inserts: &str,
+        warnings: &mut Vec<String>,
+    ) -> Result<Vec<PublishedTable>, String> {
+        // A named table may have been dropped and created again.
+        for name in catalog::unpublished(control, inserts, &self.configured_names()).await? {
+            let exists = format!("SELECT to_regclass({}) IS NOT NULL", literal(&name));
+            let add = format!("ALTER PUBLICATION {} ADD TABLE {name}", quoted(inserts));
+            let added = match control.value(&exists).await? == "t" {
+                true => change_scope(control, checkpoint, inserts, &add).await?,
+                false => Err("the table does not exist".to_owned()),
+            };
+            if let Err(error) = added {
+                warnings.push(format!("no changes are captured for {name}: {error}"));
+            }
+        }
+        // In this order, a table that the event trigger adds in between does not look out of scope.
+        let members = catalog::tables(control, &self.full).await?;
+        let tables = catalog::tables(control, inserts).await?;
+        let in_scope: BTreeSet<u32> = tables.iter().map(|table| table.oid).collect();
+        for member in members.iter().filter(|it| !it.has_identity || !in_scope.contains(&it.oid)) {
+            let name = &member.name;
+            let remove = format!("ALTER PUBLICATION {} DROP TABLE ONLY {name}", quoted(&self.full));
+            match control.attempt(&remove).await? {
+                Ok(()) => tracing::warn!(
+                    pipe = self.owner.pipe,
+                    "removed {name} from publication {}: it has no replica identity, or is not in \
+                     source.tables",
+                    self.full
+                ),
+                Err(error) if is_race(&error) => {}
+                Err(error) => warnings
+                    .push(format!("cannot remove {name} from publication {}: {error}", self.full)),
+            }
+        }
+        let members: BTreeSet<u32> = members.iter().map(|table| table.oid).collect();
+        let (mut keyless, mut foreign) = (Vec::new(), Vec::new());
+        for table in tables.iter().filter(|table| table.is_logged) {
+            if !table.has_identity {
+                keyless.push(&table.name);
+                continue;
+            }
+            if members.contains(&table.oid) {
+                continue;
+            }
+            if !table.is_owned {
+                foreign.push(&table.name);
+            } else if let Err(error) = self.add(control, checkpoint, table).await?
+                && !is_race(&error)
+            {
+                let name = &table.name;
+                warnings.push(format!("UPDATE and DELETE are not captured for {name}: {error}"));
+            }
+        }
+        let before = "UPDATE and DELETE are not captured for";
+        let advice = " (no replica identity): add a primary key that is not deferrable, or set \
+                      REPLICA IDENTITY FULL";
+        warn_of(warnings, before, &keyless, advice);
+        warn_of(warnings, before, &foreign, ": make the pipe's user a member of the owning role");
+        Ok(tables)
+    }
+
+    /// Adds a table to the full publication and requests its snapshot.
+    async fn add(
+        &self,
+        control: &mut Wire,
+        checkpoint: &mut Checkpoint<'_>,
+        table: &PublishedTable,
+    ) -> Result<Result<(), String>, String> {
+        let PublishedTable { oid, name, .. } = table;
+        let add = format!("BEGIN; ALTER PUBLICATION {} ADD TABLE ONLY {name}", quoted(&self.full));
+        let added = control.attempt(&add).await?;
+        // The table is locked now, so its key cannot be dropped between this check and the commit.
+        let is_safe = format!(
+            "SELECT {HAS_IDENTITY} AND c.oid = {oid} FROM pg_class c WHERE c.oid = to_regclass({})",
+            literal(name)
+        );
+        if added.is_err() || control.value(&is_safe).await? != "t" {
+            control.rows("ROLLBACK").await?;
+            return Ok(added);
+        }
+        checkpoint.request_snapshot(vec![*oid]).await?;
+        control.rows("COMMIT").await?;
+        if checkpoint.position.is_some() {
+            tracing::warn!(
+                pipe = self.owner.pipe,
+                "capturing UPDATE and DELETE for {name} from now on: a snapshot follows, but rows \
+                 deleted before now get no event"
+            );
+        }
+        Ok(Ok(()))
+    }
+}
+
+/// The statements that create or replace the insert-only publication. Within one transaction, replacing
+/// it leaves no gap in the stream.
+fn create_inserts(name: &str, scope: &str, label: &OwnerLabel) -> String {
+    format!(
+        "DROP PUBLICATION IF EXISTS {quoted}; \
+         CREATE PUBLICATION {quoted} {scope} WITH (publish = 'insert, truncate'); {}",
+        label.statement(name),
+        quoted = quoted(name)
+    )
+}
+
+/// Changes the insert-only publication, and requests a snapshot of the tables that it gains.
+async fn change_scope(
+    control: &mut Wire,
+    checkpoint: &mut Checkpoint<'_>,
+    inserts: &str,
+    statements: &str,
+) -> Result<Result<(), String>, String> {
+    let before: BTreeSet<u32> =
+        catalog::tables(control, inserts).await?.iter().map(|table| table.oid).collect();
+    if let Err(error) = control.attempt(&format!("BEGIN; {statements}")).await? {
+        control.rows("ROLLBACK").await?;
+        return Ok(Err(error));
+    }
+    let after = catalog::tables(control, inserts).await?;
+    let new = after.iter().map(|table| table.oid).filter(|oid| !before.contains(oid));
+    checkpoint.request_snapshot(new.collect()).await?;
+    control.rows("COMMIT").await?;
+    Ok(Ok(()))
+}

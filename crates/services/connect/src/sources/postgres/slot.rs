@@ -1,0 +1,245 @@
+//! Names and ownership of a pipe's replication slot and publications.
+//!
+//! The default name, `keld_PIPE`, is ambiguous: `eu-shop` and `eu_shop` share it, and so do equally named
+//! pipes of two clusters. A slot cannot carry a label, so the owner is recorded in the comment of the
+//! publications, and in the pipe's own [`SlotClaim`]. A slot is used or dropped only with such a proof.
+
+use std::time::Duration;
+
+use keld_env::Env;
+use keld_pipes::postgres::{literal, quoted};
+use keld_transport::timer;
+use ring::digest;
+use serde_json::{Value, json};
+
+use super::checkpoint::{Checkpoint, SlotClaim};
+use crate::postgres::{Login, Wire};
+
+/// PostgreSQL truncates longer identifiers.
+const NAME_BYTES_MAX: usize = 63;
+
+/// How long to wait for the server to release the slot of a closed connection.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+const RELEASE_POLL: Duration = Duration::from_millis(50);
+
+/// Parses an LSN such as `16/B374D848`.
+pub(super) fn parse_lsn(text: &str) -> Result<u64, String> {
+    let hex = |part| u64::from_str_radix(part, 16).ok();
+    let lsn = text.split_once('/').and_then(|(high, low)| Some(hex(high)? << 32 | hex(low)?));
+    lsn.ok_or_else(|| format!("PostgreSQL returned an invalid LSN: {text}"))
+}
+
+fn default_name(pipe: &str) -> String {
+    let letters = pipe.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    format!("keld_{letters}").chars().take(NAME_BYTES_MAX).collect()
+}
+
+/// At most 53 bytes: the start of `name` and a hash of `seed`.
+fn hashed(name: &str, seed: &str) -> String {
+    let hash = digest::digest(&digest::SHA256, seed.as_bytes());
+    let hash: String = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    format!("{name:.44}_{hash}")
+}
+
+/// The name of another object of the slot's pipe. No slot name has a hyphen, so it cannot be another
+/// pipe's name.
+pub(super) fn companion_name(slot: &str, suffix: &str) -> String {
+    let name = format!("{slot}-{suffix}");
+    if name.len() <= NAME_BYTES_MAX { name } else { format!("{}-{suffix}", hashed(slot, slot)) }
+}
+
+/// The comment on a publication that a pipe manages.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct OwnerLabel {
+    pub(super) pipe: String,
+    pub(super) cluster: String,
+    /// The value of `source.tables` that the publication was created for.
+    pub(super) tables: Vec<String>,
+}
+
+impl OwnerLabel {
+    pub(super) fn parse(comment: &str) -> Option<Self> {
+        let value: Value = serde_json::from_str(comment).ok()?;
+        Some(Self {
+            pipe: value["keld.pipe"].as_str()?.to_owned(),
+            cluster: value["keld.cluster"].as_str()?.to_owned(),
+            tables: serde_json::from_value(value["tables"].clone()).ok()?,
+        })
+    }
+
+    /// The statement that labels a publication.
+    pub(super) fn statement(&self, publication: &str) -> String {
+        let Self { pipe, cluster, tables } = self;
+        let comment = json!({ "keld.pipe": pipe, "keld.cluster": cluster, "tables": tables });
+        format!(
+            "COMMENT ON PUBLICATION {} IS {}",
+            quoted(publication),
+            literal(&comment.to_string())
+        )
+    }
+}
+
+/// The replication slot of a pipe, which need not exist yet.
+pub(super) struct Slot {
+    pub(super) name: String,
+    exists: bool,
+}
+
+impl Slot {
+    /// Finds the pipe's slot, or a name that is free. Resets the checkpoint if the slot cannot continue
+    /// from its position.
+    pub(super) async fn resolve(
+        control: &mut Wire,
+        replication: &mut Wire,
+        checkpoint: &mut Checkpoint<'_>,
+        owner: &OwnerLabel,
+    ) -> Result<(Self, SlotClaim), String> {
+        let system = replication.rows("IDENTIFY_SYSTEM").await?;
+        let Some([Some(system), _, Some(wal_end), Some(database)]) = system.first().map(|it| &**it)
+        else {
+            return Err("PostgreSQL did not answer IDENTIFY_SYSTEM".to_owned());
+        };
+        let server = format!("{system}/{database}");
+        if let Some(old) = checkpoint.claim.take_if(|claim| claim.server != server) {
+            let reason = format!("the database changed (drop slot {} in the old one)", old.name);
+            checkpoint.reset(&reason).await?;
+        }
+        let default = default_name(&owner.pipe);
+        let unique = hashed(&default, &format!("{}/{}/{database}", owner.cluster, owner.pipe));
+        let claimed = checkpoint.claim.as_ref().map(|claim| claim.name.clone());
+        // Earlier releases stored a position, but no claim.
+        let claimed = claimed.or_else(|| checkpoint.position.map(|_| default.clone()));
+        for name in [claimed.clone().unwrap_or(default), unique.clone()] {
+            let is_claimed = claimed.as_ref() == Some(&name);
+            let label = Self::label(control, &name).await?;
+            let is_own = label.as_ref().map(|label| {
+                label.pipe == owner.pipe && (label.cluster == owner.cluster || is_claimed)
+            });
+            let slot = format!(
+                "SELECT database IS NOT DISTINCT FROM current_database(), \
+                 coalesce(to_jsonb(s) ->> 'wal_status', '') FROM pg_replication_slots s \
+                 WHERE slot_name = {}",
+                literal(&name)
+            );
+            let slot = control.texts(&slot).await?.pop();
+            if is_own == Some(false) || slot.as_ref().is_some_and(|[is_here, _]| is_here != "t") {
+                tracing::warn!(
+                    pipe = owner.pipe,
+                    owner = ?label,
+                    "slot name {name} belongs to another pipe or database: using {unique}"
+                );
+                checkpoint.reset("the slot belongs to another pipe").await?;
+                continue;
+            }
+            if slot.is_some() && is_own.is_none() && !is_claimed && name != unique {
+                return Err(format!(
+                    "replication slot {name} exists, and this pipe has no record of creating it: \
+                     give the pipe another name, or, if the slot is unused, run \
+                     SELECT pg_drop_replication_slot('{name}')"
+                ));
+            }
+            let wal_end = parse_lsn(wal_end)?;
+            let unusable = match &slot {
+                None => Some("the replication slot is gone"),
+                Some([_, status]) if status == "lost" => Some("the slot has lost required WAL"),
+                Some(_) if checkpoint.position.is_some_and(|it| it.end > wal_end) => {
+                    Some("the database was restored to an earlier state")
+                }
+                Some(_) => None,
+            };
+            if let Some(reason) = unusable {
+                checkpoint.reset(reason).await?;
+            }
+            let claim = SlotClaim { name: name.clone(), server };
+            return Ok((Self { name, exists: slot.is_some() }, claim));
+        }
+        Err(format!("slot name {unique} belongs to another pipe: give this pipe another name"))
+    }
+
+    /// The label on either publication of a slot.
+    async fn label(control: &mut Wire, name: &str) -> Result<Option<OwnerLabel>, String> {
+        let comments = format!(
+            "SELECT obj_description(oid, 'pg_publication') FROM pg_publication \
+             WHERE pubname IN ({}, {})",
+            literal(name),
+            literal(&companion_name(name, "inserts"))
+        );
+        Ok(control.texts(&comments).await?.iter().find_map(|[comment]| OwnerLabel::parse(comment)))
+    }
+
+    /// Waits briefly until no connection uses the slot. If one still does, the next command says so.
+    pub(super) async fn await_release(&self, env: &Env, control: &mut Wire) -> Result<(), String> {
+        let active = format!(
+            "SELECT 1 FROM pg_replication_slots WHERE active AND slot_name = {}",
+            literal(&self.name)
+        );
+        let deadline = env.clock.monotonic() + RELEASE_TIMEOUT;
+        while !control.rows(&active).await?.is_empty() && env.clock.monotonic() < deadline {
+            timer::sleep(&*env.clock, RELEASE_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Drops the slot if it exists.
+    pub(super) async fn remove(&mut self, env: &Env, control: &mut Wire) -> Result<(), String> {
+        if std::mem::take(&mut self.exists) {
+            self.await_release(env, control).await?;
+            control
+                .rows(&format!("SELECT pg_drop_replication_slot({})", literal(&self.name)))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Creates the slot.
+    pub(super) async fn create(
+        &mut self,
+        env: &Env,
+        login: &Login,
+    ) -> Result<SlotSnapshot, String> {
+        let snapshot = SlotSnapshot::export(env, login, &quoted(&self.name)).await?;
+        self.exists = true;
+        Ok(snapshot)
+    }
+}
+
+/// An exported snapshot. It sees exactly the transactions that committed before `lsn`.
+pub(super) struct SlotSnapshot {
+    pub(super) name: String,
+    pub(super) lsn: u64,
+    /// The snapshot can be imported while this connection stays open and idle.
+    _exporter: Wire,
+}
+
+impl SlotSnapshot {
+    /// Exports a snapshot from a temporary slot, which the server drops when the connection closes.
+    pub(super) async fn temporary(env: &Env, login: &Login) -> Result<Self, String> {
+        let slot = format!("keld_snapshot_{:016x} TEMPORARY", env.random.next_u64());
+        Self::export(env, login, &slot).await
+    }
+
+    /// Creating a slot waits for the transactions that are open, but blocks none.
+    async fn export(env: &Env, login: &Login, slot: &str) -> Result<Self, String> {
+        let mut exporter = Wire::open(env, login, true).await?;
+        exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
+        let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
+        let created = exporter.texts(&create).await?.pop();
+        let [_, lsn, name, _] = created.ok_or("PostgreSQL exported no snapshot")?;
+        Ok(Self { name, lsn: parse_lsn(&lsn)?, _exporter: exporter })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_long_pipes_fit_and_stay_distinct() {
+        assert_eq!(default_name("EU-shop"), "keld_eu_shop");
+        assert_eq!(companion_name("keld_shop", "inserts"), "keld_shop-inserts");
+        let [one, two] = ["1", "2"].map(|end| default_name(&format!("{}{end}", "a".repeat(57))));
+        let [one, two] = [one, two].map(|slot| companion_name(&slot, "inserts"));
+        assert!(one != two && one.len() <= NAME_BYTES_MAX, "{one} {two}");
+        assert_eq!(default_name(&"a".repeat(100)).len(), NAME_BYTES_MAX);
+    }
+}

@@ -1,0 +1,168 @@
+//! Reads the existing rows of tables from an exported snapshot.
+//!
+//! A reader holds `ACCESS SHARE` on its table. DDL that waits for that lock makes every later statement of
+//! the application wait too. So each table is read in its own transaction, and the reader gives up a
+//! table as soon as it blocks another session.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use keld_env::Env;
+use keld_pipes::postgres::{Changes, Column, Table, Type, literal};
+use keld_transport::timer;
+
+use super::checkpoint::Checkpoint;
+use super::publications::Publications;
+use super::{BYTES_MAX, ITEMS_MAX, catalog};
+use crate::postgres::{Login, Row, Wire};
+
+/// How often the watchdog looks for sessions that the reader blocks.
+const LOCK_POLL: Duration = Duration::from_millis(250);
+
+/// One snapshot of some tables of a publication.
+pub(super) struct SnapshotReader<'a> {
+    pub(super) login: &'a Login,
+    pub(super) changes: &'a Changes,
+    pub(super) publications: &'a Publications,
+    /// The name of the exported snapshot.
+    pub(super) snapshot: &'a str,
+}
+
+impl SnapshotReader<'_> {
+    /// Writes the rows of the tables in `only`, or of all. Returns the tables that need a later snapshot.
+    pub(super) async fn read(
+        &self,
+        checkpoint: &mut Checkpoint<'_>,
+        only: Option<&BTreeSet<u32>>,
+    ) -> Result<BTreeSet<u32>, String> {
+        let env = &checkpoint.flow.place.env;
+        let mut reader = Wire::open(env, self.login, false).await?;
+        let mut tables = catalog::tables(&mut reader, self.publications.scope()).await?;
+        tables.retain(|table| table.is_logged && only.is_none_or(|only| only.contains(&table.oid)));
+        let mut postponed = BTreeSet::new();
+        for table in tables {
+            let pid = reader.value("SELECT pg_backend_pid()").await?;
+            let has_yielded = AtomicBool::new(false);
+            let read = tokio::select! {
+                read = self.read_table(checkpoint, &mut reader, table.oid, &table.name) => read,
+                Err(reason) = watchdog(env, self.login, &pid, &has_yielded) => return Err(reason),
+            };
+            let has_yielded = has_yielded.into_inner();
+            if has_yielded {
+                reader = Wire::open(env, self.login, false).await?;
+            }
+            match read {
+                Ok(true) => continue,
+                Err(reason) if !has_yielded => {
+                    return Err(format!("snapshot of {} failed: {reason}", table.name));
+                }
+                _ => postponed.insert(table.oid),
+            };
+            let pipe = &checkpoint.flow.pipe.name;
+            tracing::warn!(pipe, "snapshot of {} postponed because of concurrent DDL", table.name);
+        }
+        Ok(postponed)
+    }
+
+    /// Returns false if the table was rewritten after the snapshot, in which it would look empty.
+    async fn read_table(
+        &self,
+        checkpoint: &mut Checkpoint<'_>,
+        reader: &mut Wire,
+        oid: u32,
+        name: &str,
+    ) -> Result<bool, String> {
+        // Without `row_security = off`, a policy would hide rows instead of causing an error.
+        let begin = format!(
+            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}; \
+             SET LOCAL row_security = off; SELECT FROM ONLY {name} LIMIT 0",
+            literal(self.snapshot)
+        );
+        reader.rows(&begin).await?;
+        // An administrator's publication may have a column list and a row filter (PostgreSQL 15).
+        let describe = format!(
+            "SELECT n.nspname, c.relname, c.relfilenode = coalesce(pg_relation_filenode(c.oid), 0), \
+             CASE c.relkind WHEN 'r' THEN 'ONLY' END, \
+             coalesce((SELECT string_agg(quote_ident(a), ', ') \
+                 FROM jsonb_array_elements_text(nullif(p.entry -> 'attnames', 'null')) a), '*'), \
+             'WHERE ' || (p.entry ->> 'rowfilter') \
+             FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+             LEFT JOIN LATERAL (SELECT to_jsonb(t) FROM pg_publication_tables t \
+                 WHERE {is_filtered} AND t.pubname = {publication} AND t.schemaname = n.nspname \
+                 AND t.tablename = c.relname) p (entry) ON true WHERE c.oid = {oid}",
+            is_filtered = !self.publications.is_managed(),
+            publication = literal(self.publications.scope()),
+        );
+        // A table that was created after the snapshot has no rows in it.
+        let mut is_complete = true;
+        if let Some([schema, table, is_same_file, only, columns, filter]) =
+            reader.texts(&describe).await?.pop()
+        {
+            is_complete = is_same_file == "t";
+            if is_complete {
+                let keys = reader.keys_of(&oid.to_string()).await?;
+                reader.ask(&format!("SELECT {columns} FROM {only} {name} {filter}")).await?;
+                let table = Table { schema, name: table, columns: Vec::new() };
+                self.write_rows(checkpoint, reader, table, &keys).await?;
+            }
+        }
+        reader.rows("COMMIT").await?;
+        Ok(is_complete)
+    }
+
+    /// Writes the result of the query that `reader` is running.
+    async fn write_rows(
+        &self,
+        checkpoint: &mut Checkpoint<'_>,
+        reader: &mut Wire,
+        mut table: Table,
+        keys: &[String],
+    ) -> Result<(), String> {
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        loop {
+            match reader.next_row().await? {
+                Row::Columns(columns) => {
+                    let column = |(name, of): (String, Type)| Column {
+                        is_key: keys.contains(&name),
+                        name,
+                        of,
+                    };
+                    table.columns = columns.into_iter().map(column).collect();
+                }
+                Row::Values(row) => {
+                    bytes += row.iter().flatten().map(String::len).sum::<usize>();
+                    let now_ms = checkpoint.flow.place.env.clock.wall_ms();
+                    items.push(self.changes.row(&table, row, now_ms));
+                }
+                Row::End if items.is_empty() => return Ok(()),
+                Row::End => return checkpoint.write(items).await,
+            }
+            if items.len() >= ITEMS_MAX || bytes >= BYTES_MAX {
+                checkpoint.write(std::mem::take(&mut items)).await?;
+                bytes = 0;
+            }
+        }
+    }
+}
+
+/// Terminates the pipe's own backend `pid` once another session waits for one of its locks.
+async fn watchdog(
+    env: &Env,
+    login: &Login,
+    pid: &str,
+    has_yielded: &AtomicBool,
+) -> Result<Infallible, String> {
+    // Most tables are read before a connection is needed.
+    timer::sleep(&*env.clock, LOCK_POLL).await;
+    let mut wire = Wire::open(env, login, false).await?;
+    let blocked =
+        format!("SELECT 1 FROM pg_locks WHERE NOT granted AND {pid} = ANY (pg_blocking_pids(pid))");
+    while wire.rows(&blocked).await?.is_empty() {
+        timer::sleep(&*env.clock, LOCK_POLL).await;
+    }
+    has_yielded.store(true, Ordering::Relaxed);
+    wire.rows(&format!("SELECT pg_terminate_backend({pid})")).await?;
+    std::future::pending().await
+}

@@ -1,0 +1,163 @@
+//! Streams changes from the replication slot into topics.
+
+use std::time::Duration;
+
+use keld_env::Monotonic;
+use keld_pipes::postgres::{Told, quoted};
+use keld_transport::timer;
+
+use super::checkpoint::WalPosition;
+use super::{BYTES_MAX, ITEMS_MAX, Session};
+use crate::postgres::Wire;
+
+/// The shortest and longest interval between two ticks. Each tick reconciles the publications and confirms
+/// the LSN. The server must get that unasked: it keeps all WAL after the confirmed LSN, also that of other
+/// tables and databases.
+const TICK_MIN: Duration = Duration::from_secs(1);
+const TICK_MAX: Duration = Duration::from_secs(10);
+
+/// Within those bounds, the interval is this many times the duration of the last reconciliation.
+const TICK_FACTOR: u32 = 20;
+
+/// When [`Session::stream`] returns, unless a snapshot is requested first.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StreamEnd {
+    /// After the last transaction that committed before this LSN.
+    Lsn(u64),
+    /// Between two transactions after this time, once the server has got past the starting LSN.
+    Time(Monotonic),
+    Never,
+}
+
+/// The LSN that follows the type byte of a message.
+fn lsn_of(message: &[u8]) -> u64 {
+    message.get(1..9).and_then(|lsn| lsn.try_into().ok()).map_or(0, u64::from_be_bytes)
+}
+
+/// The table that a `pgoutput` message inserts into.
+fn inserted_table(change: &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(change.strip_prefix(b"I")?.get(..4)?.try_into().ok()?))
+}
+
+impl Session<'_> {
+    async fn start_replication(&mut self, lsn: u64) -> Result<Wire, String> {
+        let env = &self.checkpoint.flow.place.env;
+        self.slot.await_release(env, &mut self.control).await?;
+        let mut wire = Wire::open(env, &self.login, true).await?;
+        let start = format!(
+            "START_REPLICATION SLOT {} LOGICAL {:X}/{:X} (proto_version '1', publication_names {})",
+            quoted(&self.slot.name),
+            lsn >> 32,
+            lsn & 0xffff_ffff,
+            self.publications.names(lsn < self.checkpoint.split_lsn)
+        );
+        wire.begin_copy(&start).await?;
+        Ok(wire)
+    }
+
+    /// Writes changes from the checkpoint's position on. Returns false if it stopped before `end`
+    /// because a snapshot was requested.
+    pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, String> {
+        let clock = &*self.checkpoint.flow.place.env.clock;
+        let mut position = self.checkpoint.position.unwrap_or_default();
+        let end_lsn = if let StreamEnd::Lsn(lsn) = end { lsn } else { u64::MAX };
+        let requests = self.checkpoint.snapshot_requests;
+        let mut wire = self.start_replication(position.end).await?;
+        let (mut items, mut bytes, mut is_dirty, mut in_transaction) =
+            (Vec::new(), 0, false, false);
+        // Changes of the open transaction: those written before a restart, and those received.
+        let (mut written, mut received) = (0, 0);
+        let mut confirmed = position.end;
+        let mut has_resumed = false;
+        let mut tick = clock.monotonic() + TICK_MIN;
+        loop {
+            let message = timer::until(clock, tick, wire.next_copied()).await.ok().transpose()?;
+            let message = message.unwrap_or_default();
+            let now_ms = clock.wall_ms();
+            let (mut must_confirm, mut is_at_end) = (false, false);
+            match message.first() {
+                // XLogData: start LSN, end LSN, time, then the `pgoutput` message.
+                Some(b'w') => {
+                    let change = message.get(25..).unwrap_or_default();
+                    let decoded = self.changes.take(change, lsn_of(&message), now_ms);
+                    match decoded.ok_or("cannot decode a change from PostgreSQL")? {
+                        Told::Begin(commit) if commit >= end_lsn => is_at_end = true,
+                        Told::Begin(commit) => {
+                            (in_transaction, received) = (true, 0);
+                            written = match commit {
+                                commit if commit < position.end => u64::MAX,
+                                commit if commit == position.at => position.changes,
+                                _ => 0,
+                            };
+                            if commit > position.at {
+                                (position.at, position.changes) = (commit, 0);
+                            }
+                        }
+                        Told::Change(new) => {
+                            received += 1;
+                            // The pending snapshot has the row, unless an uncaptured `DELETE` removed it.
+                            let pending = &self.checkpoint.pending;
+                            let is_skipped =
+                                inserted_table(change).is_some_and(|oid| pending.contains(&oid));
+                            if received > written && !is_skipped {
+                                bytes += change.len();
+                                items.extend(new);
+                                (position.changes, is_dirty) = (received, true);
+                            }
+                        }
+                        Told::End(lsn) => {
+                            (in_transaction, has_resumed) = (false, true);
+                            if lsn > position.end {
+                                position = WalPosition { end: lsn, ..WalPosition::default() };
+                            }
+                        }
+                        Told::WithoutKey(oid) => {
+                            let keys = self.control.keys_of(&oid.to_string()).await?;
+                            self.changes.set_keys(oid, &keys);
+                        }
+                        Told::Nothing => {}
+                    }
+                }
+                // Keepalive: the LSN up to which all was sent, time, whether a reply is due.
+                Some(b'k') => {
+                    must_confirm = message.get(17) == Some(&1);
+                    has_resumed |= lsn_of(&message) >= position.end;
+                    is_at_end = !in_transaction && lsn_of(&message) >= end_lsn;
+                    if !in_transaction && !is_dirty && !is_at_end {
+                        confirmed = confirmed.max(lsn_of(&message));
+                    }
+                }
+                _ => {}
+            }
+            if is_at_end {
+                let position = WalPosition { end: end_lsn, ..WalPosition::default() };
+                return self.checkpoint.advance(items, position).await.map(|()| true);
+            }
+            let is_tick = clock.monotonic() >= tick;
+            let is_idle = !in_transaction && (is_tick || !wire.has_more());
+            if is_dirty && (is_idle || items.len() >= ITEMS_MAX || bytes >= BYTES_MAX) {
+                self.checkpoint.advance(std::mem::take(&mut items), position).await?;
+                (is_dirty, bytes, must_confirm) = (false, 0, true);
+                confirmed = confirmed.max(position.end);
+            }
+            if must_confirm || is_tick {
+                // The reply is a keepalive, which moves `confirmed` over WAL of other tables.
+                wire.confirm(confirmed, now_ms, is_tick).await?;
+            }
+            if is_tick {
+                let began = clock.monotonic();
+                self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
+                let now = clock.monotonic();
+                tick = now + ((now - began) * TICK_FACTOR).clamp(TICK_MIN, TICK_MAX);
+                // Unwritten changes are after the stored position, and will be sent again.
+                if self.checkpoint.snapshot_requests != requests {
+                    return Ok(false);
+                }
+                let is_due = matches!(end, StreamEnd::Time(time) if now >= time);
+                if is_due && has_resumed && !in_transaction {
+                    return Ok(true);
+                }
+            }
+        }
+    }
+}
