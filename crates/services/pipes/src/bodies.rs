@@ -1,8 +1,9 @@
-//! Bodies of requests: one value of JSON, several behind each other or in lines, or a list of them.
+//! Parses HTTP request bodies: one JSON value, a sequence of values (such as NDJSON), or an array.
 
 use serde_json::{Deserializer, Value};
 
-/// The values of a body in their order. The error says which one is wrong; nothing is taken then.
+/// The JSON values of a body, in order. One invalid value rejects the whole body, and the error
+/// names it.
 pub fn values(body: &[u8]) -> Result<Vec<Value>, String> {
     let body = body.strip_prefix(&keld_config::UTF_8_MARK).unwrap_or(body);
     of_utf_8(body).or_else(|reason| match keld_config::Text::decode(body.to_vec()) {

@@ -1,13 +1,13 @@
-//! Classes of criticality: what an event is worth, and by which levels it belongs to which class.
+//! Event classes: the durability and priority of events, and the log levels that map to each class.
 //!
 //! ```text
-//! critical.levels=fatal,error,audit      the word that a sender uses counts before what it means
+//! critical.levels=fatal,error,audit      an exact level name wins over its normalized level
 //! critical.acks=all
 //! critical.min.insync.replicas=2
 //! debug.overload=shed
 //! ```
 //!
-//! What is not said is as built in; a class of one's own begins as `normal`.
+//! Unset properties keep their built-in defaults. A custom class starts as a copy of `normal`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,50 +17,50 @@ use keld_types::RequiredAcks;
 use crate::instead::instead;
 use crate::level::Level;
 
-/// What is promised of the events of a class, and what they may take.
+/// The delivery guarantees and memory priority of a class of events.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Class {
-    /// Its name.
+    /// The class name.
     pub name: String,
-    /// Levels, by any name that a sender may have for them.
+    /// The log levels that belong to the class, as clients spell them.
     pub levels: Vec<String>,
-    /// Who must have an event before its sender is told.
+    /// The producer `acks` required before the client gets its response.
     pub acks: RequiredAcks,
-    /// `keld.durability` of its topics.
+    /// `keld.durability` of the class's topics.
     pub durability: String,
-    /// `min.insync.replicas` of its topics, where there are as many brokers.
+    /// `min.insync.replicas` of the class's topics, capped at the number of brokers.
     pub replicas_min: u16,
-    /// `retention.ms` of its topics.
+    /// `retention.ms` of the class's topics.
     pub retention_ms: i64,
-    /// How much of a pipe's memory may be taken while it still gets in.
+    /// The share of a pipe's memory budget that the class may fill.
     pub priority: Priority,
-    /// What is done when there is no room.
+    /// The policy when that share is full.
     pub overload: Overload,
 }
 
-/// Who gets in when memory is short.
+/// The share of a pipe's memory budget up to which a class is admitted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Priority {
-    /// Up to half of the memory.
+    /// Half of the budget.
     Low,
-    /// Up to three quarters.
+    /// Three quarters of the budget.
     Normal,
-    /// All of it.
+    /// The whole budget.
     High,
 }
 
-/// What becomes of events that find no room.
+/// The policy for events that exceed their class's share of the memory budget.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Overload {
-    /// Their sender waits.
+    /// Apply backpressure: the client waits.
     Wait,
-    /// Of each ten one gets in while half of the room for the class is taken; then none does.
+    /// Keep one event in ten once half of the class's share is used, and none once it is full.
     Sample,
-    /// They are dropped.
+    /// Drop the events.
     Shed,
 }
 
-/// Names of values, for files and for people.
+/// An enum whose variants have names in configuration files.
 trait Named: Sized + Copy + PartialEq + 'static {
     const ALL: &'static [(Self, &'static str)];
 
@@ -92,19 +92,19 @@ impl Named for RequiredAcks {
         &[(Self::AllInSync, "all"), (Self::Leader, "1"), (Self::None, "0")];
 }
 
-/// By how much their events are worth, the most first.
+/// The values of `keld.durability`, strongest first.
 const DURABILITIES: [&str; 3] = ["fsync", "replicated", "memory"];
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
-/// The most classes: each has producers and topics of its own.
+/// The maximum number of classes, since each has its own producers and topics.
 const CLASSES_MAX: usize = 20;
 
-/// All classes, and who belongs where.
+/// The configured event classes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Classes(Vec<Class>);
 
-/// The class of what nobody has said anything of.
+/// The default class.
 const USUAL: &str = "normal";
 
 impl Default for Classes {
@@ -113,8 +113,8 @@ impl Default for Classes {
             name: name.to_owned(),
             levels: levels.iter().map(|level| (*level).to_owned()).collect(),
             acks: RequiredAcks::AllInSync,
-            // Of chatter, too: left to the kernel it goes to the disk in bursts, behind which the syncs of
-            // critical events wait for hundreds of milliseconds.
+            // Also for debug events: otherwise the kernel writes them back in bursts, which delay
+            // the fsyncs of critical events by hundreds of milliseconds.
             durability: "fsync".to_owned(),
             replicas_min: 1,
             retention_ms: 30 * DAY_MS,
@@ -141,7 +141,7 @@ impl Default for Classes {
 }
 
 impl Classes {
-    /// Reads a file's settings over those that are built in.
+    /// Parses class settings on top of the built-in classes.
     pub fn parse(settings: &BTreeMap<String, String>) -> Result<Self, String> {
         let mut classes = Self::default();
         let usual = Class { levels: Vec::new(), ..classes.get(USUAL).clone() };
@@ -171,7 +171,8 @@ impl Classes {
         Ok(classes)
     }
 
-    /// A level that somebody was given is nobody else's by default.
+    /// Removes explicitly assigned levels from the classes that have them by default. Fails if two
+    /// classes claim one level.
     fn settle(&mut self, settings: &BTreeMap<String, String>) -> Result<(), String> {
         let mut given: BTreeMap<String, String> = BTreeMap::new();
         let is_given = |class: &Class| settings.contains_key(&format!("{}.levels", class.name));
@@ -188,23 +189,23 @@ impl Classes {
         Ok(())
     }
 
-    /// All of them.
+    /// Iterates over all classes.
     pub fn iter(&self) -> impl Iterator<Item = &Class> {
         self.0.iter()
     }
 
-    /// A class by name.
+    /// The class with this name, if any.
     pub fn find(&self, name: &str) -> Option<&Class> {
         self.0.iter().find(|class| class.name == name)
     }
 
-    /// A class by name, or the usual one.
+    /// The class with this name, or `normal`.
     pub fn get(&self, name: &str) -> &Class {
-        // The built-in ones are always there.
+        // The built-in classes always exist.
         self.find(name).or_else(|| self.find(USUAL)).unwrap_or(&self.0[0])
     }
 
-    /// The class of a level, by the word that its sender has for it, or else by what that means.
+    /// The class of a log level: by its exact name first, then by its normalized [`Level`].
     pub fn of_level(&self, word: &str) -> &Class {
         let of = |word: &str| {
             let mut classes = self.0.iter();
@@ -214,7 +215,7 @@ impl Classes {
         of(word).or_else(known).unwrap_or_else(|| self.get(USUAL))
     }
 
-    /// What one topic must promise that holds events of all classes: the most that any asks.
+    /// The topic settings for events of mixed classes: the strictest value of each.
     pub fn strictest(&self) -> Class {
         let mut strictest = self.get(USUAL).clone();
         let worth =
@@ -232,7 +233,7 @@ impl Classes {
         strictest
     }
 
-    /// Every setting of every class, as [`Self::parse`] reads them.
+    /// All settings of all classes, in the form that [`Self::parse`] accepts.
     pub fn settings(&self) -> BTreeMap<String, String> {
         let of = |class: &Class| {
             class.settings().map(|(name, value)| (format!("{}.{name}", class.name), value))
@@ -281,7 +282,7 @@ impl Class {
         ]
     }
 
-    /// Settings of a topic for such events, by the names that brokers have for them.
+    /// The topic configs for this class in a cluster of `brokers` brokers.
     pub fn of_topic(&self, brokers: usize) -> BTreeMap<String, String> {
         let replicas = brokers.min(self.replicas_min.into()).max(1);
         [

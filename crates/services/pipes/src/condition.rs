@@ -1,4 +1,4 @@
-//! Conditions on the parts of a record, as `keld consume --where` and the steps of pipes have them.
+//! Filter expressions on records, used by `keld consume --where` and by pipe transforms.
 //!
 //! ```text
 //! condition   all { "or" all }              all = one { "and" one }
@@ -9,8 +9,8 @@
 //! value       a number, a word, 'text', null
 //! ```
 //!
-//! A part alone holds if it is there and not null. Numbers are compared as numbers wherever both
-//! sides are some, everything else as text.
+//! A part without an operator is true if it exists and is not null. Two numbers are compared
+//! numerically, everything else as text.
 
 use std::cell::OnceCell;
 use std::cmp::Ordering;
@@ -22,48 +22,48 @@ use serde_json::Value;
 
 use crate::path::Path;
 
-/// Conditions within conditions: more than anybody writes, and a bound on the stack.
+/// The maximum nesting depth, which bounds stack use.
 const DEPTH_MAX: usize = 100;
 
-/// The names of parts, for messages.
+/// The names of record parts, for error messages.
 const PARTS: [&str; 8] =
     ["key", "value", "topic", "partition", "offset", "timestamp", "size", "header"];
 
-/// A text that is no condition, or no pattern: what is wrong, and how to write it.
+/// A syntax error in a condition or regular expression, with a hint how to fix it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidCondition(String);
 
-/// A record where conditions look at it.
+/// A borrowed view of a record, against which conditions are evaluated.
 pub struct Parts<'a> {
-    /// Its topic.
+    /// The topic name.
     pub topic: &'a str,
-    /// Its partition.
+    /// The partition index.
     pub partition: i32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Milliseconds since 1970.
+    /// The record's timestamp in milliseconds since the epoch.
     pub timestamp: i64,
-    /// Its key.
+    /// The record's key.
     pub key: Option<&'a [u8]>,
-    /// Its value.
+    /// The record's value.
     pub value: Content<'a>,
-    /// The value of the last header of a name.
+    /// Returns the value of the last header with the given name.
     pub header: &'a dyn Fn(&[u8]) -> Option<&'a [u8]>,
 }
 
-/// The value of a record: bytes, or JSON that was read already.
+/// A borrowed record value: raw bytes or parsed JSON.
 #[derive(Clone, Copy, Debug)]
 pub enum Content<'a> {
     /// A tombstone.
     Nothing,
-    /// As it stands in a topic.
+    /// Raw bytes, as stored in a topic.
     Bytes(&'a [u8]),
-    /// As steps work on it.
+    /// JSON that has already been parsed.
     Json(&'a Value),
 }
 
-/// See the module's documentation.
+/// A parsed filter expression.
 #[derive(Clone, Debug)]
 pub struct Condition(Test);
 
@@ -72,13 +72,13 @@ enum Test {
     Any(Vec<Test>),
     All(Vec<Test>),
     Not(Box<Test>),
-    /// The part is there.
+    /// The part exists and is not null.
     Has(Part),
     Compared(Part, Operator, Wanted),
     Matches(Part, Regex),
 }
 
-/// A part of a record.
+/// The part of a record that an expression refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Part {
     Key,
@@ -87,10 +87,10 @@ enum Part {
     Partition,
     Offset,
     Timestamp,
-    /// Of key and value.
+    /// The combined size of key and value in bytes.
     Size,
     Header(String),
-    /// A field of the key, or of the value.
+    /// A JSON field of the key or the value.
     Json {
         is_of_key: bool,
         path: Path,
@@ -107,12 +107,12 @@ enum Operator {
     MoreOrEqual,
 }
 
-/// What a part is compared with.
+/// The literal on the right side of a comparison.
 #[derive(Clone, PartialEq, Debug)]
 enum Wanted {
     Null,
     Text(String),
-    /// With its digits, for parts that are no numbers.
+    /// A number and its source text, which is compared with non-numeric parts.
     Number(Number, String),
 }
 
@@ -125,7 +125,7 @@ enum Number {
 impl Number {
     fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
-        // Words that Rust takes for numbers, such as `inf`, are words here.
+        // Words that Rust parses as floats, such as `inf`, stay text.
         if !text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) {
             return None;
         }
@@ -145,7 +145,7 @@ impl Number {
     }
 }
 
-/// What a record has in a part.
+/// The value of a record part during evaluation.
 enum Found<'a> {
     Nothing,
     Bytes(&'a [u8]),
@@ -153,12 +153,12 @@ enum Found<'a> {
     Number(i64),
 }
 
-/// A record whose JSON is read once, and only if somebody asks for a field.
+/// A record under evaluation. Its JSON is parsed lazily, at most once.
 struct Subject<'a, 'b> {
     parts: &'a Parts<'b>,
     key: OnceCell<Value>,
     value: OnceCell<Value>,
-    /// A value that was JSON, as text.
+    /// The serialized form of a value that was given as JSON.
     text: OnceCell<Vec<u8>>,
 }
 
@@ -222,7 +222,7 @@ impl Found<'_> {
         }
     }
 
-    /// Compares with a text; nothing is neither more nor less.
+    /// Compares with a string. A missing part is unordered.
     fn with_text(&self, text: &str) -> Option<Ordering> {
         let text = text.as_bytes();
         match self {
@@ -243,17 +243,17 @@ impl Found<'_> {
     }
 }
 
-/// How patterns are compiled.
+/// Options for compiling regular expressions.
 #[derive(Clone, Copy, Debug)]
 pub struct Patterns {
-    /// Whether capital and small letters are the same.
+    /// Whether matching is case-insensitive.
     pub ignore_case: bool,
-    /// What each may take.
+    /// The size limit of each compiled regular expression in bytes.
     pub bytes_max: usize,
 }
 
 impl Patterns {
-    /// As large as the library allows by itself.
+    /// Options with the default size limit of the `regex` crate.
     pub fn new(ignore_case: bool) -> Self {
         Self { ignore_case, bytes_max: 10 << 20 }
     }
@@ -261,7 +261,7 @@ impl Patterns {
     pub(crate) fn compile(self, text: &str) -> Result<Regex, InvalidCondition> {
         let mut builder = RegexBuilder::new(text);
         builder.case_insensitive(self.ignore_case).size_limit(self.bytes_max);
-        // States that are made on the way, and made again when there is no room for more.
+        // Bounds the lazy DFA's cache, which is rebuilt when it is full.
         builder.dfa_size_limit(self.bytes_max.saturating_mul(8).min(2 << 20));
         builder.build().map_err(|error| InvalidCondition::of_pattern(text, &error))
     }
@@ -269,7 +269,7 @@ impl Patterns {
 
 impl InvalidCondition {
     pub(crate) fn of_pattern(text: &str, error: &regex::Error) -> Self {
-        // The last line says what is wrong, those before it where.
+        // The last line of the error has the cause. Earlier lines show the position.
         let reason = error.to_string();
         let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");
         Self(format!("`{text}` is no pattern: {reason}; write \\ before ( [ {{ . * + ?"))
@@ -277,7 +277,7 @@ impl InvalidCondition {
 }
 
 impl Condition {
-    /// Reads a condition; the error says where it makes no sense.
+    /// Parses a condition.
     pub fn parse(text: &str, ignore_case: bool) -> Result<Self, InvalidCondition> {
         Self::parse_with(text, Patterns::new(ignore_case))
     }
@@ -297,7 +297,7 @@ impl Condition {
         }
     }
 
-    /// Whether it is so.
+    /// Whether the record satisfies the condition.
     pub fn holds(&self, parts: &Parts<'_>) -> bool {
         let subject =
             Subject { parts, key: OnceCell::new(), value: OnceCell::new(), text: OnceCell::new() };
@@ -320,7 +320,7 @@ impl Test {
                     Wanted::Text(text) => found.with_text(text),
                     Wanted::Number(number, digits) => match found.number() {
                         Some(found) => found.compare(*number),
-                        // A word is no number, whichever way one looks.
+                        // Non-numeric text is neither less nor greater than a number.
                         None => found.with_text(digits).filter(|order| order.is_eq()),
                     },
                 };
@@ -341,10 +341,10 @@ impl Test {
 enum Token {
     Open,
     Close,
-    /// `=`, `!=`, `~` and their like.
+    /// An operator such as `=`, `!=` or `~`.
     Sign(String),
     Word(String),
-    /// In quotes: never a name, a number or null.
+    /// A quoted string, which is never a name, a number or `null`.
     Text(String),
 }
 

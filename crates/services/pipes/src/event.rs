@@ -1,8 +1,8 @@
-//! One form for what happened, whoever tells it: `ts`, `level`, `logger`, `msg`, `service`, `trace_id`,
-//! `span_id`, and all the rest in `attrs`.
+//! Normalizes log events to one format: `ts`, `level`, `logger`, `msg`, `service`, `trace_id`,
+//! `span_id` and `attrs`.
 //!
-//! Nothing that was said is lost: what has no place of its own, or does not read as what its name says,
-//! stays in `attrs` under its name.
+//! Unknown fields, and known fields that cannot be parsed, are kept in `attrs` under their original
+//! names.
 
 use serde_json::{Map, Value};
 
@@ -10,34 +10,35 @@ use crate::item::Item;
 use crate::level::{Level, SEVERITIES};
 use crate::time;
 
-/// See the module's documentation. Texts are empty where nothing was said.
+/// A normalized log event. Missing string fields are empty.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Event {
-    /// When it happened: nanoseconds since 1970.
+    /// The event time in nanoseconds since the epoch.
     pub ts_ns: i64,
-    /// As the sender calls it.
+    /// The log level, as the client spelled it.
     pub level: String,
-    /// What in the program tells it.
+    /// The logger name.
     pub logger: String,
-    /// For people.
+    /// The log message.
     pub msg: String,
-    /// The program.
+    /// The name of the application.
     pub service: String,
-    /// The trace that it belongs to.
+    /// The id of the event's trace.
     pub trace_id: String,
-    /// The span in it.
+    /// The id of the event's span.
     pub span_id: String,
-    /// Everything else.
+    /// All other fields.
     pub attrs: Map<String, Value>,
 }
 
-/// Brokers refuse records from further ahead, and somebody's clock may be wrong.
+/// How far in the future a record timestamp may be. Brokers reject timestamps that are too far
+/// ahead, and client clocks may be wrong.
 const AHEAD_MS: i64 = 60_000;
 
-/// What is older might be deleted as soon as it is written.
+/// How old a record timestamp may be. Retention might delete older records immediately.
 const BEHIND_MS: i64 = 24 * 3_600_000;
 
-/// Names that senders have for the same, the surest first.
+/// Field names that logging libraries use, in order of preference.
 const TIMES: [&str; 8] =
     ["ts", "time", "timestamp", "@timestamp", "datetime", "eventTime", "created", "date"];
 const LEVELS: [&str; 7] =
@@ -49,16 +50,16 @@ const TRACES: [&str; 4] = ["trace_id", "traceId", "trace.id", "traceid"];
 const SPANS: [&str; 4] = ["span_id", "spanId", "span.id", "spanid"];
 const MORE: [&str; 2] = ["attrs", "attributes"];
 
-/// What every entry of systemd's journal has.
+/// A field that every systemd journal entry has.
 const JOURNAL_TIME: &str = "__REALTIME_TIMESTAMP";
 
 impl Event {
-    /// Something that was said in one text, now.
+    /// An event with only a message, at time `now_ns`.
     pub fn of_text(msg: impl Into<String>, now_ns: i64) -> Self {
         Self { ts_ns: now_ns, msg: msg.into(), ..Self::default() }
     }
 
-    /// Reads what a program has sent as JSON, by the names that the usual libraries have.
+    /// Normalizes a JSON event, using the field names of common logging libraries.
     pub fn of_json(value: Value, now_ns: i64) -> Self {
         let mut members = match value {
             Value::Object(members) => members,
@@ -72,7 +73,7 @@ impl Event {
             return Self::of_journal(members, now_ns);
         }
         let mut event = Self { ts_ns: now_ns, ..Self::default() };
-        // Before `levelno` would be one more attribute.
+        // Detect Python's format before `take_level` removes `levelname`.
         let is_python = members.contains_key("levelname");
         event.level = take_level(&mut members);
         event.ts_ns = take(&mut members, &TIMES, time_of).unwrap_or(now_ns);
@@ -95,13 +96,15 @@ impl Event {
         event
     }
 
-    /// The level that [`Self::of_json`] finds, where a glance tells it.
+    /// The level that [`Self::of_json`] would find, if it can be read without normalizing the
+    /// event.
     pub fn level_of(value: &Value) -> Option<&str> {
         let level = LEVELS.iter().find_map(|name| value.get(name))?.as_str()?.trim();
         (!level.is_empty() && level.is_ascii()).then_some(level)
     }
 
-    /// Of `journalctl -o json`, which has numbers as texts, and as a list of bytes what is no plain text.
+    /// Normalizes `journalctl -o json` output, which encodes numbers as strings and binary text as
+    /// byte arrays.
     fn of_journal(mut members: Map<String, Value>, now_ns: i64) -> Self {
         let severity =
             |value: &Value| SEVERITIES.get(text_of(value)?.parse::<usize>().ok()?).copied();
@@ -126,7 +129,7 @@ impl Event {
         }
     }
 
-    /// Of CloudEvents: the type says what tells it, the source is the program.
+    /// Normalizes a CloudEvent: `type` becomes the logger and `source` the service.
     fn of_cloud_event(mut members: Map<String, Value>, now_ns: i64) -> Self {
         let mut event = Self {
             ts_ns: take(&mut members, &["time"], time_of).unwrap_or(now_ns),
@@ -142,7 +145,7 @@ impl Event {
         event
     }
 
-    /// The event as a value for a topic.
+    /// Serializes the event as a record value.
     pub fn into_json(self) -> Value {
         let known = Level::of_name(&self.level).map(|level| level.name().to_owned());
         let level = match known {
@@ -170,7 +173,8 @@ impl Event {
         members.into()
     }
 
-    /// The event on its way. The record has its time, where that can be right.
+    /// Converts the event to an [`Item`]. The record timestamp is the event time if that is
+    /// plausible, otherwise `now_ms`.
     pub fn into_item(self, now_ms: i64) -> Item {
         let at_ms = self.ts_ns.div_euclid(1_000_000);
         let is_right = (now_ms - BEHIND_MS..=now_ms + AHEAD_MS).contains(&at_ms);
@@ -180,7 +184,7 @@ impl Event {
     }
 }
 
-/// Takes the first of some members that reads as what it should be.
+/// Removes and returns the first field in `names` that `read` can parse.
 fn take<T>(
     members: &mut Map<String, Value>,
     names: &[&str],
@@ -193,7 +197,7 @@ fn take<T>(
     })
 }
 
-/// A level by name, or by the number that the member's name belongs to.
+/// Removes and returns the log level. The field's name decides how a numeric level is interpreted.
 fn take_level(members: &mut Map<String, Value>) -> String {
     let number = |value: &Value| {
         value.as_i64().or_else(|| value.as_str().and_then(|digits| digits.trim().parse().ok()))
@@ -236,7 +240,7 @@ fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-/// A text, or an object with no more than a name, as Elastic's schema has it.
+/// Reads a string, or an object with only a `name` field, as in the Elastic Common Schema.
 fn name_of(value: &Value) -> Option<String> {
     match value {
         Value::Object(members) if members.len() == 1 => text_of(members.get("name")?),

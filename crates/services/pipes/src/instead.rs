@@ -1,6 +1,7 @@
-//! What there is instead of a name that there is not.
+//! "Did you mean" hints for unknown names.
 
-/// The name that somebody meant, or else all of them, each behind a prefix that they have in common.
+/// Suggests the known name closest to `name`, or lists all known names. Each is shown with
+/// `prefix`.
 pub(crate) fn instead(prefix: &str, name: &str, known: &[&str]) -> String {
     if let Some(near) = keld_config::nearest(name, known.iter().copied()) {
         return format!("did you mean {prefix}{near}?");

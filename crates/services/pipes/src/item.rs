@@ -1,4 +1,4 @@
-//! What flows through a pipe: a record on its way, and what its sender said of it.
+//! The record type that flows through a pipe.
 
 use std::borrow::Cow;
 
@@ -7,48 +7,48 @@ use serde_json::Value;
 
 use crate::condition::{Condition, Content, Parts};
 
-/// See the module's documentation.
+/// A record in a pipe, with its log level and event class.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Item {
-    /// Where it comes from; then, if a step says so, where it goes.
+    /// The input topic, or the output topic once a source or a `route` transform has set it.
     pub topic: String,
-    /// Its partition, where it comes from one.
+    /// The input partition, if the record was consumed from a topic.
     pub partition: i32,
-    /// Its offset there.
+    /// The offset in the input partition.
     pub offset: i64,
-    /// Milliseconds since 1970.
+    /// The record timestamp in milliseconds since the epoch.
     pub timestamp_ms: i64,
-    /// The key.
+    /// The record key.
     pub key: Option<Bytes>,
-    /// The value.
+    /// The record value.
     pub value: Payload,
-    /// The headers.
+    /// The record headers.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
-    /// Its level as its sender calls it, in small letters; empty where nothing was said.
+    /// The client's log level in lower case, or empty if it gave none.
     pub level: String,
-    /// Its class, where a step has decided that.
+    /// The event class, if a `class` transform has set one.
     pub class: Option<String>,
 }
 
-/// The value of an item: bytes are read as JSON when a step has to.
+/// The value of an [`Item`]. Bytes are parsed as JSON only when a transform needs it.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub enum Payload {
     /// A tombstone.
     #[default]
     Nothing,
-    /// As they came.
+    /// Unparsed bytes.
     Bytes(Bytes),
-    /// Read, or made here.
+    /// Parsed or generated JSON.
     Json(Value),
 }
 
 impl Item {
-    /// An item of a source, with nothing but a value.
+    /// An item with only a value and a timestamp.
     pub fn new(value: Value, timestamp_ms: i64) -> Self {
         Self { value: Payload::Json(value), timestamp_ms, ..Self::default() }
     }
 
-    /// The value as JSON, to be changed.
+    /// The value as mutable JSON, parsed on first use.
     pub fn json(&mut self) -> Result<&mut Value, String> {
         if let Payload::Bytes(bytes) = &self.value {
             let read = serde_json::from_slice(bytes);
@@ -61,7 +61,7 @@ impl Item {
         }
     }
 
-    /// The value as it is to be written.
+    /// The serialized value, or `None` for a tombstone.
     pub fn bytes(&self) -> Option<Bytes> {
         match &self.value {
             Payload::Nothing => None,
@@ -71,7 +71,7 @@ impl Item {
         }
     }
 
-    /// The value as people read it.
+    /// The value as text for display.
     pub fn text(&self) -> Cow<'_, str> {
         match &self.value {
             Payload::Nothing => Cow::Borrowed("null"),
@@ -80,7 +80,7 @@ impl Item {
         }
     }
 
-    /// Whether a condition holds for it.
+    /// Whether the item satisfies `condition`.
     pub fn is(&self, condition: &Condition) -> bool {
         let header = |name: &[u8]| {
             let mut headers = self.headers.iter().rev();

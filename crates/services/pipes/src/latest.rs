@@ -1,4 +1,5 @@
-//! What steps look up: the last record of each key of some topics, and the last schema of a subject.
+//! Lookup data for transforms: the latest value per key for `enrich`, and the latest schema for
+//! `convert`.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +8,13 @@ use serde_json::Value;
 use crate::postgres::UNCHANGED;
 use crate::registered::Registered;
 
-/// What a record takes beside its bytes.
+/// The estimated memory overhead per record in bytes.
 const RECORD_BYTES: u64 = 100;
 
-/// See the module's documentation.
+/// The lookup tables and the schema that a pipe's transforms use.
 #[derive(Clone, Debug)]
 pub struct Latest {
-    /// What `convert` writes values by.
+    /// The schema with which `convert` serializes values.
     pub schema: Option<Registered>,
     topics: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
     bytes: u64,
@@ -21,13 +22,13 @@ pub struct Latest {
 }
 
 impl Latest {
-    /// Nothing of these topics yet, and never more than so many bytes.
+    /// Empty lookup tables for `topics`, limited to `bytes_max` in total.
     pub(crate) fn new<'a>(topics: impl Iterator<Item = &'a str>, bytes_max: u64) -> Self {
         let topics = topics.map(|topic| (topic.to_owned(), BTreeMap::new())).collect();
         Self { schema: None, topics, bytes: 0, bytes_max }
     }
 
-    /// Takes a record over those before it. The error says that there are too many.
+    /// Inserts, replaces or deletes the value of a key. Fails if the memory limit is exceeded.
     pub fn put(
         &mut self,
         topic: &str,
@@ -56,14 +57,14 @@ impl Latest {
         Ok(())
     }
 
-    /// What the last record of a key says.
+    /// The latest value of `key` in `topic`.
     pub(crate) fn get(&self, topic: &str, key: &Value) -> Option<Value> {
         let text = self.topics.get(topic)?.get(&*name(key))?;
         serde_json::from_str(text).ok()
     }
 }
 
-/// A key as a text: `5`, `5.0`, `"5"` and `{"id":5}` are the same, as some write it so and others so.
+/// Normalizes a key, so that `5`, `5.0`, `"5"` and `{"id":5}` are equal.
 fn name(key: &Value) -> String {
     let only = key.as_object().filter(|members| members.len() == 1);
     match only.and_then(|members| members.values().next()).unwrap_or(key) {
@@ -79,7 +80,8 @@ fn name_of(key: &[u8]) -> String {
     read.map_or_else(|| String::from_utf8_lossy(key).into_owned(), |key: Value| name(&key))
 }
 
-/// The row in Debezium's envelope, or the value as it is; nothing of what was deleted.
+/// Extracts the row from a Debezium envelope, or returns the plain value. Returns `None` for a
+/// delete.
 fn content(value: &[u8], old: Option<&str>) -> Option<Value> {
     let read = serde_json::from_slice(value);
     match read.unwrap_or_else(|_| String::from_utf8_lossy(value).into_owned().into()) {

@@ -1,23 +1,23 @@
-//! How serious something is, in the words and numbers of the systems that log.
+//! Log levels, and their names and numbers in common logging systems.
 
-/// The levels that all of them have. Those of OpenTelemetry, four steps each, are these.
+/// A normalized log level. Each corresponds to four OpenTelemetry severity numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Level {
-    /// Every step of a program.
+    /// Fine-grained tracing.
     Trace,
-    /// What helps to find a fault.
+    /// Debugging information.
     Debug,
-    /// What happens.
+    /// Normal operation.
     Info,
-    /// What was survived.
+    /// A problem from which the application recovered.
     Warn,
-    /// What failed.
+    /// A failed operation.
     Error,
-    /// What ended a program, or must be seen to now.
+    /// A failure that stopped the application or needs immediate attention.
     Fatal,
 }
 
-/// Names in small letters, by system: Log4j and Logback; syslog; Python; java.util.logging; Go's.
+/// Lower-case level names of Log4j, Logback, syslog, Python, `java.util.logging` and Go loggers.
 const NAMES: [(Level, &[&str]); 6] = [
     (
         Level::Fatal,
@@ -30,12 +30,12 @@ const NAMES: [(Level, &[&str]); 6] = [
     (Level::Trace, &["trace", "finest", "verbose", "notset"]),
 ];
 
-/// Those of syslog, by number.
+/// Syslog severity names, indexed by number.
 pub(crate) const SEVERITIES: [&str; 8] =
     ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
 
 impl Level {
-    /// The name that events have it by.
+    /// The level's name in normalized events.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Trace => "trace",
@@ -47,25 +47,25 @@ impl Level {
         }
     }
 
-    /// By a name that some system has for it: `WARNING`, `crit`, `INFO2`.
+    /// Parses a level name of any supported system, such as `WARNING`, `crit` or `INFO2`.
     pub fn of_name(name: &str) -> Option<Self> {
-        // OpenTelemetry's steps have a number behind the name.
+        // OpenTelemetry appends a digit for sub-levels.
         let name = name.trim().trim_end_matches(['2', '3', '4']);
         let is_one = |known: &&str| name.eq_ignore_ascii_case(known);
         NAMES.iter().find(|(_, names)| names.iter().any(&is_one)).map(|(level, _)| *level)
     }
 
-    /// By a word of a text for people, which need not name a level to tell one.
+    /// Infers a level from a word of a log message, including words such as `failed`.
     pub fn of_word(word: &str) -> Option<Self> {
         let failures = ["errors", "failed", "failure", "exception"];
         if failures.iter().any(|known| word.eq_ignore_ascii_case(known)) {
             return Some(Self::Error);
         }
-        // A word in prose, not a level.
+        // In free text, `config` is rarely a level.
         Self::of_name(word).filter(|_| !word.eq_ignore_ascii_case("config"))
     }
 
-    /// By OpenTelemetry's number, 1 to 24; 0 says nothing.
+    /// Converts an OpenTelemetry severity number from 1 to 24. Other numbers give `None`.
     pub const fn of_open_telemetry(number: i64) -> Option<Self> {
         Some(match number {
             1..=4 => Self::Trace,
@@ -78,7 +78,7 @@ impl Level {
         })
     }
 
-    /// By Python's number, 10 to 50: own levels count as the one below them.
+    /// Converts a Python level number (10 to 50). Custom levels round down.
     pub const fn of_python(number: i64) -> Self {
         match number {
             ..10 => Self::Trace,
@@ -90,7 +90,7 @@ impl Level {
         }
     }
 
-    /// By the number that loggers for JavaScript write, 10 to 60.
+    /// Converts a Bunyan or Pino level number (10 to 60).
     pub const fn of_bunyan(number: i64) -> Self {
         match number {
             ..20 => Self::Trace,

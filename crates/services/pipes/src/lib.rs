@@ -1,13 +1,13 @@
-//! Pipes without the world: what happened, in one form; how much it matters; what is done to it on its
-//! way; and the files that say so.
+//! The I/O-free core of pipes, Keld's built-in connectors: event parsing, classes, transforms and
+//! configuration.
 //!
 //! ```text
 //! bytes --(bodies, lines, syslog, otlp)--> Event --> Item --(Step)--> class, topic
-//! a file --> Pipe, Classes --> records of the topic of pipes --> State
+//! configuration --> Pipe, Classes --> records in __keld_pipes --> State
 //! ```
 //!
-//! Who reads and writes the bytes is elsewhere. The conditions of steps are those of `keld consume
-//! --where`, which has them from here, as have brokers that look through their logs for it.
+//! `keld-connect` does the I/O. `keld consume --where` and the broker's filtered fetch use the same
+//! conditions as transforms.
 
 pub mod bodies;
 mod class;

@@ -1,8 +1,7 @@
-//! One line of a log file: its level, program and time, where it says so.
+//! Extracts the level, program name and timestamp from a line of a log file.
 //!
-//! Understands the usual shapes (RFC 5424 and classic syslog, ISO 8601 stamps as of dpkg, journald
-//! exports and most services, `LEVEL:` words, JSON). Whatever it cannot tell is said as unknown, and the
-//! text is always kept.
+//! Recognizes syslog priorities, ISO 8601 timestamps, level words such as `ERROR:`, and JSON.
+//! Fields that are not found are `None`, and the text is always kept.
 
 use serde_json::Value;
 
@@ -10,24 +9,24 @@ use crate::event::Event;
 use crate::level::Level;
 use crate::time;
 
-/// What was read out of a line. Borrowed from it.
+/// The fields of a log line, borrowed from the line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Line<'a> {
-    /// The level, with the word that says so.
+    /// The log level, and the word from which it was inferred.
     pub level: Option<(Level, &'a str)>,
-    /// The program that the line names.
+    /// The program name, if the line has one.
     pub program: Option<&'a str>,
-    /// Nanoseconds since 1970, where the line has a full date and time.
+    /// Nanoseconds since the epoch, if the line starts with a full date and time.
     pub time_ns: Option<i64>,
-    /// What stands behind the time.
+    /// The text after the timestamp.
     pub message: &'a str,
 }
 
-/// Words beyond this many are text, not level.
+/// How many leading words are searched for a level.
 const LEVEL_WORDS_MAX: usize = 12;
 
 impl<'a> Line<'a> {
-    /// Reads a line.
+    /// Parses a log line.
     pub fn read(line: &'a str) -> Self {
         let (priority, rest) = syslog_priority(line);
         let (time_ns, message) = leading_time(rest);
@@ -40,7 +39,7 @@ impl<'a> Line<'a> {
 }
 
 impl Event {
-    /// What a line of a log file tells; one of JSON by its members.
+    /// Normalizes a log line. A JSON object is read by its fields.
     pub fn of_line(text: &str, now_ns: i64) -> Self {
         if text.starts_with('{')
             && let Ok(value @ Value::Object(_)) = serde_json::from_str(text)
@@ -86,7 +85,7 @@ fn leading_time(text: &str) -> (Option<i64>, &str) {
     }
 }
 
-/// `host program[pid]: text` or `program: text`.
+/// Extracts the program name from `host program[pid]: text` or `program: text`.
 pub(crate) fn program(text: &str) -> Option<&str> {
     let head = text.split(": ").next().filter(|head| head.len() < text.len())?;
     let name = head.split_whitespace().last()?;

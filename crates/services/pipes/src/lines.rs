@@ -1,23 +1,23 @@
-//! Lines cut out of a stream of bytes, in whichever encoding, each with the position after it.
+//! Splits a byte stream into decoded lines, each with its end position, and joins multiline events.
 //!
-//! A line that is longer than its bound comes in parts, so that nothing of it is lost and no more of it
-//! is held.
+//! A line over the size limit is emitted in parts, so nothing is lost and memory stays bounded.
 
 use bytes::{Buf as _, BytesMut};
 use keld_config::{ByteOrder, Text};
 use regex::Regex;
 
-/// How letters are written.
+/// The text encoding of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encoding {
-    /// UTF-8, and Windows-1252 in the lines that are none.
+    /// UTF-8, with a fallback to Windows-1252 for invalid lines.
     Narrow,
     /// UTF-16.
     Wide(ByteOrder),
 }
 
 impl Encoding {
-    /// What the first bytes of a file say, and how many of them are a mark.
+    /// Detects the encoding from a file's first bytes. Also returns the length of the byte order
+    /// mark.
     pub fn of_head(head: &[u8]) -> (Self, usize) {
         match ByteOrder::of_head(head) {
             Some((order, mark)) => (Self::Wide(order), mark),
@@ -33,7 +33,7 @@ impl Encoding {
         }
     }
 
-    /// Where the first line's end begins.
+    /// The index of the first newline.
     fn end(self, bytes: &[u8]) -> Option<usize> {
         match self {
             Self::Narrow => memchr::memchr(b'\n', bytes),
@@ -44,7 +44,7 @@ impl Encoding {
         }
     }
 
-    /// The last place up to `length` where no letter is cut.
+    /// The last character boundary at or before `length`.
     fn boundary(self, bytes: &[u8], length: usize) -> usize {
         match self {
             Self::Narrow => {
@@ -82,53 +82,53 @@ impl Encoding {
     }
 }
 
-/// A line, several that belong together, or a part of one.
+/// A line, a multiline event, or a part of an oversized line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Piece {
-    /// Without the line's end.
+    /// The text without its line terminator.
     pub text: String,
-    /// The position after it.
+    /// The byte position after the text and its terminator.
     pub end: u64,
-    /// Some letter was none in the encoding.
+    /// Whether the bytes were invalid in the detected encoding.
     pub is_guessed: bool,
-    /// Which part of a line that was too long, from 1 on; 0 for a whole one.
+    /// The part number within an oversized line, starting at 1. 0 for a complete line.
     pub part: u32,
 }
 
-/// Cuts lines out of what is pushed.
+/// Splits pushed bytes into lines.
 #[derive(Debug)]
 pub struct Cutter {
     encoding: Encoding,
     bytes_max: usize,
     pending: BytesMut,
-    /// So much of `pending` has no line's end.
+    /// The length of the prefix of `pending` that is known to have no newline.
     searched: usize,
-    /// Where `pending` begins.
+    /// The stream position of the start of `pending`.
     position: u64,
-    /// Parts given of the line that is being read.
+    /// How many parts of the current line have been emitted.
     parts: u32,
 }
 
 impl Cutter {
-    /// Begins at a position, where a line does.
+    /// Starts at `position`, which must be the start of a line.
     pub fn new(position: u64, encoding: Encoding, bytes_max: usize) -> Self {
         let pending = BytesMut::new();
         Self { encoding, bytes_max: bytes_max.max(8), pending, searched: 0, position, parts: 0 }
     }
 
-    /// Where the next bytes are expected.
+    /// The stream position of the next byte to push.
     pub fn position(&self) -> u64 {
         self.position + self.pending.len() as u64
     }
 
-    /// Takes the next bytes.
+    /// Appends bytes from the stream.
     pub fn push(&mut self, bytes: &[u8]) {
         self.pending.extend_from_slice(bytes);
     }
 
-    /// The next line that is whole, or too long.
+    /// The next complete line, or the next part of an oversized line.
     pub fn next_piece(&mut self) -> Option<Piece> {
-        // With room for the end of a line that is just short enough.
+        // Include the terminator of a line that has exactly the maximum length.
         let limit = self.bytes_max + self.encoding.width();
         let window = self.pending.len().min(limit);
         let found =
@@ -145,7 +145,7 @@ impl Cutter {
         None
     }
 
-    /// What is there without a line's end, once nothing more comes.
+    /// Flushes the unterminated last line at the end of the stream.
     pub fn rest(&mut self) -> Option<Piece> {
         if self.pending.is_empty() {
             return None;
@@ -165,7 +165,7 @@ impl Cutter {
         if end > 0 && text.ends_with('\r') {
             text.pop();
         }
-        // The last part is the one with the line's end.
+        // The part with the terminator is the last one.
         let part = if end > 0 && self.parts > 0 { self.parts + 1 } else { self.parts };
         if end > 0 {
             self.parts = 0;
@@ -174,14 +174,14 @@ impl Cutter {
     }
 }
 
-/// With which lines something new begins.
+/// Which lines start a new multiline event.
 #[derive(Clone, Debug)]
 pub enum Begins {
-    /// With each.
+    /// Every line.
     Each,
-    /// With those that are not indented, as the traces of Java and Python are.
+    /// Lines that are not indented and do not continue a Java or Python stack trace.
     Unindented,
-    /// With those that match.
+    /// Lines that match a regular expression.
     Matching(Regex),
 }
 
@@ -200,7 +200,7 @@ impl Begins {
     }
 }
 
-/// Joins lines that belong together.
+/// Joins continuation lines into multiline events.
 #[derive(Debug)]
 pub struct Joiner {
     begins: Begins,
@@ -209,12 +209,12 @@ pub struct Joiner {
 }
 
 impl Joiner {
-    /// Nothing that it joins is longer than `bytes_max`.
+    /// An aggregator whose joined events are at most `bytes_max` long.
     pub fn new(begins: Begins, bytes_max: usize) -> Self {
         Self { begins, bytes_max, held: None }
     }
 
-    /// Takes a line, and gives what is whole by that.
+    /// Adds a line, and returns the event that it completes, if any.
     pub fn push(&mut self, piece: Piece) -> Option<Piece> {
         if matches!(self.begins, Begins::Each) {
             return Some(piece);
@@ -236,7 +236,7 @@ impl Joiner {
         }
     }
 
-    /// What may still go on, once nothing has come for a while.
+    /// Flushes the buffered event. Call it after the input has been idle for a while.
     pub fn take(&mut self) -> Option<Piece> {
         self.held.take()
     }

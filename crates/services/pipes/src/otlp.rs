@@ -1,12 +1,12 @@
-//! Logs as OpenTelemetry's exporters send them (`ExportLogsServiceRequest`), in protobuf or JSON.
+//! Decodes OTLP log requests (`ExportLogsServiceRequest`) in Protobuf or JSON.
 //!
-//! | message | fields that are read |
+//! | message | decoded fields |
 //! |---|---|
 //! | request | 1 resource logs |
 //! | resource logs | 1 resource (1 attributes), 2 scope logs |
 //! | scope logs | 1 scope (1 name), 2 records |
 //! | record | 1 time, 2 severity number, 3 severity text, 5 body, 6 attributes, 9 trace, 10 span, 11 observed time, 12 event name |
-//! | value | 1 text, 2 boolean, 3 whole number, 4 real number, 5 list (1 values), 6 object (1 attributes), 7 bytes |
+//! | value | 1 string, 2 bool, 3 int, 4 double, 5 array (1 values), 6 key-value list (1 attributes), 7 bytes |
 
 use keld_schemas::base64;
 use keld_schemas::protobuf::wire::{Malformed, Raw, fields};
@@ -15,10 +15,10 @@ use serde_json::{Map, Value};
 use crate::event::Event;
 use crate::level::Level;
 
-/// Values within values: more than anybody sends, and a bound on the stack.
+/// The maximum nesting depth of values, which bounds stack use.
 const DEPTH_MAX: usize = 50;
 
-/// Where a record comes from.
+/// The resource and instrumentation scope of a log record.
 #[derive(Clone, Default)]
 struct Origin {
     service: String,
@@ -66,7 +66,7 @@ impl Origin {
     }
 }
 
-/// A record in either form.
+/// An OTLP log record, decoded from Protobuf or JSON.
 #[derive(Default)]
 struct Record {
     time_ns: i64,
@@ -80,7 +80,7 @@ struct Record {
     name: String,
 }
 
-/// Reads a request in protobuf.
+/// Decodes a Protobuf request into events.
 pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, Malformed> {
     let mut events = Vec::new();
     for (_, resource_logs) in of(body, 1)? {
@@ -103,7 +103,7 @@ pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, Malformed> {
     Ok(events)
 }
 
-/// The messages and texts of one field.
+/// All values of the length-delimited field `number` in `message`.
 fn of(message: &[u8], number: u32) -> Result<Vec<(u32, &[u8])>, Malformed> {
     let found = fields(message)?.into_iter().filter(|(field, _)| *field == number);
     found.map(|(field, raw)| Ok((field, raw.bytes()?))).collect()
@@ -113,7 +113,7 @@ fn record(message: &[u8]) -> Result<Record, Malformed> {
     let mut record = Record::default();
     let hex = |raw: Raw<'_>| {
         let bytes = raw.bytes()?;
-        // All zeros stand for none.
+        // An id of all zeros means that there is none.
         let is_any = bytes.iter().any(|byte| *byte != 0);
         Ok(bytes.iter().filter(|_| is_any).map(|byte| format!("{byte:02x}")).collect::<String>())
     };
@@ -185,7 +185,7 @@ fn value(message: &[u8], depth: usize) -> Result<Value, Malformed> {
     Ok(found)
 }
 
-/// Reads a request in JSON. The error says what is wrong.
+/// Decodes a JSON request into events.
 pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, String> {
     let request: Value =
         serde_json::from_slice(body).map_err(|error| format!("the body is no JSON: {error}"))?;
@@ -225,7 +225,7 @@ fn plain_text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// JSON has numbers of 64 bits as texts.
+/// Reads an integer. OTLP JSON encodes 64-bit integers as strings.
 fn plain_number(value: &Value) -> i64 {
     let of_text = || value.as_str().and_then(|digits| digits.parse().ok());
     value.as_i64().or_else(of_text).unwrap_or_default()
@@ -235,7 +235,8 @@ fn plain_object(pairs: &Value) -> Map<String, Value> {
     items(pairs).map(|pair| (plain_text(&pair["key"]), plain(&pair["value"]))).collect()
 }
 
-/// `{"stringValue": "a"}` and its like. The reader of JSON bounds how deep they go.
+/// Converts an `AnyValue` such as `{"stringValue": "a"}` to plain JSON. The JSON parser bounds the
+/// depth.
 fn plain(value: &Value) -> Value {
     let Some((kind, value)) = value.as_object().and_then(|members| members.iter().next()) else {
         return Value::Null;
@@ -254,7 +255,7 @@ mod tests {
 
     use super::*;
 
-    /// A field of protobuf with a length.
+    /// Encodes a length-delimited Protobuf field.
     fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
         let length = u8::try_from(bytes.len()).expect("short");
         assert!(length < 128);

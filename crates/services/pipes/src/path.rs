@@ -1,11 +1,11 @@
-//! Places in JSON: `.customer.orders[0]`.
+//! Paths into JSON values, such as `.customer.orders[0]`.
 //!
-//! Names may have dots in them, as those of OpenTelemetry have: where there is no `http` with a
-//! `method` in it, `.http.method` is the member `http.method`.
+//! Field names may contain dots, as in OpenTelemetry. If there is no object `http` with a field
+//! `method`, then `.http.method` selects the field named `http.method`.
 
 use serde_json::{Map, Value};
 
-/// See the module's documentation. The empty place is the whole value.
+/// A path into a JSON value. The empty path selects the whole value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Path(Vec<Step>);
 
@@ -15,11 +15,11 @@ enum Step {
     Item(usize),
 }
 
-/// More steps than anybody writes, and a bound on how many names with dots are tried.
+/// The maximum number of segments, which bounds how many dotted names are tried.
 const STEPS_MAX: usize = 16;
 
 impl Path {
-    /// Reads a place; the error says how to write one.
+    /// Parses a path.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut steps = Vec::new();
         let mut rest = text;
@@ -46,12 +46,12 @@ impl Path {
         Ok(Self(steps))
     }
 
-    /// What is there.
+    /// The value at this path.
     pub(crate) fn get<'a>(&self, value: &'a Value) -> Option<&'a Value> {
         find(value, &self.0)
     }
 
-    /// Takes out what is there.
+    /// Removes and returns the value at this path.
     pub(crate) fn take(&self, value: &mut Value) -> Option<Value> {
         let mut steps = located(value, &self.0)?;
         let last = steps.pop()?;
@@ -64,26 +64,26 @@ impl Path {
         }
     }
 
-    /// Moves what is there to the same place of another object.
+    /// Moves the value at this path from `from` to the same path in `to`.
     pub(crate) fn move_to(&self, from: &mut Value, to: &mut Value) -> Result<(), String> {
         let Some(steps) = located(from, &self.0) else { return Ok(()) };
         let exact = Self(steps);
         exact.take(from).map_or(Ok(()), |taken| exact.put(to, taken))
     }
 
-    /// Whether it leads into a list.
+    /// Whether the path has an array index.
     pub(crate) fn has_items(&self) -> bool {
         self.0.iter().any(|step| matches!(step, Step::Item(_)))
     }
 
-    /// What is there, to be changed.
+    /// The mutable value at this path.
     pub(crate) fn get_mut<'a>(&self, value: &'a mut Value) -> Option<&'a mut Value> {
         let steps = located(value, &self.0)?;
         follow(value, &steps)
     }
 
-    /// Puts something there, in objects that are made where they are missing. The error says what is
-    /// in the way.
+    /// Sets the value at this path, creating missing objects. Fails if a segment meets the wrong
+    /// type or a short array.
     pub(crate) fn put(&self, value: &mut Value, new: Value) -> Result<(), String> {
         let mut place = value;
         for step in &self.0 {
@@ -114,7 +114,8 @@ fn shown(step: &Step) -> String {
     }
 }
 
-/// The members that steps may mean: `a`, `a.b`, and so on, each with the steps that are left.
+/// The candidate field names for the leading segments (`a`, `a.b`, and so on), each with the
+/// remaining segments.
 fn members(steps: &[Step]) -> impl Iterator<Item = (String, &[Step])> {
     let mut name = String::new();
     let fields = steps.iter().enumerate().map_while(|(at, step)| match step {
@@ -144,7 +145,7 @@ fn find<'a>(value: &'a Value, steps: &[Step]) -> Option<&'a Value> {
     }
 }
 
-/// The same place without doubt about names.
+/// Resolves dotted field names against `value`, and returns the exact segments.
 fn located(value: &Value, steps: &[Step]) -> Option<Vec<Step>> {
     let before = |step: Step, mut rest: Vec<Step>| {
         rest.insert(0, step);

@@ -1,19 +1,19 @@
-//! The file that declares a pipe, in Java's properties syntax:
+//! Parses and validates a pipe's configuration, which uses Java properties syntax:
 //!
 //! ```text
-//! source=http                     # into topics: a kind of source, and its settings
+//! source=http                     # into topics: a source type and its settings
 //! source.listen=127.0.0.1:8088
 //! to=shop-{class}
 //! step.1=filter .level != trace
 //! ```
 //!
 //! ```text
-//! from=orders,payments            # out of topics: a kind of sink, and its settings
+//! from=orders,payments            # out of topics: a sink type and its settings
 //! sink=file
 //! sink.path=/var/spool/keld/{topic}-{partition}.jsonl
 //! ```
 //!
-//! Kinds are tables of their settings, which whoever carries them out hands in: what is here knows none.
+//! The caller supplies the source and sink types with their settings. This crate defines none.
 
 use std::collections::BTreeMap;
 
@@ -25,38 +25,38 @@ use crate::item::Item;
 use crate::latest::Latest;
 use crate::step::{Step, steps};
 
-/// A kind of source or sink: its name and what can be set.
+/// A source or sink type: its name and the settings that it accepts.
 #[derive(Debug)]
 pub struct Kind {
-    /// Behind `source=` or `sink=`.
+    /// The value of `source=` or `sink=`.
     pub name: &'static str,
-    /// What it does, in a sentence.
+    /// A one-sentence description for users.
     pub about: &'static str,
-    /// Its settings.
+    /// The accepted settings.
     pub settings: &'static [Setting],
 }
 
-/// A setting of a kind.
+/// The definition of a source or sink setting.
 #[derive(Debug)]
 pub struct Setting {
-    /// Behind `source.` or `sink.`; one that ends in `.` is the beginning of many.
+    /// The name after `source.` or `sink.`. A name that ends in `.` is a prefix.
     pub name: &'static str,
-    /// Its value where nothing is said; `None` if something has to be.
+    /// The default value, or `None` if the setting is required.
     pub default: Option<&'static str>,
-    /// What is a value.
+    /// The type of the value.
     pub form: Form,
-    /// What it does, in a sentence.
+    /// A one-sentence description for users.
     pub about: &'static str,
 }
 
-/// What is a value of a setting.
+/// The type of a setting's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Form {
-    /// Any text.
+    /// Any string.
     Text,
-    /// A text that is shown to nobody.
+    /// A string that is redacted in all output.
     Secret,
-    /// A whole number from the first to the second.
+    /// An integer in this inclusive range.
     Number(u64, u64),
     /// One of these words.
     Word(&'static [&'static str]),
@@ -65,7 +65,7 @@ pub enum Form {
 }
 
 impl Form {
-    /// A word as it is known, in whichever letters it was written.
+    /// The canonical spelling of an enumerated value, which is matched case-insensitively.
     fn spelled(self, value: &str) -> &str {
         let Self::Word(words) = self else { return value };
         words.iter().copied().find(|word| word.eq_ignore_ascii_case(value)).unwrap_or(value)
@@ -86,41 +86,41 @@ impl Form {
     }
 }
 
-/// Sources and sinks that there are.
+/// The available source and sink types.
 #[derive(Clone, Copy, Debug)]
 pub struct Kinds {
-    /// What brings events.
+    /// The source types.
     pub sources: &'static [&'static Kind],
-    /// What takes records away.
+    /// The sink types.
     pub sinks: &'static [&'static Kind],
 }
 
-/// The settings of one source or sink, checked: every one of its kind has a value.
+/// The validated settings of a source or sink, with defaults applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options(BTreeMap<String, String>);
 
 impl Options {
-    /// A value; empty where nothing is set.
+    /// The value of a setting, or an empty string if it is unset.
     pub fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// A number.
+    /// The value of a numeric setting, or 0 if it is unset.
     pub fn number(&self, name: &str) -> u64 {
         self.text(name).parse().unwrap_or_default()
     }
 
-    /// Whether it is `true`.
+    /// Whether a boolean setting is `true`.
     pub fn is(&self, name: &str) -> bool {
         self.text(name) == "true"
     }
 
-    /// Parts between commas.
+    /// The non-empty elements of a comma-separated setting.
     pub fn list(&self, name: &str) -> impl Iterator<Item = &str> {
         self.text(name).split(',').map(str::trim).filter(|part| !part.is_empty())
     }
 
-    /// All whose names begin so, by the rest of their names.
+    /// The settings whose names start with a prefix, with that prefix removed.
     pub fn all(&self, beginning: &str) -> impl Iterator<Item = (&str, &str)> {
         let found = self.0.iter().filter_map(move |(name, value)| {
             name.strip_prefix(beginning).map(|rest| (rest, value.as_str()))
@@ -129,68 +129,68 @@ impl Options {
     }
 }
 
-/// A pipe as it is declared.
+/// The validated configuration of a pipe, which is a built-in connector.
 #[derive(Clone, Debug)]
 pub struct Pipe {
-    /// Its name.
+    /// The pipe's name.
     pub name: String,
-    /// Which way it goes.
+    /// The pipe's source or sink.
     pub way: Way,
-    /// What is done on it.
+    /// The transforms, in order.
     pub steps: Vec<Step>,
-    /// The topic that gets what cannot go on.
+    /// The dead-letter topic.
     pub errors: String,
-    /// Bytes that records may take in memory which steps look up.
+    /// The memory limit of the `enrich` lookup tables in bytes.
     latest_bytes_max: u64,
-    /// The nodes that run it; all when empty.
+    /// The ids of the nodes that run the pipe. Empty means all nodes.
     pub nodes: Vec<i32>,
-    /// Its file.
+    /// The raw configuration.
     pub settings: BTreeMap<String, String>,
 }
 
-/// From where to where.
+/// The direction of a pipe, with its source or sink.
 #[derive(Clone, Debug)]
 pub enum Way {
     /// From a source into topics.
     In {
-        /// The kind of source.
+        /// The source type.
         kind: &'static Kind,
-        /// Its settings.
+        /// The source's settings.
         options: Options,
-        /// The topic; `{class}` in it stands for the class of each event.
+        /// The output topic. `{class}` is replaced by each event's class.
         to: String,
-        /// The class of everything that no step puts into another; by level when empty.
+        /// The class of events that no transform reclassifies. If empty, the log level decides.
         class: String,
-        /// Bytes that events may take until they are written.
+        /// The memory budget for in-flight events in bytes.
         memory_bytes: u64,
     },
     /// From topics into a sink.
     Out {
-        /// The topics.
+        /// The input topics.
         from: Vec<String>,
-        /// The kind of sink.
+        /// The sink type.
         kind: &'static Kind,
-        /// Its settings.
+        /// The sink's settings.
         options: Options,
     },
 }
 
-/// Where events go when nothing else is said.
+/// The default output topic.
 const TO: &str = "events-{class}";
 
-/// What stands for the class in a topic's name.
+/// The placeholder for the event class in a topic name.
 pub const CLASS: &str = "{class}";
 
-/// Bytes of events under way, unless another number is set.
+/// The default of `memory.bytes`.
 const MEMORY_BYTES: u64 = 32 << 20;
 
-/// Bytes of what steps look up, unless another number is set.
+/// The default of `enrich.bytes.max`.
 const LATEST_BYTES_MAX: u64 = 64 << 20;
 
-/// Nothing can be done with fewer bytes.
+/// The minimum of `memory.bytes` and `enrich.bytes.max`.
 const MEMORY_BYTES_MIN: u64 = 65_536;
 
-/// Settings of all pipes, without those of kinds and steps.
+/// The settings that do not belong to a source or sink type.
 const COMMON: [&str; 10] = [
     "source",
     "to",
@@ -204,11 +204,11 @@ const COMMON: [&str; 10] = [
     "step.",
 ];
 
-/// Stands where a secret would.
+/// The placeholder shown instead of a secret.
 pub const HIDDEN: &str = "(hidden)";
 
 impl Pipe {
-    /// Reads a file's settings; the error says what to write instead.
+    /// Parses and validates a pipe's configuration. The error suggests a correction.
     pub fn parse(
         name: &str,
         settings: &BTreeMap<String, String>,
@@ -297,7 +297,7 @@ impl Pipe {
         Ok(Self { name, way, steps, errors, latest_bytes_max, nodes, settings })
     }
 
-    /// Whether the classes are there that it names.
+    /// Checks that every class named by the pipe exists.
     pub fn check_classes(&self, classes: &Classes) -> Result<(), String> {
         let own = match &self.way {
             Way::In { class, .. } if !class.is_empty() => Some(&**class),
@@ -313,23 +313,23 @@ impl Pipe {
         }
     }
 
-    /// The topics in which steps look keys up.
+    /// The topics that `enrich` transforms read.
     pub fn looked_up(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(Step::looked_up)
     }
 
-    /// The subject by whose schema values are written.
+    /// The Schema Registry subject of the `convert` transform, if any.
     pub fn subject(&self) -> Option<&str> {
         self.steps.last().and_then(Step::subject)
     }
 
-    /// Room for what is looked up, with nothing in it.
+    /// Creates empty lookup tables for the pipe's transforms.
     pub fn latest(&self) -> Latest {
         Latest::new(self.looked_up(), self.latest_bytes_max)
     }
 
-    /// Carries out the steps, with the records that they may look up. False if an item goes no further;
-    /// the error names the step that cannot be done, and says why.
+    /// Applies all transforms. Returns false if the item is filtered out. The error has the failed
+    /// transform's key, such as `step.2`, and the reason.
     pub fn carry(&self, item: &mut Item, latest: &Latest) -> Result<bool, (String, String)> {
         for (place, step) in self.steps.iter().enumerate() {
             if !step
@@ -342,7 +342,8 @@ impl Pipe {
         Ok(true)
     }
 
-    /// The class of an item: what a step says, or the pipe, or its level.
+    /// The class of an item: from a transform, else from the pipe's `class` setting, else from its
+    /// log level.
     pub fn class_of<'a>(&self, classes: &'a Classes, item: &Item) -> &'a Class {
         match &item.class {
             Some(name) => classes.get(name),
@@ -350,7 +351,7 @@ impl Pipe {
         }
     }
 
-    /// The class that an item of a level will have; nothing where a step may give it another.
+    /// The class that an item with this level will get, or `None` if a transform may change it.
     pub fn class_before_steps<'a>(&self, classes: &'a Classes, level: &str) -> Option<&'a Class> {
         let is_sure = self.steps.iter().all(|step| step.class().is_none());
         is_sure.then(|| self.class_of_level(classes, level))
@@ -363,7 +364,7 @@ impl Pipe {
         }
     }
 
-    /// The topic that an item of a class goes to, and whether it is the class's own.
+    /// The output topic of an item, and whether that topic is dedicated to the item's class.
     pub fn topic_of(&self, class: &Class, item: &Item) -> (String, bool) {
         let topic = match &self.way {
             Way::In { to, .. } if item.topic.is_empty() => to,
@@ -372,14 +373,14 @@ impl Pipe {
         (topic.replace(CLASS, &class.name), topic.contains(CLASS))
     }
 
-    /// The kind at its end.
+    /// The type of the pipe's source or sink.
     pub fn kind(&self) -> &'static Kind {
         match self.way {
             Way::In { kind, .. } | Way::Out { kind, .. } => kind,
         }
     }
 
-    /// The file, without what nobody is to see.
+    /// The raw configuration with secrets redacted.
     pub fn shown(&self) -> BTreeMap<String, String> {
         let prefix = if matches!(self.way, Way::In { .. }) { "source." } else { "sink." };
         let is_secret = |key: &str| {
@@ -394,7 +395,7 @@ impl Pipe {
 }
 
 impl Kind {
-    /// The setting of a name.
+    /// Finds the definition of a setting.
     fn setting(&self, name: &str) -> Option<&'static Setting> {
         self.settings.iter().find(|setting| {
             setting.name == name || setting.name.ends_with('.') && name.starts_with(setting.name)
@@ -441,7 +442,8 @@ fn options(
     Ok(Options(options))
 }
 
-/// Groups, transactions and topics of errors are named after pipes.
+/// Validates a pipe name, which becomes part of group ids, transactional ids and the dead-letter
+/// topic's name.
 fn check_name(name: &str) -> Result<(), String> {
     let is_good = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if name.is_empty() || name.len() > 100 || !name.chars().all(is_good) || name.starts_with('.') {
@@ -457,7 +459,7 @@ fn topics(text: &str) -> Result<Vec<String>, String> {
     topics.map(|topic| check_topic(topic, "from").map(|()| topic.to_owned())).collect()
 }
 
-/// Topics that begin like those of the brokers are not for pipes.
+/// Validates a topic name. Internal topics, which start with `__`, are rejected.
 fn check_topic(topic: &str, what: &str) -> Result<(), String> {
     topic.parse::<keld_types::TopicName>().map_err(|error| format!("{what}={topic}: {error}"))?;
     if topic.starts_with("__") {

@@ -1,15 +1,15 @@
-//! Changes of PostgreSQL's tables, as its plug-in `pgoutput` tells them (version 1), in Debezium's envelope.
+//! Decodes PostgreSQL's `pgoutput` protocol (version 1) into records with Debezium's envelope.
 //!
-//! | message | what it has |
+//! | message | content |
 //! |---|---|
-//! | `B` begin | i64 place of the commit, i64 time, i32 transaction |
-//! | `C` commit | i8, i64 place, i64 end, i64 time |
+//! | `B` begin | i64 commit LSN, i64 time, i32 transaction id |
+//! | `C` commit | i8, i64 commit LSN, i64 end LSN, i64 time |
 //! | `R` relation | i32 id, schema, name, i8 identity, i16 columns: i8 flags (1 key), name, i32 type, i32 modifier |
 //! | `I`, `U`, `D` | i32 relation, then rows: `N` new, `O` old, `K` the old key |
 //! | `T` truncate | i32 relations, i8 options, i32 each |
 //!
-//! A row has i16 columns, each `n` (null), `u` (large, and not changed), or `t` with i32 length and text.
-//! Times are microseconds since 2000.
+//! A row has i16 columns, each `n` (null), `u` (unchanged TOAST value), or `t` with i32 length and
+//! text. Times are microseconds since 2000.
 
 mod types;
 
@@ -21,23 +21,23 @@ use serde_json::Value;
 pub use self::types::Type;
 use crate::item::{Item, Payload};
 
-/// Microseconds from 1970 to 2000.
+/// Microseconds from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 pub const EPOCH_US: i64 = 946_684_800_000_000;
 
-/// What stands where a large value did not change, and so was not sent.
+/// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
 
-/// A name of a table, with its schema or without, as SQL has it.
+/// Quotes a name for SQL. Dots separate the schema from the name.
 pub fn quoted(name: &str) -> String {
     name.split('.').map(identifier).collect::<Vec<_>>().join(".")
 }
 
-/// A single name as SQL has it, dots and all.
+/// Quotes a single SQL identifier, which may contain dots.
 pub(crate) fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// A text as SQL has it.
+/// Quotes an SQL string literal.
 pub fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
@@ -45,50 +45,50 @@ pub fn literal(text: &str) -> String {
 /// A column of a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Column {
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// Its type.
+    /// The column's data type.
     pub of: Type,
-    /// It is part of the key.
+    /// Whether the column is part of the record key.
     pub is_key: bool,
 }
 
-/// A table.
+/// The name and columns of a PostgreSQL table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Table {
-    /// Its schema.
+    /// The name of the table's schema.
     pub schema: String,
-    /// Its name.
+    /// The table name.
     pub name: String,
-    /// Its columns.
+    /// The columns, in row order.
     pub columns: Vec<Column>,
 }
 
-/// A value as text; `Err` stands for one that was not sent.
+/// A column value in text format. `Err` is an unchanged TOAST value.
 type Cell = Result<Option<String>, ()>;
 
-/// What a message came to.
+/// A decoded `pgoutput` message.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Told {
-    /// A transaction begins that was committed at this place.
+    /// The start of a transaction, with its commit LSN.
     Begin(u64),
-    /// It has ended; the next one is behind this place.
+    /// The end of a transaction, with the LSN after its commit record.
     End(u64),
-    /// A change, as records.
+    /// The records for one insert, update, delete or truncate.
     Change(Vec<Item>),
     /// The relation with this OID has `REPLICA IDENTITY FULL` or no replica identity, so the message does
     /// not identify its primary key. The caller supplies it with [`Changes::set_keys`].
     WithoutKey(u32),
-    /// Nothing that changes a table.
+    /// A message that needs no action.
     Nothing,
 }
 
-/// Reads messages one after the other.
+/// A stateful decoder of `pgoutput` messages.
 #[derive(Clone, Debug)]
 pub struct Changes {
-    /// What topics and records name the database by.
+    /// The topic prefix, which is also `source.name` in the envelope.
     pub name: String,
-    /// The database.
+    /// The database name.
     pub database: String,
     tables: BTreeMap<u32, Table>,
     transaction: u32,
@@ -96,7 +96,7 @@ pub struct Changes {
     time_ms: i64,
 }
 
-/// Bytes that are read from the start.
+/// A cursor over the bytes of a message.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -145,7 +145,7 @@ impl<'a> Reader<'a> {
 }
 
 impl Changes {
-    /// Of a database, under a name for topics.
+    /// A decoder for `database`, with `name` as the topic prefix.
     pub fn new(name: &str, database: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -157,15 +157,14 @@ impl Changes {
         }
     }
 
-    /// Says which columns of a relation are the key of its records.
+    /// Sets the columns that form the record key of a relation.
     pub fn set_keys(&mut self, relation: u32, keys: &[String]) {
         for column in self.tables.get_mut(&relation).into_iter().flat_map(|it| &mut it.columns) {
             column.is_key = keys.contains(&column.name);
         }
     }
 
-    /// Takes a message from a place in the database's log, at a time in milliseconds. Nothing if it cannot
-    /// be read.
+    /// Decodes the message at the LSN `place`. Returns `None` if it is malformed.
     pub fn take(&mut self, message: &[u8], place: u64, now_ms: i64) -> Option<Told> {
         self.place = place;
         let mut reader = Reader(message);
@@ -219,7 +218,7 @@ impl Changes {
                     (b'I', _, Some(new)) => vec![change.item("c", None, Some(&new))],
                     (b'D', Some(old), _) => change.deletion(&old).into(),
                     (b'U', Some(old), Some(new)) if change.key(&old) != change.key(&new) => {
-                        // Another key is another record.
+                        // A key change becomes a delete and an insert.
                         let deletion = change.deletion(&old);
                         deletion.into_iter().chain([change.item("c", None, Some(&new))]).collect()
                     }
@@ -244,7 +243,7 @@ impl Changes {
         })
     }
 
-    /// A row as it was when the changes began.
+    /// The snapshot record (`"op":"r"`) for an existing row.
     pub fn row(&self, table: &Table, row: Vec<Option<String>>, now_ms: i64) -> Item {
         let row: Vec<Cell> = row.into_iter().map(Ok).collect();
         Change { of: self, table, is_snapshot: true, now_ms }.item("r", None, Some(&row))
@@ -259,7 +258,7 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Writes a row, or its key, as an object.
+    /// Writes a row, or only its key columns, as a JSON object.
     fn object(&self, out: &mut Vec<u8>, row: &[Cell], is_key: bool) {
         let cells = self.table.columns.iter().zip(row);
         let cells = cells.filter(|(column, _)| !is_key || column.is_key);
@@ -290,7 +289,7 @@ impl Change<'_> {
         })
     }
 
-    /// The change, and what lets compaction forget the key.
+    /// The delete event, followed by a tombstone for log compaction.
     fn deletion(&self, old: &Vec<Cell>) -> [Item; 2] {
         let change = self.item("d", Some(old), None);
         let end = Item { value: Payload::Nothing, ..change.clone() };
@@ -300,7 +299,7 @@ impl Change<'_> {
     fn item(&self, op: &str, before: Option<&Vec<Cell>>, after: Option<&Vec<Cell>>) -> Item {
         let Changes { name, database, transaction, place, time_ms, .. } = self.of;
         let at_ms = if self.is_snapshot { self.now_ms } else { *time_ms };
-        // Written as text at once: most changes go to their topic as they are.
+        // Serialize directly, since most changes reach their topic without a transform.
         let mut out = Vec::with_capacity(512);
         for (label, row) in [("{\"before\":", before), (",\"after\":", after)] {
             out.extend(label.as_bytes());

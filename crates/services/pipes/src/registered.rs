@@ -1,4 +1,5 @@
-//! A schema of the registry, and values as its serializers write them: a 0, the id in four bytes, the data.
+//! Serializes values in the Schema Registry wire format: a zero byte, a four-byte schema id, then
+//! the data.
 
 use std::sync::Arc;
 
@@ -6,17 +7,17 @@ use bytes::Bytes;
 use keld_schemas::Schema;
 use keld_schemas::json::Json;
 
-/// See the module's documentation.
+/// A schema with its Schema Registry id.
 #[derive(Clone, Debug)]
 pub struct Registered {
-    /// By which readers ask for it.
+    /// The schema id, which consumers use to fetch the schema.
     pub id: i32,
-    /// The schema.
+    /// The parsed schema.
     pub schema: Arc<Schema>,
 }
 
 impl Registered {
-    /// The bytes of a value that is given as JSON; the error says what does not fit.
+    /// Serializes a JSON value. Fails if it does not match the schema.
     pub(crate) fn write(&self, text: &str) -> Result<Bytes, String> {
         let value = Json::parse(text).map_err(|error| format!("the value is no JSON: {error}"))?;
         let data = self.schema.write_data(&value);

@@ -1,22 +1,22 @@
-//! How long something that failed rests before it is tried again: twice as long each time.
+//! Exponential backoff for restarts and retries.
 
 use std::time::Duration;
 
-/// The first pause.
+/// The initial backoff.
 const FIRST: Duration = Duration::from_secs(1);
 
-/// The longest pause, and how long something has to run to begin with the first again.
+/// The maximum backoff. Running this long without a failure resets the backoff.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// See the module's documentation.
+/// Exponential backoff from 1 to 60 seconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Restarts {
-    /// Failures since it last ran for long enough.
+    /// Failures since the last reset.
     failures: u32,
 }
 
 impl Restarts {
-    /// It has failed after running for so long: how long it rests now.
+    /// Records a failure after running for `ran`, and returns how long to wait.
     pub fn failed(&mut self, ran: Duration) -> Duration {
         if ran >= LONGEST {
             self.failures = 0;

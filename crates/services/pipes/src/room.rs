@@ -1,56 +1,57 @@
-//! Who gets in when memory is short: events take their bytes from one room until they are written.
+//! The memory budget of a pipe. Events reserve their size until they are written.
 //!
-//! A class has as much of it as its priority says, so that chatter never fills what critical events
-//! need. Whoever waits holds memory, too, so only as much may wait as there is room.
+//! A class may fill only the share that its priority allows, so debug events never take the memory
+//! that critical events need. Waiting events use memory too, so their total is also limited to the
+//! budget.
 //!
-//! When processors are short, chatter is left out as if half of its room were taken.
+//! When the CPU is saturated, classes that allow it are sampled or shed regardless of memory use.
 
 use crate::class::{Class, Overload, Priority};
 
-/// What an event is told that wants to get in.
+/// The result of trying to reserve memory for an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entry {
-    /// It is in.
+    /// The memory is reserved.
     In,
-    /// It has to wait until others have left.
+    /// The event must wait until memory is released.
     Wait,
-    /// Too many wait already: its sender has to come again later.
+    /// Too many events are waiting. The client must retry later.
     Busy,
-    /// It is dropped.
+    /// The event is dropped.
     Shed,
 }
 
-/// What becomes of an event before it asks.
+/// The sampling decision for an event, made before it reserves memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sifted {
-    /// It goes on.
+    /// The event is kept.
     Kept,
-    /// It is one of those that a sample leaves out.
+    /// The event is dropped by sampling.
     Sampled,
-    /// It is dropped.
+    /// The event is dropped by load shedding.
     Shed,
 }
 
-/// One event in so many stands for the others.
+/// Sampling keeps one event in this many.
 const SAMPLE: u64 = 10;
 
-/// See the module's documentation.
+/// Accounts for the memory of a pipe's in-flight and waiting events.
 #[derive(Clone, Debug)]
 pub struct Room {
     bytes_max: u64,
     taken: u64,
     waiting: u64,
-    /// Events that a sample was taken of.
+    /// The number of events that were subject to sampling.
     seen: u64,
 }
 
 impl Room {
-    /// A room of so many bytes.
+    /// A budget of `bytes_max` bytes.
     pub fn new(bytes_max: u64) -> Self {
         Self { bytes_max, taken: 0, waiting: 0, seen: 0 }
     }
 
-    /// How much of it may be taken while a class still gets in.
+    /// The usage in bytes up to which `class` is admitted.
     fn most(&self, class: &Class) -> u64 {
         match class.priority {
             Priority::High => self.bytes_max,
@@ -59,7 +60,8 @@ impl Room {
         }
     }
 
-    /// Whether an event is worth any work, asked once for each; `is_slow` says that processors are short.
+    /// Decides whether to process an event. Call it once per event. `is_slow` means that the CPU is
+    /// saturated.
     pub fn sift(&mut self, class: &Class, is_slow: bool) -> Sifted {
         match class.overload {
             Overload::Shed if is_slow => Sifted::Shed,
@@ -71,9 +73,9 @@ impl Room {
         }
     }
 
-    /// Asks to get in.
+    /// Tries to reserve `bytes` for an event of `class`.
     pub fn enter(&mut self, class: &Class, bytes: u64) -> Entry {
-        // Alone even the largest fits.
+        // An empty budget admits an event of any size.
         let fits = self.taken == 0 || self.taken + bytes <= self.most(class);
         match class.overload {
             _ if fits => {
@@ -88,17 +90,17 @@ impl Room {
         }
     }
 
-    /// An event has left.
+    /// Releases a reservation.
     pub fn leave(&mut self, bytes: u64) {
         self.taken = self.taken.saturating_sub(bytes);
     }
 
-    /// Somebody begins to wait with so many bytes.
+    /// Accounts for an event that starts waiting.
     pub fn wait(&mut self, bytes: u64) {
         self.waiting += bytes;
     }
 
-    /// And has done so.
+    /// Accounts for an event that stops waiting.
     pub fn waited(&mut self, bytes: u64) {
         self.waiting = self.waiting.saturating_sub(bytes);
     }

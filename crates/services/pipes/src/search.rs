@@ -1,8 +1,8 @@
-//! Which records somebody looks for: patterns, and conditions on the parts of a record.
+//! Searches records with regular expressions and conditions.
 //!
-//! What a pattern finds in a value stands in the bytes of its batch, too. So a batch in whose bytes some
-//! pattern finds nothing has no record that is sought, and none of its records is decoded. Patterns that
-//! look at what is around them (`^`, `$`, `\b`) say nothing of a batch.
+//! A match in a record is also a match in the decompressed bytes of its batch. So a batch in which
+//! a pattern does not match is skipped without decoding its records. This does not work for
+//! patterns with anchors or word boundaries (`^`, `$`, `\b`).
 
 use keld_record::{BatchHeader, Compression, Record};
 use keld_types::TopicPartition;
@@ -10,29 +10,30 @@ use regex::bytes::Regex;
 
 use crate::condition::{Condition, Content, InvalidCondition, Parts, Patterns};
 
-/// What makes a pattern look at its surroundings; some of it may mean something else, as `^` in `[^a]`.
+/// Syntax that may be an anchor or word boundary. False positives, such as `^` in `[^a]`, only
+/// disable the batch scan.
 const LOOKS_AROUND: [&str; 8] = ["^", "$", "\\b", "\\B", "\\A", "\\z", "\\<", "\\>"];
 
-/// See the module's documentation. A record must pass everything.
+/// A record search. A record must match all patterns and conditions.
 #[derive(Debug, Default)]
 pub struct Search {
     patterns: Vec<Regex>,
-    /// The first of them that say something of whole batches.
+    /// How many leading `patterns` can be tested against whole batches.
     plain: usize,
     conditions: Vec<Condition>,
 }
 
-/// What the bytes of a batch say.
+/// The result of scanning the bytes of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Glance {
-    /// How many were looked through.
+    /// The number of bytes scanned.
     pub bytes: usize,
-    /// A record that is sought may be among them.
+    /// Whether the batch may contain a matching record.
     pub may_have: bool,
 }
 
 impl Search {
-    /// Reads patterns and conditions.
+    /// Compiles patterns and conditions.
     pub fn new<T: AsRef<str>>(
         patterns: &[T],
         conditions: &[T],
@@ -53,7 +54,7 @@ impl Search {
         })
     }
 
-    /// Looks at the bytes behind a batch's header, of which so many are decompressed at most.
+    /// Scans a batch's payload, decompressing at most `bytes_max` bytes.
     pub fn glance(
         &self,
         (header, payload): (&BatchHeader, &[u8]),
@@ -73,12 +74,12 @@ impl Search {
         Ok(Glance { bytes: bytes.len(), may_have: plain.all(|pattern| pattern.is_match(bytes)) })
     }
 
-    /// Whether a glance can spare the look at records.
+    /// Whether any pattern can rule out a whole batch.
     pub fn has_plain_patterns(&self) -> bool {
         self.plain > 0
     }
 
-    /// Whether the record is one of those.
+    /// Whether the record matches the search.
     pub fn finds(&self, partition: &TopicPartition, record: &Record) -> bool {
         self.patterns.iter().all(|pattern| has(record, pattern))
             && (self.conditions.is_empty() || self.holds(partition, record))
@@ -102,7 +103,7 @@ impl Search {
     }
 }
 
-/// Whether a pattern is in the value, the key or a header of a record.
+/// Whether a pattern matches the value, the key or a header value of a record.
 fn has(record: &Record, pattern: &Regex) -> bool {
     let headers = record.headers.iter().filter_map(|header| header.value.as_ref());
     record.value.iter().chain(&record.key).chain(headers).any(|bytes| pattern.is_match(bytes))

@@ -1,7 +1,7 @@
-//! A stranger's search, as a broker does it: which stored batches the reader need not get.
+//! Broker-side filtering for a client's search: decides which stored batches need not be sent.
 //!
-//! The reader looks at all that he gets, so whatever is in doubt goes to him: what is damaged, too large
-//! or not wholly of the offsets that he asks for, and the markers of transactions.
+//! The client filters again, so doubtful batches are sent: those that are corrupt, too large or
+//! partly outside the requested offsets, and transaction markers.
 
 use std::ops::Range;
 
@@ -12,13 +12,14 @@ use keld_types::{Offset, TopicPartition};
 use crate::condition::Patterns;
 use crate::search::Search;
 
-/// All patterns of a search, compiled: the time that a byte takes grows with it.
+/// The limit on the compiled size of all patterns of a search. Matching time per byte grows with
+/// that size.
 const PATTERNS_BYTES_MAX: usize = 128 * 1024;
 
-/// A record that conditions look at: read as JSON, it may take forty times as much.
+/// The largest record that is evaluated. Parsed as JSON, it may take forty times its size.
 const RECORD_BYTES_MAX: usize = 256 * 1024;
 
-/// See the module's documentation.
+/// Filters the batches of one partition with an untrusted search.
 #[derive(Debug)]
 pub struct Sieve {
     search: Search,
@@ -28,10 +29,11 @@ pub struct Sieve {
 }
 
 impl Sieve {
-    /// The longest batch that is looked at, stored or decompressed: twice what producers make.
+    /// The largest batch that is scanned, stored or decompressed. It is twice the size that
+    /// producers create.
     pub const BATCH_BYTES_MAX: usize = 2 << 20;
 
-    /// None where the search makes no sense, or is too large to be done for a stranger.
+    /// Compiles a search. Returns `None` if it is invalid or exceeds the size limit.
     pub fn new<T: AsRef<str>>(
         (patterns, conditions): (&[T], &[T]),
         ignore_case: bool,
@@ -44,12 +46,13 @@ impl Sieve {
         Some(Self { search, partition, offsets, scratch: Vec::new() })
     }
 
-    /// Whether a batch lies behind what is asked for.
+    /// Whether a batch starts after the requested offset range.
     pub fn is_behind(&self, header: &BatchHeader) -> bool {
         header.base_offset >= self.offsets.end
     }
 
-    /// The bytes that were looked through, if the reader need not get this batch.
+    /// Returns the number of bytes scanned if the batch can be omitted, or `None` if it must be
+    /// sent.
     pub fn leaves_out(&mut self, header: &BatchHeader, batch: &[u8]) -> Option<usize> {
         let payload = batch.get(HEADER_LENGTH..)?;
         let is_whole =

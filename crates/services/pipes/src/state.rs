@@ -1,12 +1,12 @@
-//! What the topic of pipes adds up to, and the records by which it is changed.
+//! The state stored in `__keld_pipes`, and the records that change it.
 //!
 //! | key | value |
 //! |---|---|
-//! | `pipe/NAME` | `settings` of its file, `paused` |
-//! | `classes` | `settings` of their file |
-//! | `status/NAME/NODE` | how a node does with a pipe: `state`, `reason`, `since`, `restarts`, `at`, `counts` |
+//! | `pipe/NAME` | the pipe's `settings`, `paused` |
+//! | `classes` | the `settings` of the event classes |
+//! | `status/NAME/NODE` | the pipe's status on a node: `state`, `reason`, `since`, `restarts`, `at`, `counts` |
 //!
-//! An empty value takes away. What has no meaning here stays as it is.
+//! A tombstone deletes an entry. Unknown records leave the state unchanged.
 
 use std::collections::BTreeMap;
 
@@ -15,92 +15,92 @@ use serde_json::{Map, Value, json};
 use crate::class::Classes;
 use crate::pipe::{Kinds, Pipe};
 
-/// The topic, which has one partition and is compacted.
+/// The compacted single-partition topic that stores pipe configurations and statuses.
 pub const TOPIC: &str = "__keld_pipes";
 
-/// A record of the topic: key, and value if it is no tombstone.
+/// The key and value of a record in [`TOPIC`]. A value of `None` is a tombstone.
 pub type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// See the module's documentation.
+/// The pipes, classes and statuses of a cluster, replayed from [`TOPIC`].
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct State {
     /// Pipes by name.
     pub pipes: BTreeMap<String, Declared>,
-    /// The classes, and what their file says.
+    /// The event classes.
     pub classes: Classes,
-    /// What nodes say of pipes, by pipe and node.
+    /// The reported statuses, by pipe name and node.
     pub statuses: BTreeMap<(String, String), Status>,
 }
 
-/// A pipe that somebody has declared.
+/// The stored configuration of a pipe.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Declared {
-    /// Its file.
+    /// The raw settings.
     pub settings: BTreeMap<String, String>,
-    /// Nobody runs it for now.
+    /// Whether the pipe is paused.
     pub is_paused: bool,
 }
 
-/// How a node does with a pipe.
+/// The status of a pipe on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Status {
-    /// `running`, `waiting` for another node to stop, or `failed`.
+    /// `running`, `waiting` (another node runs the pipe) or `failed`.
     pub state: String,
-    /// One sentence on what is wrong.
+    /// The error of a failed pipe, or the warning of a running one.
     pub reason: String,
-    /// Since when, in milliseconds since 1970.
+    /// The time of the last state change in milliseconds since the epoch.
     pub since_ms: i64,
-    /// How often it was started again.
+    /// The number of restarts.
     pub restarts: u32,
-    /// Addresses where it listens.
+    /// The addresses on which the source listens.
     pub at: Vec<String>,
-    /// What became of events, by class.
+    /// Event counts by class, or by topic for a sink.
     pub counts: BTreeMap<String, Counts>,
 }
 
-/// What became of events since the node began with the pipe.
+/// Event counts by outcome, since the node started the pipe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
-    /// They are in a topic, or in the sink.
+    /// Events written to a topic or to the sink.
     pub written: u64,
-    /// A step has ended their way.
+    /// Events dropped by a `filter` transform.
     pub filtered: u64,
-    /// Others stand for them.
+    /// Events dropped by sampling.
     pub sampled: u64,
-    /// There was no room for them.
+    /// Events dropped by load shedding.
     pub shed: u64,
-    /// They are in the topic of errors.
+    /// Events sent to the dead-letter topic.
     pub errors: u64,
 }
 
-/// What somebody wants to have changed.
+/// A requested change of pipes or classes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// A pipe by its file.
+    /// Creates or replaces a pipe.
     Declare {
-        /// Its name.
+        /// The pipe's name.
         name: String,
-        /// Its file.
+        /// The pipe's raw settings.
         settings: BTreeMap<String, String>,
-        /// It may be there already and be another one.
+        /// Whether an existing pipe with different settings may be replaced.
         is_replaced: bool,
     },
-    /// Nobody runs it until it is resumed.
+    /// Pauses the named pipe.
     Pause(String),
-    /// It goes on where it was.
+    /// Resumes the named pipe from its last position.
     Resume(String),
-    /// It is gone.
+    /// Deletes the named pipe.
     Delete(String),
-    /// Classes by their file.
+    /// Replaces the settings of the event classes.
     Classes(BTreeMap<String, String>),
 }
 
-/// Why a change was not made.
+/// The reason why a change of pipes failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refused<F> {
-    /// It makes no sense; the text says what would.
+    /// The change is invalid. The message suggests a correction.
     Invalid(String),
-    /// The cluster did not take it, in the words of whoever asked it.
+    /// The request to the cluster failed, with the caller's error type.
     Failed(F),
 }
 
@@ -111,7 +111,7 @@ impl<F> From<F> for Refused<F> {
 }
 
 impl Counts {
-    /// The counts with their names.
+    /// The counts with their outcome names.
     pub fn named(self) -> [(&'static str, u64); 5] {
         [
             ("written", self.written),
@@ -133,7 +133,7 @@ impl Counts {
         }
     }
 
-    /// The same with more.
+    /// Adds `more` to these counts.
     pub fn add(&mut self, more: Self) {
         self.written += more.written;
         self.filtered += more.filtered;
@@ -144,7 +144,7 @@ impl Counts {
 }
 
 impl Status {
-    /// The record by which a node tells it.
+    /// The record that publishes this status.
     pub fn record(&self, pipe: &str, node: &str) -> Record {
         let counts = self.counts.iter().map(|(class, counts)| {
             let counts = counts.named().map(|(name, count)| (name.to_owned(), json!(count)));
@@ -198,7 +198,7 @@ impl Declared {
 }
 
 impl State {
-    /// Takes a record of the topic. The error says why it has no meaning.
+    /// Applies a record of [`TOPIC`]. Fails if the record is unknown or malformed.
     pub fn apply(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), String> {
         let key = key.and_then(|key| std::str::from_utf8(key).ok()).unwrap_or_default();
         let read = |value: &[u8]| {
@@ -230,7 +230,7 @@ impl State {
         Ok(())
     }
 
-    /// The records by which a change is made; none where all is so already.
+    /// Validates a change and returns the records that apply it. Empty if nothing would change.
     pub fn decide(&self, change: &Change, kinds: Kinds) -> Result<Vec<Record>, String> {
         let declared = |name: &String| {
             self.pipes.get(name).ok_or_else(|| {
@@ -271,7 +271,7 @@ impl State {
             Change::Classes(settings) => {
                 let classes = Classes::parse(settings)?;
                 for (name, declared) in &self.pipes {
-                    // One that a later release has declared says nothing here.
+                    // Skip pipes that only a newer release can parse.
                     let Ok(pipe) = Pipe::parse(name, &declared.settings, kinds) else { continue };
                     pipe.check_classes(&classes)
                         .map_err(|reason| format!("pipe {name}: {reason}"))?;
@@ -303,7 +303,7 @@ mod tests {
         Change::Declare { name: name.to_owned(), settings: settings(text), is_replaced }
     }
 
-    /// Makes a change; how many records it took.
+    /// Applies a change, and returns the number of records that it needed.
     fn change(state: &mut State, change: &Change) -> Result<usize, String> {
         let records = state.decide(change, KINDS)?;
         for (key, value) in &records {

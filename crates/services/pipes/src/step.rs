@@ -1,20 +1,20 @@
-//! What is done to items on their way, a line each:
+//! Transforms, each configured by one `step.N` line:
 //!
 //! ```text
-//! filter .level != trace              only these go on
-//! rename .attrs.uid .attrs.user       a member gets another place
-//! project .ts .msg .attrs.user        only these members stay
+//! filter .level != trace              keep only matching records
+//! rename .attrs.uid .attrs.user       move a field
+//! project .ts .msg .attrs.user        keep only these fields
 //! remove .attrs.password
 //! mask .attrs.card keep 4             ************1234
-//! mask .msg '[0-9]{12,19}'            what matches in a text
-//! key .attrs.user                     the record's key, by which its partition is chosen
-//! enrich customers by .attrs.user as .attrs.customer [or fail]   what a topic has for a key
-//! route payments if .logger ~ '^pay'  the topic; of several that hold the last counts
+//! mask .msg '[0-9]{12,19}'            mask the matches in a string
+//! key .attrs.user                     set the record key, which selects the partition
+//! enrich customers by .attrs.user as .attrs.customer [or fail]   look a key up in a topic
+//! route payments if .logger ~ '^pay'  set the topic; the last matching route wins
 //! class critical if .attrs.total > 1000
-//! convert orders-value                the value as the subject's latest schema writes it
+//! convert orders-value                serialize with the subject's latest schema
 //! ```
 //!
-//! Conditions are those of `keld consume --where`.
+//! Conditions have the syntax of `keld consume --where`.
 
 use std::collections::BTreeMap;
 
@@ -27,10 +27,10 @@ use crate::item::{Item, Payload};
 use crate::latest::Latest;
 use crate::path::Path;
 
-/// A step, with the words it was given in.
+/// A parsed transform of a pipe.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// As it stands in the file.
+    /// The transform as written in the configuration.
     pub text: String,
     action: Action,
 }
@@ -49,17 +49,17 @@ enum Action {
     Convert { subject: String },
 }
 
-/// More steps than anybody writes.
+/// The maximum number of transforms in a pipe.
 const STEPS_MAX: usize = 100;
 
 const ACTIONS: [&str; 10] =
     ["filter", "rename", "project", "remove", "mask", "key", "enrich", "route", "class", "convert"];
 
-/// Stands where a letter was masked.
+/// Replaces each masked character.
 const MASK: char = '*';
 
 impl Step {
-    /// Reads a step; the error says what to write.
+    /// Parses a transform. The error shows a valid example.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
@@ -121,7 +121,7 @@ impl Step {
         Ok(Self { text: text.to_owned(), action })
     }
 
-    /// The topic that it may send items to.
+    /// The target topic, if this is a `route` transform.
     pub fn topic(&self) -> Option<&str> {
         match &self.action {
             Action::Route { topic, .. } => Some(topic),
@@ -129,7 +129,7 @@ impl Step {
         }
     }
 
-    /// The topic in which it looks keys up.
+    /// The lookup topic, if this is an `enrich` transform.
     pub fn looked_up(&self) -> Option<&str> {
         match &self.action {
             Action::Enrich { topic, .. } => Some(topic),
@@ -137,7 +137,7 @@ impl Step {
         }
     }
 
-    /// The subject by whose schema it writes values.
+    /// The Schema Registry subject, if this is a `convert` transform.
     pub fn subject(&self) -> Option<&str> {
         match &self.action {
             Action::Convert { subject } => Some(subject),
@@ -145,7 +145,7 @@ impl Step {
         }
     }
 
-    /// The class that it may put items into.
+    /// The event class, if this is a `class` transform.
     pub fn class(&self) -> Option<&str> {
         match &self.action {
             Action::Class { name, .. } => Some(name),
@@ -153,8 +153,7 @@ impl Step {
         }
     }
 
-    /// Does it, with the records that it may look up. False if the item goes no further; the error says
-    /// why it cannot be done.
+    /// Applies the transform. Returns false if the item is filtered out.
     pub fn apply(&self, item: &mut Item, latest: &Latest) -> Result<bool, String> {
         let holds = |when: &Option<Condition>| when.as_ref().is_none_or(|when| item.is(when));
         match &self.action {
@@ -247,7 +246,7 @@ fn path(word: &str, wrong: &str) -> Result<Path, String> {
     Path::parse(word.trim_end_matches(','))
 }
 
-/// `TOPIC by .key as .place [or fail]`.
+/// Parses `TOPIC by .key as .field [or fail]`.
 fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let (words, is_needed) = match &words[..] {
@@ -259,7 +258,7 @@ fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
     Ok(Action::Enrich { topic: (*topic).to_owned(), key, place, is_needed })
 }
 
-/// `.attrs.card [keep N] ['PATTERN']`.
+/// Parses `.attrs.card [keep N] ['PATTERN']`.
 fn mask(text: &str, wrong: &str) -> Result<Action, String> {
     let (place, mut rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
     let path = path(place, wrong)?;
@@ -289,7 +288,7 @@ fn masked(text: &str, keep: usize) -> String {
     letters.map(|(at, letter)| if at + keep < length { MASK } else { letter }).collect()
 }
 
-/// The steps of a file, `step.1` first.
+/// Parses the `step.N` settings in numeric order.
 pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Step>, String> {
     let mut numbered = BTreeMap::new();
     for (key, text) in settings {

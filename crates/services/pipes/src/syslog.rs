@@ -1,9 +1,9 @@
-//! Messages of syslog: RFC 5424, and what RFC 3164 found in use; cut out of datagrams or a stream.
+//! Parses syslog messages (RFC 5424 and RFC 3164) and frames them in TCP streams (RFC 6587).
 //!
-//! | in a stream (RFC 6587) | a message is |
+//! | first byte of a frame | framing |
 //! |---|---|
-//! | begins with a digit other than 0 | its length in digits, a blank, and so many bytes |
-//! | begins with anything else | everything up to a line's end or a zero byte |
+//! | a digit other than 0 | octet counting: the length, a space, then the message |
+//! | anything else | the message ends at a newline or a zero byte |
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::Text;
@@ -14,10 +14,10 @@ use crate::level::SEVERITIES;
 use crate::line::program;
 use crate::time;
 
-/// The longest message: larger ones fit into no record by default.
+/// The maximum message size. Larger messages would not fit into a record by default.
 pub const MESSAGE_BYTES_MAX: usize = 512 * 1024;
 
-/// By number.
+/// Syslog facility names, indexed by number.
 const FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
     "ftp", "ntp", "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4",
@@ -26,26 +26,26 @@ const FACILITIES: [&str; 24] = [
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// What a program says that sends something else.
+/// The error for a frame that announces more than [`MESSAGE_BYTES_MAX`] bytes.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a message of syslog cannot be {0} bytes long: {MESSAGE_BYTES_MAX} are the most")]
 pub struct TooLong(pub String);
 
-/// Cuts messages out of a stream.
+/// Splits a TCP stream into syslog messages.
 #[derive(Debug, Default)]
 pub struct Frames {
     pending: BytesMut,
 }
 
 impl Frames {
-    /// Takes the next bytes.
+    /// Appends bytes from the stream.
     pub fn push(&mut self, bytes: &[u8]) {
         self.pending.extend_from_slice(bytes);
     }
 
-    /// The next message that is whole.
+    /// The next complete message, if any.
     pub fn next_message(&mut self) -> Result<Option<Bytes>, TooLong> {
-        // What ends a message of one kind may stand in front of the next.
+        // Skip terminators left over from the previous message.
         while self.pending.first().is_some_and(|byte| matches!(byte, b'\n' | b'\r' | 0)) {
             self.pending.advance(1);
         }
@@ -65,7 +65,7 @@ impl Frames {
                     self.pending.advance(digits + 1);
                     return Ok(Some(self.pending.split_to(length).freeze()));
                 }
-                // A text that begins with a number.
+                // Not a length prefix, but a message that starts with a number.
                 _ => {}
             }
         }
@@ -82,7 +82,7 @@ impl Frames {
         }
     }
 
-    /// What is there without an end, once nothing more comes.
+    /// Flushes the unterminated last message at the end of the stream.
     pub fn rest(&mut self) -> Option<Bytes> {
         let rest = self.pending.split().freeze();
         (!rest.is_empty()).then_some(rest)
@@ -90,7 +90,7 @@ impl Frames {
 }
 
 impl Event {
-    /// Reads a message; whatever it is, its text is kept.
+    /// Normalizes a syslog message. The text of a malformed message is kept.
     pub fn of_syslog(message: &[u8], now_ns: i64) -> Self {
         let text = Text::of_bytes(message.to_vec()).text;
         let text = text.trim_end_matches(['\n', '\r', '\0']);
@@ -113,7 +113,7 @@ impl Event {
     }
 }
 
-/// `TIME HOST APP PROCID MSGID DATA MESSAGE`, where `-` is nothing.
+/// Parses `TIME HOST APP PROCID MSGID DATA MESSAGE`, where `-` is an empty field.
 fn of_rfc_5424(text: &str, now_ns: i64) -> Option<Event> {
     let mut rest = text;
     let mut word = || {
@@ -133,14 +133,14 @@ fn of_rfc_5424(text: &str, now_ns: i64) -> Option<Event> {
         None => structured_data(rest, &mut attrs)?,
     };
     let msg = rest.strip_prefix(' ').unwrap_or(rest).trim_start_matches('\u{feff}');
-    // What rsyslog has taken by the older form keeps the blank that stood behind the program.
+    // When rsyslog relays an RFC 3164 message, it keeps the space after the tag.
     let msg = msg.strip_prefix(' ').unwrap_or(msg);
     let ts_ns = if time.is_empty() { now_ns } else { time::of_text(time)? };
     let service = app.to_owned();
     Some(Event { ts_ns, service, msg: msg.to_owned(), attrs, ..Event::default() })
 }
 
-/// `[id name="value" ...][id ...]`: an object for each; gives what follows.
+/// Parses `[id name="value" ...][id ...]` into one object per id, and returns the remaining text.
 fn structured_data<'a>(text: &'a str, attrs: &mut Map<String, Value>) -> Option<&'a str> {
     let mut rest = text;
     if !rest.starts_with('[') {
@@ -173,9 +173,10 @@ fn structured_data<'a>(text: &'a str, attrs: &mut Map<String, Value>) -> Option<
     Some(rest)
 }
 
-/// `Dec 24 12:00:00 HOST APP[PID]: MESSAGE`, any of which may be missing.
+/// Parses `Dec 24 12:00:00 HOST APP[PID]: MESSAGE`. Any part may be missing.
 ///
-/// Such a time has neither year nor zone: the event's is when it came, and the text stays in `time`.
+/// This timestamp has no year or zone, so the event gets its arrival time and keeps the text in
+/// `time`.
 fn of_rfc_3164(text: &str, now_ns: i64) -> Event {
     let mut attrs = Map::new();
     let is_old_time = |text: &str| {
@@ -195,7 +196,7 @@ fn of_rfc_3164(text: &str, now_ns: i64) -> Event {
         },
     };
     let mut rest = after_time.unwrap_or(text);
-    // Only who says when says where.
+    // A host name can only follow a timestamp.
     if after_time.is_some()
         && let Some((host, after)) = rest.split_once(' ')
         && !host.ends_with(':')
@@ -274,7 +275,7 @@ mod tests {
                 }
             }
             assert_eq!(found, ["<1>ab", "<2>line", "<3>zero", "<4>a\nbcd"], "{chunk}");
-            // Twelve bytes were announced, and fewer have come.
+            // The frame announced twelve bytes, but fewer arrived.
             assert_eq!(frames.rest().as_deref(), Some(&b"12 x\n"[..]));
         }
     }

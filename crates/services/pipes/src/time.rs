@@ -1,19 +1,21 @@
-//! Points in time as texts and numbers have them. Nanoseconds since 1970, UTC.
+//! Parses and formats timestamps. Values are nanoseconds since the Unix epoch unless stated
+//! otherwise.
 
 const SECOND_NS: i64 = 1_000_000_000;
 const DAY_S: i64 = 86_400;
 
-/// `2026-12-24T12:00:00.123Z`, with three, six or nine digits of a second, as it takes.
+/// Formats a timestamp as `2026-12-24T12:00:00.123Z`, with three, six or nine fractional digits as
+/// needed.
 pub fn text(ns: i64) -> String {
     text_of_parts(ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS))
 }
 
-/// The same of microseconds, which reach beyond the year 2262.
+/// Formats a timestamp given in microseconds, which can exceed the year 2262.
 pub(crate) fn text_of_us(us: i64) -> String {
     text_of_parts(us.div_euclid(1_000_000), us.rem_euclid(1_000_000) * 1000)
 }
 
-/// A whole text of a date and a time of day, in microseconds.
+/// Parses a complete date and time into microseconds.
 pub(crate) fn us_of_text(text: &str) -> Option<i64> {
     let (seconds, fraction, rest) = leading_parts(text)?;
     rest.is_empty().then_some(seconds * 1_000_000 + fraction / 1000)
@@ -31,7 +33,8 @@ fn text_of_parts(seconds: i64, rest: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction}Z")
 }
 
-/// A whole text as RFC 3339 has it, or its neighbours: a blank for the `T`, a comma, no zone.
+/// Parses a numeric or RFC 3339 timestamp. Also accepts a space for `T`, a decimal comma and a
+/// missing zone.
 pub fn of_text(text: &str) -> Option<i64> {
     let text = text.trim();
     match leading(text) {
@@ -43,13 +46,13 @@ pub fn of_text(text: &str) -> Option<i64> {
     }
 }
 
-/// A date and a time of day at the start of a text, and what follows them.
+/// Parses a timestamp at the start of `text`, and returns it with the remaining text.
 pub fn leading(text: &str) -> Option<(i64, &str)> {
     let (seconds, fraction, rest) = leading_parts(text)?;
     Some((seconds.checked_mul(SECOND_NS)?.checked_add(fraction)?, rest))
 }
 
-/// The same as seconds and nanoseconds.
+/// Like [`leading`], but returns seconds and nanoseconds separately.
 fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
     let bytes = text.as_bytes();
     for (at, wanted) in b"0000-00-00T00:00:00".iter().enumerate() {
@@ -67,7 +70,7 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
     let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
     let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
     let days = days(year, month, day);
-    // A 60th second is a leap second.
+    // Second 60 is a leap second.
     if date(days) != (year, month, day) || hour > 23 || minute > 59 || second > 60 {
         return None;
     }
@@ -84,7 +87,7 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
     Some((seconds, fraction, rest))
 }
 
-/// `Z`, `+02:00` or `+0200` right after the time, in seconds; none means UTC.
+/// Parses a leading `Z`, `+02:00` or `+0200` into an offset in seconds. The default is UTC.
 fn zone(text: &str) -> (i64, &str) {
     if let Some(rest) = text.strip_prefix(['Z', 'z']) {
         return (0, rest);
@@ -108,8 +111,8 @@ fn zone(text: &str) -> (i64, &str) {
     }
 }
 
-/// A number of seconds, milli-, micro- or nanoseconds since 1970. Its size tells which, as nobody logs
-/// what happened in 1970, or after 2286.
+/// Converts seconds, milliseconds, microseconds or nanoseconds since the epoch. The magnitude
+/// implies the unit, assuming a date after 1970 and before 2286.
 pub fn of_whole(number: i64) -> i64 {
     let unit = match number.unsigned_abs() {
         ..10_000_000_000 => SECOND_NS,
@@ -120,7 +123,7 @@ pub fn of_whole(number: i64) -> i64 {
     number.saturating_mul(unit)
 }
 
-/// The same with a fraction, as Python has it.
+/// Like [`of_whole`], for fractional timestamps such as Python's.
 pub fn of_real(number: f64) -> Option<i64> {
     let seconds = match number.abs() {
         size if size < 1e10 => number,
@@ -128,13 +131,14 @@ pub fn of_real(number: f64) -> Option<i64> {
         size if size < 1e16 => number / 1e6,
         _ => return None,
     };
-    // Such numbers have no more digits, and the cast cannot cut: 10¹⁶ is the most.
+    // An `f64` timestamp has at most microsecond precision. The value is below 10¹⁶, so the cast
+    // cannot overflow.
     Some(((seconds * 1e6).round() as i64).saturating_mul(1000))
 }
 
-/// Days since 1970-01-01 of a date; a wrong month or day gives those of another date.
+/// Days from 1970-01-01 to a date. An invalid month or day rolls over to another date.
 fn days(year: i64, month: i64, day: i64) -> i64 {
-    // Years begin in March here, so that a leap day is their last.
+    // Years start in March here, so the leap day is the last day of a year.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
     let year_days = 365 * of_era + of_era / 4 - of_era / 100;

@@ -1,8 +1,8 @@
-//! Records as rows of a table of PostgreSQL: the SQL that makes the table so.
+//! Generates the SQL that upserts records into a PostgreSQL table.
 //!
-//! A value is a row by the names of its members, or Debezium's envelope around one; a tombstone deletes.
-//! What happens to a key within a batch comes to one row in the end, as one statement may touch it once.
-//! The database itself reads values from JSON by the types of its columns.
+//! A value is a JSON object whose fields are columns, or a Debezium envelope around one. A
+//! tombstone deletes the row. All changes of a key within a batch are folded into one, because a
+//! statement may affect a row only once. PostgreSQL converts the JSON values to the column types.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,27 +12,27 @@ use serde_json::{Map, Value};
 use crate::item::{Item, Payload};
 use crate::postgres::{Type, UNCHANGED, identifier, literal, quoted};
 
-/// A table that gets rows.
+/// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Target {
-    /// Its name, with its schema or without.
+    /// The table name, optionally with its schema.
     pub name: String,
-    /// Its columns, with their types.
+    /// The column names and types.
     pub columns: Vec<(String, Type)>,
-    /// Those of its primary key.
+    /// The primary key columns.
     pub keys: Vec<String>,
 }
 
-/// Why items cannot become rows.
+/// The reason why a batch cannot be converted to SQL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Misfit {
-    /// One of them never will, by its place.
+    /// The item at this index in the batch is permanently invalid.
     Item(usize, String),
-    /// The table has to be changed first.
+    /// The table must be altered first.
     Table(String),
 }
 
-/// What becomes of a key.
+/// The net change of one key within a batch.
 #[derive(Default)]
 struct Fate {
     is_deleted: bool,
@@ -40,7 +40,7 @@ struct Fate {
 }
 
 impl Target {
-    /// The statements that bring items in.
+    /// The SQL statements that apply `items` to the table.
     pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, Misfit> {
         let mut fates: BTreeMap<String, Fate> = BTreeMap::new();
         for (place, item) in items.iter().enumerate() {
@@ -54,7 +54,7 @@ impl Target {
                     self.name
                 )));
             }
-            // Rows without a key are all kept.
+            // Without a primary key, every row is inserted.
             let id = match self.keys.is_empty() {
                 true => format!("{place:010}"),
                 false => Value::from(key.clone()).to_string(),
@@ -72,7 +72,7 @@ impl Target {
         self.columns.iter().find(|(known, _)| known == name).map(|(_, kind)| *kind)
     }
 
-    /// The members of the key, and the row if it is not deleted.
+    /// Extracts the key columns, and the row unless the item is a delete.
     #[allow(clippy::type_complexity, reason = "both are objects")]
     fn read(
         &self,
@@ -125,7 +125,8 @@ impl Target {
         Ok((key, row))
     }
 
-    /// A value as the database reads it: Debezium has numbers for dates, and texts for JSON and bytes.
+    /// Converts a value from Debezium's encoding, which has numbers for dates and strings for JSON
+    /// and bytes.
     fn cell(&self, name: &str, value: Value) -> Value {
         self.kind(name).and_then(|kind| kind.cell(&value)).unwrap_or(value)
     }
@@ -151,7 +152,7 @@ impl Target {
             statements
                 .push(format!("DELETE FROM {table} AS t USING {gone} AS gone WHERE {is_same}"));
         }
-        // Only columns that a record has are touched.
+        // Group rows by their set of columns, so that absent columns are left unchanged.
         let mut alike: BTreeMap<Vec<String>, Vec<Value>> = BTreeMap::new();
         for row in fates.into_values().filter_map(|fate| fate.row) {
             let mut names: Vec<String> = row.keys().cloned().collect();
@@ -169,7 +170,7 @@ impl Target {
                 let sets = others.map(|name| format!("{0} = excluded.{0}", identifier(name)));
                 let sets = sets.collect::<Vec<_>>().join(", ");
                 let keys = names(&self.keys);
-                // Writing to a text cannot fail.
+                // Writing to a `String` cannot fail.
                 let _ = match &*sets {
                     "" => write!(sql, " ON CONFLICT ({keys}) DO NOTHING"),
                     sets => write!(sql, " ON CONFLICT ({keys}) DO UPDATE SET {sets}"),

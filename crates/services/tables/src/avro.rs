@@ -1,7 +1,7 @@
-//! Avro's files of records (object container files), as JSON.
+//! Reads and writes Avro object container files, with records as JSON values.
 //!
-//! `Obj`, 1, a map with the schema, 16 bytes of a mark; then blocks: how many records, how many bytes,
-//! the records, the mark.
+//! Layout: `Obj`, 1, a metadata map with the schema, a 16-byte sync marker. Each block then has a
+//! record count, a byte length, the records and the marker.
 
 use std::io::Read as _;
 
@@ -14,17 +14,17 @@ use crate::thrift::{Writer, varint};
 
 const BEGINNING: &[u8] = b"Obj\x01";
 
-/// Nobody has to find a place in the middle of these files, so the mark need not be rare.
+/// The sync marker. It need not be random, because readers never seek within these files.
 const MARK: &[u8; 16] = b"keld keld keld  ";
 
-/// No file is longer when it is unpacked.
+/// The maximum decompressed size of a block.
 const BYTES_MAX: u64 = 256 << 20;
 
 fn unreadable() -> String {
     "a file of Iceberg's metadata cannot be read".to_owned()
 }
 
-/// A file of records, with texts about them.
+/// Encodes `records` as a container file, with `about` as extra file metadata.
 pub(crate) fn file(
     schema: &str,
     about: &[(&str, &str)],
@@ -55,7 +55,7 @@ pub(crate) fn file(
     Ok(out.bytes)
 }
 
-/// Bytes that are read from the start.
+/// A cursor over encoded bytes.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -77,11 +77,11 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The records of a file, whoever wrote it.
+/// Decodes all records of a container file, using the writer's schema.
 pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
     let mut reader = Reader(bytes.strip_prefix(BEGINNING).ok_or_else(unreadable)?);
     let (schema, is_packed) = head(&mut reader).ok_or_else(unreadable)?;
-    // All records of a block at once.
+    // Decode a whole block as one Avro array.
     let list = format!("{{\"type\":\"array\",\"items\":{schema}}}");
     let schema = AvroSchema::parse(&list, &[], false).map_err(|error| error.to_string())?;
     let mut found = Vec::new();
@@ -106,7 +106,7 @@ pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
     Ok(found)
 }
 
-/// The schema, and whether blocks are packed.
+/// Parses the file header. Returns the schema, and whether blocks are deflate-compressed.
 fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
     let (mut schema, mut is_packed) = (None, false);
     loop {
@@ -115,7 +115,7 @@ fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
             break;
         }
         if count < 0 {
-            // Those who skip know the size, too.
+            // A negative count is followed by the block's size in bytes.
             reader.number()?;
             count = count.checked_neg()?;
         }

@@ -1,25 +1,26 @@
-//! The values of one column of a file: Parquet's plain encoding, with the least and the greatest value.
+//! Builds the values of one column in Parquet's `PLAIN` encoding, and tracks their minimum and
+//! maximum.
 
 use keld_pipes::time;
 use serde_json::Value;
 
 use crate::column::Kind;
 
-/// Letters of a text that are kept as its bound.
+/// String bounds are truncated to this many characters.
 const BOUND_CHARS_MAX: usize = 16;
 
-/// See the module's documentation.
+/// The values of one column of a data file.
 #[derive(Clone, Debug)]
 pub(crate) struct Cells {
     kind: Kind,
-    /// Which rows have a value.
+    /// For each row, whether its value is non-null.
     pub(crate) present: Vec<bool>,
-    /// Those values; booleans are still a byte each.
+    /// The encoded non-null values. Booleans still take one byte each.
     values: Vec<u8>,
     bounds: Option<(Bound, Bound)>,
 }
 
-/// A value, as far as it is needed to compare it.
+/// A minimum or maximum value.
 #[derive(Clone, PartialEq, PartialOrd, Debug)]
 enum Bound {
     Long(i64),
@@ -32,7 +33,7 @@ impl Cells {
         Self { kind, present: Vec::new(), values: Vec::new(), bounds: None }
     }
 
-    /// Goes on to a row; those without a value have none.
+    /// Pads the column with nulls up to `row`.
     pub(crate) fn skip_to(&mut self, row: usize) {
         self.present.resize(row.max(self.present.len()), false);
     }
@@ -57,7 +58,7 @@ impl Cells {
         }
     }
 
-    /// A whole number; for [`Kind::Time`] microseconds since 1970.
+    /// Appends an integer. For [`Kind::Time`] it is in microseconds since the epoch.
     pub(crate) fn put_long(&mut self, value: i64) {
         self.put(&value.to_le_bytes(), Some(Bound::Long(value)));
     }
@@ -66,7 +67,7 @@ impl Cells {
         self.present.push(true);
         self.values.extend_from_slice(&length(text.len()));
         self.values.extend_from_slice(text.as_bytes());
-        // Only what is new at either end is copied.
+        // Copy the string only if it is a new minimum or maximum.
         match &mut self.bounds {
             None => {
                 self.bounds = Some((Bound::Text(text.to_owned()), Bound::Text(text.to_owned())))
@@ -77,7 +78,7 @@ impl Cells {
         }
     }
 
-    /// Takes a value if it fits; null is none.
+    /// Appends a JSON value. Returns false if it does not fit the column's type.
     pub(crate) fn put_json(&mut self, value: &Value) -> bool {
         match (self.kind, value) {
             (_, Value::Null) => self.present.push(false),
@@ -87,7 +88,7 @@ impl Cells {
                 None => return false,
             },
             (Kind::Double, Value::Number(number)) => {
-                // JSON knows no others.
+                // Every JSON number converts to `f64`.
                 let value = number.as_f64().unwrap_or_default();
                 self.put(&value.to_le_bytes(), Some(Bound::Double(value)));
             }
@@ -102,7 +103,7 @@ impl Cells {
         true
     }
 
-    /// The values as a page has them.
+    /// The values in `PLAIN` encoding.
     pub(crate) fn plain(&self) -> Vec<u8> {
         match self.kind {
             Kind::Boolean => bits(self.values.iter().map(|value| *value == 1)),
@@ -110,7 +111,7 @@ impl Cells {
         }
     }
 
-    /// The least and the greatest value as Iceberg keeps them; texts may be cut.
+    /// The lower and upper bound in Iceberg's binary form. String bounds may be truncated.
     pub(crate) fn bounds(&self) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         let Some((least, most)) = &self.bounds else { return (None, None) };
         (Some(least.bytes()), most.bytes_above())
@@ -126,7 +127,8 @@ impl Bound {
         }
     }
 
-    /// The same, but not less: of a text that is cut the last letter is the next one.
+    /// Encodes an upper bound. A truncated string has its last character incremented, so it stays
+    /// an upper bound.
     fn bytes_above(&self) -> Option<Vec<u8>> {
         let Self::Text(text) = self else { return Some(self.bytes()) };
         let mut letters: Vec<char> = text.chars().take(BOUND_CHARS_MAX + 1).collect();
@@ -145,7 +147,7 @@ impl Bound {
     }
 }
 
-/// A point in time as senders write it: a text, or a number whose size tells its unit.
+/// Parses a timestamp string, or a number whose magnitude implies its unit, into microseconds.
 pub(crate) fn microseconds(value: &Value) -> Option<i64> {
     let ns = match value {
         Value::String(text) => time::leading(text.trim()).filter(|(_, rest)| rest.is_empty())?.0,
@@ -158,12 +160,12 @@ pub(crate) fn microseconds(value: &Value) -> Option<i64> {
     Some(ns.div_euclid(1000))
 }
 
-/// A length as Parquet has it before texts.
+/// Encodes a Parquet length prefix.
 pub(crate) fn length(length: usize) -> [u8; 4] {
     u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes()
 }
 
-/// A bit each, the lowest of a byte first.
+/// Packs booleans into bytes, least significant bit first.
 pub(crate) fn bits(values: impl ExactSizeIterator<Item = bool>) -> Vec<u8> {
     let mut bytes = vec![0; values.len().div_ceil(8)];
     for (at, _) in values.enumerate().filter(|(_, is_set)| *is_set) {

@@ -1,21 +1,21 @@
-//! Columns: which a table has, and which it gets for what has no place yet.
+//! The columns of a table, and schema evolution by adding columns.
 //!
-//! A column keeps its number and its kind for ever; readers find it by the number in files of every age.
+//! A column never changes its id or type. Readers match columns by id in old and new files.
 
 use serde_json::{Value, json};
 
-/// What a column holds.
+/// The data type of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// True and false.
+    /// Iceberg `boolean`.
     Boolean,
-    /// Whole numbers of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// Other numbers.
+    /// A 64-bit floating-point number.
     Double,
-    /// Points in time, in microseconds.
+    /// A timestamp in microseconds (Iceberg `timestamptz`).
     Time,
-    /// Text; whatever is none stands there as JSON.
+    /// A string. Values of other JSON types are stored as JSON text.
     Text,
 }
 
@@ -28,15 +28,15 @@ impl Kind {
         (Self::Text, "text", "string"),
     ];
 
-    /// Its names for people.
+    /// The type names accepted in `sink.column.NAME`.
     pub const NAMES: [&'static str; 5] = ["boolean", "long", "double", "time", "text"];
 
-    /// The one that people call so.
+    /// Parses one of [`Self::NAMES`].
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, known, _)| *known == name).map(|(kind, ..)| *kind)
     }
 
-    /// The one that Iceberg calls so.
+    /// Parses an Iceberg type name.
     fn of_iceberg(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(.., known)| *known == name).map(|(kind, ..)| *kind)
     }
@@ -46,14 +46,14 @@ impl Kind {
     }
 }
 
-/// A column.
+/// A column of an Iceberg table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Column {
-    /// Its number.
+    /// The Iceberg field id.
     pub id: i32,
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// What it holds; nothing if another program made it for what is not written here.
+    /// The data type, or `None` if another engine added the column with an unsupported type.
     pub kind: Option<Kind>,
 }
 
@@ -64,11 +64,12 @@ pub struct Columns {
     last_id: i32,
 }
 
-/// The most columns: each costs memory and time in every file. What has no place goes to `_other`.
+/// The maximum number of columns, since each costs memory and time in every file. Further fields go
+/// to `_other`.
 const COLUMNS_MAX: usize = 1000;
 
 impl Columns {
-    /// Reads the fields of a schema.
+    /// Parses the `fields` of an Iceberg schema.
     pub(crate) fn of_fields(fields: &Value, last_id: i64) -> Self {
         let column = |field: &Value| {
             Some(Column {
@@ -81,18 +82,18 @@ impl Columns {
         Self { all, last_id: i32::try_from(last_id).unwrap_or(i32::MAX) }
     }
 
-    /// All of them.
+    /// Iterates over the columns in schema order.
     pub fn iter(&self) -> impl Iterator<Item = &Column> {
         self.all.iter()
     }
 
-    /// The column of a name. Engines do not tell capital letters from small ones, so neither may two
-    /// columns.
+    /// Finds a column by name, ignoring case as query engines do.
     pub(crate) fn find(&self, name: &str) -> Option<&Column> {
         self.all.iter().find(|column| column.name.eq_ignore_ascii_case(name))
     }
 
-    /// Gives a new one the next number; nothing where there is no place for it.
+    /// Adds a column and returns its id. Returns `None` if the name is empty or taken, or the table
+    /// is full.
     pub(crate) fn add(&mut self, name: &str, kind: Kind) -> Option<i32> {
         if name.is_empty() || self.all.len() >= COLUMNS_MAX || self.find(name).is_some() {
             return None;
@@ -103,7 +104,7 @@ impl Columns {
         Some(self.last_id)
     }
 
-    /// The kind of a column.
+    /// The data type of the column with this id.
     pub(crate) fn kind(&self, id: i32) -> Option<Kind> {
         self.get(id)?.kind
     }
@@ -112,8 +113,8 @@ impl Columns {
         self.all.iter().find(|column| column.id == id)
     }
 
-    /// Those that are not in an earlier schema, as its new fields. `None` if somebody has given their
-    /// numbers to others meanwhile.
+    /// The columns that `earlier` lacks, as Iceberg schema fields. Returns `None` if a concurrent
+    /// writer has used their ids or names.
     pub(crate) fn since(&self, earlier: &Self) -> Option<Vec<Value>> {
         let mut new = Vec::new();
         for column in &self.all {

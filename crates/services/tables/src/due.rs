@@ -1,32 +1,33 @@
-//! Names of data files, made of offsets, and which files are merged into one.
+//! Names of data files, and the choice of small files to compact.
 
 use crate::file::File;
 
-/// What a data file has: the records of a partition from one offset to before another.
+/// The partition and offset range of the records in a data file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Span {
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
     /// The first offset.
     pub first: i64,
-    /// The offset behind the last.
+    /// The offset after the last record.
     pub next: i64,
 }
 
-/// So many files that are small and follow each other become one.
+/// The minimum number of consecutive small files that are compacted.
 const FILES_MIN: usize = 8;
 
-/// What counts as small, as parts of the greatest size: merged files are merged again with their like.
+/// Size tiers, as divisors of the maximum file size. Files are compacted with others of the same
+/// tier.
 const SMALL: [i64; 4] = [4096, 512, 64, 8];
 
 impl Span {
-    /// The path of its file below the table.
+    /// The path of the data file, relative to the table.
     pub fn path(self, token: &str) -> String {
         let Self { partition, first, next } = self;
         format!("data/{partition:05}-{first:020}-{next:020}-{token}.parquet")
     }
 
-    /// Reads a path; other programs name their files in other ways.
+    /// Parses a data file path. Returns `None` for files of other engines.
     pub fn of_path(path: &str) -> Option<Self> {
         let name = path.strip_prefix("data/")?.strip_suffix(".parquet")?;
         let mut parts = name.splitn(4, '-');
@@ -36,7 +37,8 @@ impl Span {
     }
 }
 
-/// The newest files of a partition that should be one, oldest first; none if there is nothing to do.
+/// The newest files of a partition that should be compacted, oldest first. Empty if there are too
+/// few.
 pub(crate) fn due<'a>(
     files: impl Iterator<Item = &'a File>,
     partition: i32,

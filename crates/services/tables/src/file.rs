@@ -1,36 +1,36 @@
-//! What a table knows of a data file without opening it.
+//! The metadata that a manifest stores about a data file.
 
 use serde_json::{Value, json};
 
 /// A Parquet file of a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct File {
-    /// Where it is, below the table.
+    /// The path, relative to the table.
     pub path: String,
-    /// Its rows.
+    /// The number of rows.
     pub rows: i64,
-    /// Its length.
+    /// The file size in bytes.
     pub bytes: i64,
-    /// Its columns, in the order in which they lie in it.
+    /// Statistics of each column, in file order.
     pub columns: Vec<Stats>,
 }
 
-/// A column in a file.
+/// Statistics of one column in a data file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stats {
-    /// Its number.
+    /// The Iceberg field id.
     pub id: i32,
-    /// The bytes that it takes.
+    /// The size of the column's pages in bytes.
     pub bytes: i64,
-    /// Rows without a value.
+    /// The number of null values.
     pub nulls: i64,
-    /// No value is less, where there are any.
+    /// A lower bound of the values, if known.
     pub lower: Option<Vec<u8>>,
-    /// No value is greater.
+    /// An upper bound of the values, if known.
     pub upper: Option<Vec<u8>>,
 }
 
-/// Bytes as Avro's JSON has them: characters up to U+00FF.
+/// Encodes bytes as Avro's JSON encoding does: one character up to U+00FF per byte.
 fn characters(bytes: &[u8]) -> Value {
     bytes.iter().map(|byte| char::from(*byte)).collect::<String>().into()
 }
@@ -40,7 +40,7 @@ fn bytes(value: &Value) -> Option<Vec<u8>> {
 }
 
 impl File {
-    /// The part of a manifest's entry that describes it.
+    /// The `data_file` record of a manifest entry.
     pub(crate) fn to_json(&self, location: &str) -> Value {
         let map = |value: &dyn Fn(&Stats) -> Option<Value>| -> Value {
             let pairs = self.columns.iter().filter_map(|column| {

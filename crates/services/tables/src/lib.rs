@@ -1,12 +1,10 @@
-//! Tables for analysis without the world: records become Parquet files, and Iceberg's metadata says which
-//! of them make up a table.
+//! Encodes records as Parquet files and computes Apache Iceberg table metadata, without I/O.
 //!
 //! ```text
 //! rows --(Columns)--> a Parquet file --(Table)--> manifests and the next version of the metadata
 //! ```
 //!
-//! Who reads and writes the bytes is elsewhere, and so is the one thing that makes a commit: that a
-//! version's file is made only if nobody else has made it.
+//! The `table` sink in `keld-connect` reads and writes the files and runs the commit protocol.
 
 mod avro;
 mod cells;

@@ -1,11 +1,11 @@
-//! Manifests, which name data files, and the lists that name manifests (Iceberg's format version 2).
+//! Iceberg manifests and manifest lists (format version 2).
 
 use serde_json::{Value, json};
 
 use crate::avro;
 use crate::file::File;
 
-/// A record of a list: a manifest, as whoever wrote it described it.
+/// The Avro schema of a manifest list entry.
 const LIST: &str = r#"{"type":"record","name":"manifest_file","fields":[
 {"name":"manifest_path","type":"string","field-id":500},
 {"name":"manifest_length","type":"long","field-id":501},
@@ -27,7 +27,7 @@ const LIST: &str = r#"{"type":"record","name":"manifest_file","fields":[
 {"name":"lower_bound","type":["null","bytes"],"default":null,"field-id":510},
 {"name":"upper_bound","type":["null","bytes"],"default":null,"field-id":511}]}}]}]}"#;
 
-/// A record of a manifest: a data file, and since when it is there.
+/// The Avro schema of a manifest entry.
 const ENTRY: &str = r#"{"type":"record","name":"manifest_entry","fields":[
 {"name":"status","type":"int","field-id":0},
 {"name":"snapshot_id","type":["null","long"],"default":null,"field-id":1},
@@ -52,7 +52,7 @@ const ENTRY: &str = r#"{"type":"record","name":"manifest_entry","fields":[
 {"type":"record","name":"k129_v130","fields":[{"name":"key","type":"int","field-id":129},{"name":"value","type":"bytes","field-id":130}]}}]}
 ]}}]}"#;
 
-/// A data file, with the snapshot that brought it.
+/// A manifest entry: a data file and the snapshot that added or deleted it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) file: File,
@@ -61,7 +61,7 @@ pub(crate) struct Entry {
     pub(crate) status: Status,
 }
 
-/// What a snapshot did with a file.
+/// Whether the manifest's snapshot kept, added or deleted a data file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Status {
     Existing,
@@ -72,24 +72,24 @@ pub(crate) enum Status {
 /// A manifest of the current snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Manifest {
-    /// Its record in the list.
+    /// The manifest's entry in the manifest list.
     pub(crate) listed: Value,
-    /// Its files, where they were read. Those of other programs never are.
+    /// The live entries, if loaded. Manifests of other engines are never loaded.
     pub(crate) entries: Option<Vec<Entry>>,
 }
 
 impl Manifest {
-    /// Where it is.
+    /// The absolute location of the manifest file.
     pub(crate) fn path(&self) -> &str {
         self.listed["manifest_path"].as_str().unwrap_or_default()
     }
 
-    /// Whether it says which rows are gone, as other engines do it.
+    /// Whether the manifest lists delete files, which only other engines write.
     pub(crate) fn has_deletes(&self) -> bool {
         self.listed["content"] != 0
     }
 
-    /// Reads what it lists.
+    /// Loads the live entries from the manifest file's bytes.
     pub(crate) fn read(&mut self, bytes: &[u8], location: &str) -> Result<(), String> {
         let inherited = |name: &str| self.listed[name].as_i64().unwrap_or_default();
         let (snapshot, sequence) = (inherited("added_snapshot_id"), inherited("sequence_number"));
@@ -110,7 +110,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// A new one, and its bytes.
+    /// Builds a manifest and returns it with its encoded bytes.
     pub(crate) fn write(
         path: &str,
         location: &str,
@@ -163,7 +163,7 @@ impl Manifest {
     }
 }
 
-/// The list of a snapshot's manifests.
+/// Encodes the manifest list of a snapshot.
 pub(crate) fn list(
     manifests: &[Manifest],
     snapshot: i64,
@@ -176,7 +176,7 @@ pub(crate) fn list(
     avro::file(LIST, &about, &records)
 }
 
-/// Reads such a list.
+/// Decodes a manifest list.
 pub(crate) fn listed(bytes: &[u8]) -> Result<Vec<Manifest>, String> {
     let records = avro::records(bytes)?;
     Ok(records.into_iter().map(|listed| Manifest { listed, entries: None }).collect())

@@ -1,14 +1,13 @@
-//! Parquet files of one row group, and one file made of several without looking at a value.
+//! Writes Parquet files with one row group, and merges such files without decoding values.
 //!
-//! | part | what it is |
+//! | part | content |
 //! |---|---|
 //! | `PAR1` | |
-//! | columns, by growing numbers | pages: a header, then which rows have a value and the values, packed together |
-//! | footer | the schema, and where each column begins |
+//! | columns, by ascending id | pages: a header, then definition levels and values, compressed together |
+//! | footer | the schema, and the offset of each column |
 //! | u32, `PAR1` | the footer's length |
 //!
-//! Pages have no dictionary and no memory of each other, so those of several files stand behind each
-//! other in a merged one as they are.
+//! Pages use no dictionary and are independent of each other, so merging only concatenates them.
 
 use crate::cells::{Cells, bits, length};
 use crate::column::{Column, Columns, Kind};
@@ -17,18 +16,18 @@ use crate::thrift::{Items, Writer, varint};
 
 const MARK: &[u8; 4] = b"PAR1";
 
-/// Zstandard's own default; files are written once and read often.
+/// Zstandard's default compression level. Files are written once and read often.
 const LEVEL: i32 = 3;
 
 const PLAIN: i32 = 0;
 const RLE: i32 = 3;
 const ZSTD: i32 = 6;
 
-/// A column of a file with its pages.
+/// A Parquet column chunk: the pages and statistics of one column.
 pub(crate) struct Chunk {
     pub(crate) id: i32,
     pages: Vec<u8>,
-    /// What the pages come to when they are unpacked, with their headers.
+    /// The uncompressed size of the pages, including their headers.
     unpacked: i64,
     nulls: i64,
     lower: Option<Vec<u8>>,
@@ -48,7 +47,7 @@ impl Chunk {
         Ok(chunk)
     }
 
-    /// A page: which rows have a value, as one run of bits, and those values.
+    /// Appends a data page: the definition levels as one bit-packed run, then the values.
     fn add_page(&mut self, present: &[bool], values: &[u8]) -> Result<(), String> {
         let mut run = Writer::default();
         run.varint((present.len().div_ceil(8) as u64) << 1 | 1);
@@ -76,11 +75,11 @@ impl Chunk {
         Ok(())
     }
 
-    /// Pages of another file, which have to be whole.
+    /// Appends pages copied from another file. Returns `None` if they are malformed or truncated.
     fn add_pages(&mut self, mut pages: &[u8]) -> Option<()> {
         self.pages.extend_from_slice(pages);
         while !pages.is_empty() {
-            // The header as it is written above: numbers behind one byte each.
+            // Parse the header as `add_page` writes it: a one-byte field header before each varint.
             let number = |bytes: &mut &[u8], field: u8| {
                 let (value, rest) = varint(bytes.strip_prefix(&[field])?)?;
                 *bytes = rest;
@@ -112,7 +111,7 @@ impl Chunk {
     }
 }
 
-/// A file of columns, by growing numbers, that all have as many rows.
+/// Assembles a Parquet file from chunks that are sorted by column id and have `rows` rows each.
 pub(crate) fn file(
     path: String,
     columns: &Columns,
@@ -160,7 +159,7 @@ fn footer(columns: &[Column], chunks: &[Chunk], places: &[i64], rows: i64) -> Ve
     out.bytes_of(6, concat!("keld version ", env!("CARGO_PKG_VERSION")).as_bytes());
     out.list(7, Items::Structs, columns.len());
     for _ in columns {
-        // Values are in the order of their type.
+        // `TYPE_ORDER`: statistics use the natural order of the type.
         out.begin();
         out.empty(1);
         out.end();
@@ -169,7 +168,7 @@ fn footer(columns: &[Column], chunks: &[Chunk], places: &[i64], rows: i64) -> Ve
     out.bytes
 }
 
-/// How Parquet stores a kind.
+/// The Parquet physical type of a column type.
 fn physical(kind: Option<Kind>) -> i32 {
     match kind {
         Some(Kind::Boolean) => 0,
@@ -182,7 +181,7 @@ fn physical(kind: Option<Kind>) -> i32 {
 fn schema_element(out: &mut Writer, column: &Column) {
     out.begin();
     out.int(1, physical(column.kind));
-    // Optional.
+    // Repetition type `OPTIONAL`.
     out.int(3, 1);
     out.bytes_of(4, column.name.as_bytes());
     match column.kind {
@@ -198,7 +197,7 @@ fn schema_element(out: &mut Writer, column: &Column) {
             out.int(9, column.id);
             out.structure(10);
             out.structure(8);
-            // In UTC, by microseconds.
+            // Adjusted to UTC, in microseconds.
             out.yes(1);
             out.structure(2);
             out.empty(2);
@@ -228,7 +227,7 @@ fn column_chunk(out: &mut Writer, column: &Column, chunk: &Chunk, place: i64, ro
     out.long(9, place);
     out.structure(12);
     out.long(3, chunk.nulls);
-    // Bounds of texts may be cut, which not every reader expects here.
+    // String bounds may be truncated, which some readers do not expect in Parquet statistics.
     if column.kind != Some(Kind::Text)
         && let (Some(lower), Some(upper)) = (&chunk.lower, &chunk.upper)
     {
@@ -240,8 +239,8 @@ fn column_chunk(out: &mut Writer, column: &Column, chunk: &Chunk, place: i64, ro
     out.end();
 }
 
-/// One file with the rows of several, in their order, each with its bytes. `None` if one is not what it is
-/// said to be.
+/// Concatenates the rows of several data files, each given with its bytes. Returns `None` if a file
+/// does not match its metadata.
 pub fn merged(
     path: String,
     columns: &Columns,
@@ -274,7 +273,7 @@ pub fn merged(
                     chunk.nulls += column.nulls;
                     chunk.lower = least(kind, chunk.lower.take(), column.lower.as_ref(), true);
                     chunk.upper = least(kind, chunk.upper.take(), column.upper.as_ref(), false);
-                    // There are values, and nobody knows the greatest.
+                    // This file has values but no upper bound, so the merged file has none either.
                     is_open |= column.lower.is_some() && column.upper.is_none();
                 }
                 None => {
@@ -293,7 +292,7 @@ pub fn merged(
     Some(file(path, columns, &chunks, parts.iter().map(|(file, _)| file.rows).sum()))
 }
 
-/// The lesser of two bounds, or the greater.
+/// Combines two bounds into their minimum if `is_least`, otherwise their maximum.
 fn least(
     kind: Kind,
     one: Option<Vec<u8>>,

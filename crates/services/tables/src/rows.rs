@@ -1,14 +1,14 @@
-//! Records as rows: a member of a value is a column, by its name.
+//! Converts records to rows. Each top-level field of a value becomes a column.
 //!
-//! | column | what it has |
+//! | column | content |
 //! |---|---|
-//! | `_partition`, `_offset`, `_time` | where the record was, and its timestamp |
-//! | `_key` | its key as text |
-//! | a member's name | the member; what is nested stands there as JSON |
-//! | `value` | a value that is no object |
-//! | `_other` | members that do not fit their columns, as JSON: nothing is lost |
+//! | `_partition`, `_offset`, `_time` | the record's partition, offset and timestamp |
+//! | `_key` | the key as text |
+//! | a field's name | the field; nested values are stored as JSON text |
+//! | `value` | a value that is not a JSON object |
+//! | `_other` | fields that do not fit their columns, as JSON, so that nothing is lost |
 //!
-//! The first values of a member decide what its column holds.
+//! The first values of a field decide its column's type.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,16 +22,16 @@ use crate::due::Span;
 use crate::file::File;
 use crate::parquet::{Chunk, file};
 
-/// A record on its way into a table.
+/// A record to be written to a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Row {
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Its timestamp.
+    /// The record's timestamp in milliseconds since the epoch.
     pub time_ms: i64,
-    /// Its key.
+    /// The record's key.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The record's value.
     pub value: Option<Bytes>,
 }
 
@@ -41,7 +41,7 @@ const TIME: &str = "_time";
 const KEY: &str = "_key";
 const OTHER: &str = "_other";
 
-/// Columns of every table.
+/// The metadata columns that every table has.
 const OWN: [(&str, Kind); 5] = [
     (PARTITION, Kind::Long),
     (OFFSET, Kind::Long),
@@ -50,7 +50,7 @@ const OWN: [(&str, Kind); 5] = [
     (OTHER, Kind::Text),
 ];
 
-/// The column of values that are no objects.
+/// The column for values that are not JSON objects.
 const VALUE: &str = "value";
 
 fn members(value: Option<&Bytes>) -> Map<String, Value> {
@@ -62,7 +62,7 @@ fn members(value: Option<&Bytes>) -> Map<String, Value> {
     }
 }
 
-/// What a value looks like.
+/// Infers a column type from a JSON value.
 fn kind_of(value: &Value) -> Option<Kind> {
     match value {
         Value::Null => None,
@@ -74,7 +74,7 @@ fn kind_of(value: &Value) -> Option<Kind> {
     }
 }
 
-/// What holds values of both kinds.
+/// The narrowest type that can store values of both types.
 fn both(one: Kind, other: Kind) -> Kind {
     match (one, other) {
         (one, other) if one == other => one,
@@ -83,7 +83,7 @@ fn both(one: Kind, other: Kind) -> Kind {
     }
 }
 
-/// Gives columns to members that have none; `told` knows the kinds of some.
+/// Adds a column for each field that has none. A type returned by `told` overrides inference.
 fn add_columns(columns: &mut Columns, rows: &[Row], told: &dyn Fn(&str) -> Option<Kind>) {
     for (name, kind) in OWN {
         columns.add(name, kind);
@@ -107,15 +107,16 @@ fn add_columns(columns: &mut Columns, rows: &[Row], told: &dyn Fn(&str) -> Optio
         }
     }
     for (name, seen) in new {
-        // A member that was always null has no column yet.
+        // A field that has only been null gets no column yet.
         if let Some(kind) = told(&name).or(seen) {
             columns.add(&name, kind);
         }
     }
 }
 
-/// Makes a file of rows of one partition; columns that it needs are added. `told` knows the kinds of some
-/// members, and the token tells the file from others of the same rows.
+/// Encodes rows of one partition as a Parquet file, and adds missing columns to `columns`.
+///
+/// `told` returns the declared type of a field, if any. `token` makes the file name unique.
 pub fn written(
     span: Span,
     rows: &[Row],
@@ -124,7 +125,7 @@ pub fn written(
     token: &str,
 ) -> Result<(File, Vec<u8>), String> {
     add_columns(columns, rows, told);
-    // In the order of their numbers, in which they lie in the file.
+    // Sorted by column id, which is the order in the file.
     let mut cells: BTreeMap<i32, Cells> = BTreeMap::new();
     let mut ids: BTreeMap<&str, i32> = BTreeMap::new();
     for column in columns.iter() {

@@ -1,18 +1,18 @@
-//! A table: Iceberg's metadata, version by version.
+//! The metadata of an Iceberg table, and the computation of its next version.
 //!
-//! | file | what it is |
+//! | file | content |
 //! |---|---|
-//! | `metadata/version-hint.text` | a version that is there; newer ones may be, too |
-//! | `metadata/vN.metadata.json` | schemas, properties and snapshots; whoever makes it first has committed |
-//! | `metadata/ID-list.avro` | the manifests of a snapshot |
-//! | `metadata/keld-ID.avro` | a manifest: data files with the bounds of their columns |
-//! | `data/PARTITION-FIRST-NEXT-TOKEN.parquet` | the records of a partition between two offsets |
+//! | `metadata/version-hint.text` | the current version for readers; may be stale |
+//! | `metadata/vN.metadata.json` | schemas, properties and snapshots of version N |
+//! | `metadata/ID-list.avro` | the manifest list of a snapshot |
+//! | `metadata/keld-ID.avro` | a manifest: data files with their column bounds |
+//! | `data/PARTITION-FIRST-NEXT-TOKEN.parquet` | an offset range of one partition |
 //!
-//! How far each partition is in the table stands in its properties, so it changes with the files or not at
-//! all: a record is never there twice, and none is passed over.
+//! Each partition's next offset is a table property. It is committed atomically with the files, so
+//! no record is duplicated or skipped.
 //!
-//! What a snapshot has replaced is named in its summary, and deleted when the snapshot has expired:
-//! whoever reads an older one finds all of it until then.
+//! A snapshot's summary lists the files that it replaced. They are deleted when that snapshot
+//! expires, so readers of older snapshots find them until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,80 +23,80 @@ use crate::due::due;
 use crate::file::File;
 use crate::manifest::{self, Entry, Manifest, Status};
 
-/// A manifest that has fewer files gets the next ones, too.
+/// New files are appended to the last manifest while it has fewer entries than this.
 const FILES_MAX: usize = 500;
 
-/// Manifests whose files are known, the newest ones: older files are large.
+/// How many of the newest manifests are loaded. Files in older ones are too large to compact.
 const READ_MAX: usize = 10;
 
-/// In a snapshot's summary: what it has replaced.
+/// The snapshot summary key that lists the files replaced by the snapshot.
 const REPLACED: &str = "keld.replaced";
 
-/// How the manifests begin that are written here.
+/// The file name prefix of manifests that Keld writes.
 const OWN: &str = "keld-";
 
-/// See the module's documentation.
+/// One version of an Iceberg table.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Table {
-    /// Where it is, as other programs name the place.
+    /// The table's absolute location, as query engines address it.
     location: String,
     version: u64,
     document: Value,
     manifests: Vec<Manifest>,
 }
 
-/// A change of a table.
+/// The content of one commit: an append or a compaction.
 #[derive(Clone, Debug)]
 pub struct Change<'a> {
-    /// Files that are new.
+    /// The new data files.
     pub added: &'a [File],
-    /// Paths of files whose rows are in the new ones.
+    /// Paths of the data files that the new ones replace.
     pub merged: &'a BTreeSet<String>,
-    /// All columns, with new ones.
+    /// All columns, including new ones.
     pub columns: &'a Columns,
-    /// Properties that get another value.
+    /// Table properties to set.
     pub properties: BTreeMap<String, String>,
 }
 
-/// What tells a commit from others.
+/// The time, randomness and retention for one commit.
 #[derive(Clone, Copy, Debug)]
 pub struct Stamp {
-    /// The time.
+    /// The current time in milliseconds since the epoch.
     pub now_ms: i64,
-    /// Bits that nobody else has.
+    /// Random bits for the snapshot id and, in the first commit, the table UUID.
     pub random: u128,
-    /// Snapshots that are older expire.
+    /// How long a snapshot is retained after it has been replaced.
     pub history_ms: i64,
 }
 
-/// The next version of a table: first its files are written, then the metadata, if nobody else has.
+/// A prepared commit. The caller writes `files`, then creates `metadata` exclusively.
 #[derive(Debug)]
 pub struct Commit {
-    /// New files and their bytes.
+    /// Paths and contents of the new manifest and manifest list.
     pub files: Vec<(String, Vec<u8>)>,
-    /// The file that commits them, which must not be there yet, and its bytes.
+    /// Path and content of the new metadata file, which must not exist yet.
     pub metadata: (String, Vec<u8>),
-    /// Files that nobody needs after it.
+    /// Files to delete once the commit has succeeded.
     pub expired: Vec<String>,
-    /// The table as it is then.
+    /// The table after the commit.
     pub table: Table,
 }
 
-/// Why a change has no place in a table.
+/// The reason why a commit cannot be prepared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refused {
-    /// Somebody else has changed what it builds on: it has to be made anew.
+    /// A concurrent commit changed the columns or files that the change depends on.
     Moved,
-    /// The metadata cannot be written; the text says why.
+    /// The metadata cannot be encoded, for the given reason.
     Failed(String),
 }
 
 /// The manifests of the next snapshot.
 struct Manifests {
     all: Vec<Manifest>,
-    /// The one that is new, as a file.
+    /// Path and content of the new manifest.
     new: Option<(String, Vec<u8>)>,
-    /// Paths of those that are not there any more.
+    /// Paths of the manifests that the new one replaces.
     replaced: Vec<String>,
 }
 
@@ -107,21 +107,22 @@ impl From<String> for Refused {
 }
 
 impl Table {
-    /// Where the newest version is told, as good as it is known.
+    /// The path of the version hint file.
     pub const HINT: &'static str = "metadata/version-hint.text";
 
-    /// The file of a version.
+    /// The path of a version's metadata file.
     pub fn path_of(version: u64) -> String {
         format!("metadata/v{version}.metadata.json")
     }
 
-    /// One that nobody has written to.
+    /// An empty table at version 0.
     pub fn new(location: &str) -> Self {
         let location = location.to_owned();
         Self { location, version: 0, document: Value::Null, manifests: Vec::new() }
     }
 
-    /// Reads a version.
+    /// Parses a metadata file. Fails if the table has moved, is partitioned or is not format
+    /// version 2.
     pub fn read(location: &str, version: u64, bytes: &[u8]) -> Result<Self, String> {
         let wrong = |reason: &str| format!("{location}/{}: {reason}", Self::path_of(version));
         let document: Value =
@@ -142,7 +143,7 @@ impl Table {
         Ok(Self { location, version, document, manifests: Vec::new() })
     }
 
-    /// The version.
+    /// The metadata version, or 0 for a table without commits.
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -154,7 +155,7 @@ impl Table {
         snapshots.any(|snapshot| snapshot["snapshot-id"] == *id)
     }
 
-    /// The file of the version behind this one.
+    /// The path of the next version's metadata file.
     pub fn next_path(&self) -> String {
         Self::path_of(self.version + 1)
     }
@@ -169,7 +170,7 @@ impl Table {
         snapshots.find(|snapshot| snapshot["snapshot-id"] == *current)
     }
 
-    /// The list of its manifests, where there is one.
+    /// The relative path of the current snapshot's manifest list, if there is a snapshot.
     pub fn list_path(&self) -> Result<Option<&str>, String> {
         let Some(snapshot) = self.snapshot() else { return Ok(None) };
         let path = snapshot["manifest-list"].as_str().unwrap_or_default();
@@ -177,7 +178,7 @@ impl Table {
         below.map(Some).ok_or_else(|| format!("{path} is not below {}", self.location))
     }
 
-    /// Takes that list, and says which manifests it has to see.
+    /// Loads the manifest list, and returns the paths of the manifests to load next.
     pub fn take_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, String> {
         self.manifests = manifest::listed(bytes)?;
         let paths = self.manifests.iter().filter_map(|manifest| self.below(manifest.path()));
@@ -187,19 +188,19 @@ impl Table {
         Ok(own.into_iter().skip(newest).map(str::to_owned).collect())
     }
 
-    /// Takes a manifest.
+    /// Loads the entries of a manifest.
     pub fn take_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), String> {
         let full = format!("{}/{path}", self.location);
         let found = self.manifests.iter_mut().find(|manifest| manifest.path() == full);
         found.map_or(Ok(()), |manifest| manifest.read(bytes, &self.location))
     }
 
-    /// A property.
+    /// The value of a table property.
     pub fn property(&self, name: &str) -> Option<&str> {
         self.document["properties"][name].as_str()
     }
 
-    /// The columns that it has.
+    /// The columns of the current schema.
     pub fn columns(&self) -> Columns {
         let fields = schema_of(&self.document).map_or(&Value::Null, |schema| &schema["fields"]);
         Columns::of_fields(fields, self.document["last-column-id"].as_i64().unwrap_or_default())
@@ -209,9 +210,9 @@ impl Table {
         self.manifests.iter().filter_map(|manifest| manifest.entries.as_ref()).flatten()
     }
 
-    /// The newest files of a partition that should be one, oldest first.
+    /// The newest files of a partition that should be compacted, oldest first.
     pub fn due(&self, partition: i32, bytes_max: i64) -> Vec<File> {
-        // What another engine says of rows in a file would be wrong in a merged one.
+        // Delete files refer to rows by file and position, which compaction would invalidate.
         if self.manifests.iter().any(Manifest::has_deletes) {
             return Vec::new();
         }
@@ -219,7 +220,7 @@ impl Table {
         due(files, partition, bytes_max).into_iter().cloned().collect()
     }
 
-    /// Makes the next version.
+    /// Prepares the commit that applies `change` to this version.
     pub fn next(&self, change: &Change<'_>, stamp: Stamp) -> Result<Commit, Refused> {
         let new = change.columns.since(&self.columns()).ok_or(Refused::Moved)?;
         let known: BTreeSet<&str> = self.entries().map(|entry| &*entry.file.path).collect();
@@ -240,7 +241,7 @@ impl Table {
             Self::add_schema(&mut document, new, change.columns);
         }
         let sequence = document["last-sequence-number"].as_i64().unwrap_or_default() + 1;
-        // Positive, and never 0.
+        // Snapshot ids must be positive.
         let id = i64::try_from(stamp.random >> 66).unwrap_or_default() + 1;
         let schema = schema_of(&document).cloned().unwrap_or_default();
         let Manifests { all: manifests, new: manifest, mut replaced } =
@@ -378,9 +379,10 @@ impl Table {
         snapshot
     }
 
-    /// Forgets what is older, and gives the files that only that had.
+    /// Removes snapshots and log entries replaced before `before_ms`, and returns the files to
+    /// delete.
     fn expire(&self, document: &mut Value, before_ms: i64) -> Vec<String> {
-        // Somebody has given names to snapshots, and decides himself how long they stay.
+        // With tags, branches or `gc.enabled=false`, the user manages retention.
         if document["refs"].as_object().is_some_and(|refs| refs.len() > 1)
             || self.property("gc.enabled").is_some_and(|it| it.eq_ignore_ascii_case("false"))
         {
@@ -394,7 +396,8 @@ impl Table {
             pairs.rposition(|(before, after)| after["parent-snapshot-id"] != before["snapshot-id"]);
         let linear_from = last_fork.map_or(0, |index| index + 1);
         let parent = &self.document["current-snapshot-id"];
-        // One that was replaced only now may be as old as it likes: somebody may just have begun with it.
+        // An entry's age counts from its replacement, since a reader may have started using it
+        // until then.
         let is_old = |next: &Value| next["timestamp-ms"].as_i64().unwrap_or_default() < before_ms;
         let mut take = |name: &str| {
             let Some(entries) = document[name].as_array_mut() else { return Vec::new() };
@@ -423,7 +426,7 @@ impl Table {
     }
 }
 
-/// The schema that counts.
+/// The current schema in a metadata document.
 fn schema_of(document: &Value) -> Option<&Value> {
     let current = &document["current-schema-id"];
     document["schemas"].as_array()?.iter().find(|schema| schema["schema-id"] == *current)
@@ -436,7 +439,7 @@ fn push(list: &mut Value, value: Value) {
     }
 }
 
-/// A document without a snapshot.
+/// The metadata document of a new table without snapshots.
 fn first(location: &str, random: u128) -> Value {
     let digits = format!("{random:032x}");
     let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();

@@ -1,12 +1,12 @@
-//! Thrift's compact form, as far as Parquet's headers need it.
+//! The subset of Thrift's compact protocol that Parquet headers and footers need.
 //!
-//! | bytes | what they are |
+//! | bytes | meaning |
 //! |---|---|
-//! | 4 bits, 4 bits | how far the number of a field is from the last one's, and its type |
-//! | varint | a number, in zigzag |
-//! | varint, bytes | a text |
-//! | 4 bits (15: a varint follows), 4 bits | how many items a list has, and their type |
-//! | 0 | the end of a structure |
+//! | 4 bits, 4 bits | the field id as a delta from the previous one, and the field type |
+//! | varint | a zigzag-encoded integer |
+//! | varint, bytes | a string |
+//! | 4 bits (15: a varint follows), 4 bits | the length and element type of a list |
+//! | 0 | the end of a struct |
 
 const TRUE: u8 = 1;
 const I32: u8 = 5;
@@ -15,7 +15,7 @@ const TEXT: u8 = 8;
 const LIST: u8 = 9;
 const STRUCT: u8 = 12;
 
-/// What stands in a list.
+/// The element type of a Thrift list.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Items {
     Numbers,
@@ -23,16 +23,16 @@ pub(crate) enum Items {
     Structs,
 }
 
-/// Writes structures; fields have to come by growing numbers.
+/// Encodes Thrift structs. Fields must be written in ascending id order.
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     pub(crate) bytes: Vec<u8>,
-    /// The last field of each structure that is open.
+    /// The last field id written in each open struct.
     last: Vec<u8>,
 }
 
 impl Writer {
-    /// Goes on behind bytes that are there.
+    /// A writer that appends to a copy of `bytes`.
     pub(crate) fn after(bytes: &[u8]) -> Self {
         Self { bytes: bytes.to_vec(), last: Vec::new() }
     }
@@ -89,19 +89,19 @@ impl Writer {
         self.text(text);
     }
 
-    /// A structure as a field; [`Self::end`] ends it.
+    /// Starts a struct field. [`Self::end`] closes it.
     pub(crate) fn structure(&mut self, number: u8) {
         self.field(number, STRUCT);
         self.begin();
     }
 
-    /// A structure without anything in it, as unions have them.
+    /// Writes an empty struct field, as used for union variants.
     pub(crate) fn empty(&mut self, number: u8) {
         self.structure(number);
         self.end();
     }
 
-    /// So many items follow.
+    /// Writes the header of a list field with `length` elements.
     pub(crate) fn list(&mut self, number: u8, items: Items, length: usize) {
         self.field(number, LIST);
         let kind = match items {
@@ -119,7 +119,7 @@ impl Writer {
     }
 }
 
-/// A varint at the start of bytes, and what follows.
+/// Decodes a varint at the start of `bytes`, and returns it with the remaining bytes.
 pub(crate) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0;
     for (at, byte) in bytes.iter().enumerate().take(10) {

@@ -1,4 +1,4 @@
-//! What a schema says of columns before any value has come.
+//! Derives column types from a registered schema.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use keld_schemas::json::Json;
 
 use crate::column::Kind;
 
-/// The kinds of a record's members, as far as its schema tells them.
+/// The column types of the top-level fields that `schema` declares.
 pub fn kinds(schema: &Schema) -> BTreeMap<String, Kind> {
     match schema {
         Schema::Avro(schema) => of_avro(schema),
         Schema::Json(schema) => of_json(&schema.canonical()),
-        // Its values have the right forms in JSON.
+        // Types inferred from the decoded JSON are already right.
         Schema::Protobuf(_) => BTreeMap::new(),
     }
 }

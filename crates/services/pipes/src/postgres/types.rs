@@ -1,4 +1,5 @@
-//! Values of PostgreSQL's types as Debezium has them in JSON, with `decimal.handling.mode=string`, and back.
+//! Converts between PostgreSQL values and Debezium's JSON encoding with
+//! `decimal.handling.mode=string`.
 
 use keld_schemas::base64;
 use serde_json::Value;
@@ -23,12 +24,12 @@ const JSONB: u32 = 3802;
 
 const DAY_US: i64 = 86_400_000_000;
 
-/// The type of a column.
+/// The PostgreSQL data type of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Type {
-    /// Its number.
+    /// The type's OID.
     pub id: u32,
-    /// Of times the digits of a second; −1 where nothing was said.
+    /// The type modifier: the fractional-second precision for time types, or −1 if unspecified.
     pub modifier: i32,
 }
 
@@ -37,7 +38,7 @@ impl Type {
         Self { id, modifier: -1 }
     }
 
-    /// What the numbers of a date or a time count.
+    /// The unit of Debezium's numeric encoding of this date or time type, in microseconds.
     fn unit_us(self) -> i64 {
         match (self.id, self.modifier) {
             (DATE, _) => DAY_US,
@@ -46,19 +47,20 @@ impl Type {
         }
     }
 
-    /// What the items are, if it is an array that becomes a list.
+    /// The element type, if this is an array type that maps to a JSON array.
     fn item(self) -> Option<Self> {
         Some(Self::of(match self.id {
             1000 => BOOLEAN,
             1005 | 1007 | 1016 => BIGINT,
             1021 | 1022 => DOUBLE,
-            // Of text, char, varchar, numeric and uuid.
+            // Arrays of `text`, `char`, `varchar`, `numeric` and `uuid`.
             1009 | 1014 | 1015 | 1231 | 2951 => TEXT,
             _ => return None,
         }))
     }
 
-    /// The value of what the database has written; nothing where that is the text itself.
+    /// Converts PostgreSQL's text format to JSON. Returns `None` if the text should be used as a
+    /// string.
     pub(crate) fn value(self, text: &str) -> Option<Value> {
         let count = |text: &str| Some(time::us_of_text(text)?.div_euclid(self.unit_us()).into());
         match self.id {
@@ -69,7 +71,7 @@ impl Type {
             TIME => count(&format!("1970-01-01 {text}")),
             TIMESTAMP => count(text),
             TIMESTAMP_WITH_ZONE => {
-                // The zone that the connection has.
+                // The connection's time zone is UTC.
                 let text = text.strip_suffix("+00")?.replacen(' ', "T", 1);
                 let (seconds, fraction) = text.split_once('.').unwrap_or((&text, ""));
                 let digits = usize::try_from(self.modifier).unwrap_or(6).min(6);
@@ -86,7 +88,7 @@ impl Type {
         }
     }
 
-    /// The items of `{1,NULL,"a \"b\""}`; nothing of an array with more dimensions.
+    /// Parses an array such as `{1,NULL,"a \"b\""}`. Returns `None` for a multidimensional array.
     fn list(self, text: &str) -> Option<Value> {
         let mut letters = text.strip_prefix('{')?.chars();
         let (mut items, mut item) = (Vec::new(), String::new());
@@ -110,7 +112,8 @@ impl Type {
         Some(items.into())
     }
 
-    /// A value as the database reads it from JSON; nothing where that is the value itself.
+    /// Converts Debezium's encoding to JSON that PostgreSQL accepts. Returns `None` if no
+    /// conversion applies.
     pub(crate) fn cell(self, value: &Value) -> Option<Value> {
         let moment = || Some(time::text_of_us(value.as_i64()?.checked_mul(self.unit_us())?));
         match self.id {

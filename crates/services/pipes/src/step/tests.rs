@@ -1,4 +1,4 @@
-//! Each step on an item, and lines that are no steps.
+//! Tests of each transform and of syntax errors.
 
 use keld_schemas::{Format, Schema};
 use serde_json::json;

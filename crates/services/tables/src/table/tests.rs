@@ -1,4 +1,4 @@
-//! Tables in a world of files in memory: whatever is read of them has every row once.
+//! Tests of commits, compaction and expiry on in-memory files.
 
 use bytes::Bytes;
 
