@@ -1,4 +1,4 @@
-//! Records whose bytes name a schema of the registry, as JSON.
+//! Deserializes keys and values in the Schema Registry wire format to JSON.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use keld_client::{SchemaFault, Schemas};
 use keld_pipes::{Item, Payload};
 use keld_schemas::Schema;
 
-/// Makes JSON of a key and a value that name their schemas, and gives that of the value. The inner error
-/// says why that cannot be.
+/// Replaces a schema-encoded key and value with JSON, and returns the value's schema. The outer
+/// error is a failed registry request, the inner one an undecodable record.
 pub(crate) async fn decode(
     schemas: &mut Schemas,
     item: &mut Item,

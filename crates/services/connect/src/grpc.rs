@@ -1,7 +1,7 @@
-//! Calls by gRPC, which are requests of HTTP/2: a message each way, and in the end a status.
+//! Unary gRPC calls over HTTP/2: one message in each direction, then a status in the trailers.
 //!
 //! ```text
-//! u8 whether it is packed | u32 length | message
+//! u8 compressed flag | u32 length | message
 //! ```
 
 use axum::body::Body;
@@ -11,18 +11,18 @@ use http_body_util::{BodyExt as _, Full};
 
 use crate::web::{Reason, Unfit, field, unpacked};
 
-/// A message with nothing in it.
+/// An empty gRPC message.
 const NOTHING: [u8; 5] = [0; 5];
 
-/// The status of a call that has done what it should.
+/// The gRPC status `OK`.
 const DONE: u16 = 0;
 
-/// Whether a request is a call.
+/// Whether a request has a gRPC content type.
 pub(crate) fn is_call(headers: &HeaderMap) -> bool {
     field(headers, header::CONTENT_TYPE).starts_with("application/grpc")
 }
 
-/// The one message of a call.
+/// Extracts and decompresses the single message of a unary call.
 pub(crate) fn message(
     headers: &HeaderMap,
     body: &[u8],
@@ -44,8 +44,8 @@ pub(crate) fn message(
     }
 }
 
-/// The status that says the same as an answer by HTTP. Exporters of OpenTelemetry send again what was
-/// answered by 4 and 14.
+/// Maps an HTTP status to a gRPC status. OpenTelemetry exporters retry after 4
+/// (`DEADLINE_EXCEEDED`) and 14 (`UNAVAILABLE`).
 fn status(answer: StatusCode) -> u16 {
     match answer.as_u16() {
         200 => DONE,
@@ -60,7 +60,7 @@ fn status(answer: StatusCode) -> u16 {
     }
 }
 
-/// Answers a call as a request by HTTP would have been answered.
+/// Converts an HTTP response to the equivalent gRPC response.
 pub(crate) fn answer(response: &Response) -> Response {
     let status = status(response.status());
     let mut trailers = HeaderMap::new();

@@ -1,7 +1,7 @@
-//! What a source and a sink are given, and what each has to do.
+//! The interfaces that sources and sinks implement.
 //!
-//! A new one is a file in `sources` or `sinks` and a line in `kinds`: its settings with their words for
-//! people, what it does with a sample, and what it does with the world.
+//! To add one, create a file in `sources` or `sinks` that defines its settings and behaviour, and
+//! register it in `kinds`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,54 +15,55 @@ use crate::outlet::Outlet;
 use crate::place::Place;
 use crate::report::Report;
 
-/// A kind of source.
+/// The implementation of a source type.
 #[derive(Clone, Copy)]
 pub(crate) struct Source {
     pub(crate) kind: &'static Kind,
-    /// Only one node runs it at a time.
+    /// Whether only one node may run the source at a time.
     pub(crate) is_alone: bool,
-    /// The items of what somebody would send, at a time in nanoseconds. Touches nothing.
+    /// Converts sample input to items for `keld pipe test`, given the time in nanoseconds. Does no
+    /// I/O.
     pub(crate) sample: Sample,
-    /// Brings items until it fails, and says why in one sentence. Whoever ends it drops it.
+    /// Runs the source until it fails. Dropping the future stops it.
     pub(crate) run: fn(Inflow) -> Endless,
 }
 
 type Sample = fn(&Options, &[u8], i64) -> Result<Vec<Item>, String>;
 
-/// Goes on until it fails.
+/// A future that completes only with an error.
 pub(crate) type Endless = BoxFuture<'static, Result<Infallible, String>>;
 
-/// What a source works with.
+/// The configuration and services of a running source.
 #[derive(Clone, Debug)]
 pub(crate) struct Inflow {
-    /// Tasks started through its environment end with the source.
+    /// Tasks spawned through this environment are cancelled when the source stops.
     pub(crate) place: Place,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
-    /// Takes items, and answers when the promises of their classes hold.
+    /// Writes items to topics with the guarantees of their classes.
     pub(crate) outlet: Arc<Outlet>,
     pub(crate) report: Arc<Report>,
 }
 
 impl Inflow {
-    /// The time: nanoseconds since 1970.
+    /// The current time in nanoseconds since the epoch.
     pub(crate) fn now_ns(&self) -> i64 {
         self.place.env.clock.wall_ms().saturating_mul(1_000_000)
     }
 }
 
-/// A kind of sink.
+/// The implementation of a sink type.
 #[derive(Clone, Copy)]
 pub(crate) struct SinkKind {
     pub(crate) kind: &'static Kind,
-    /// Prepares to write; the error says in one sentence why it cannot.
+    /// Opens the sink. The error is shown to the user.
     pub(crate) open: fn(Outflow) -> Opening,
 }
 
-/// A sink that is being prepared.
+/// The future that opens a sink.
 pub(crate) type Opening = BoxFuture<'static, Result<Box<dyn Sink>, String>>;
 
-/// What a sink works with.
+/// The configuration and services of a sink.
 #[derive(Clone, Debug)]
 pub(crate) struct Outflow {
     pub(crate) place: Place,
@@ -70,10 +71,10 @@ pub(crate) struct Outflow {
     pub(crate) options: Options,
 }
 
-/// Takes records away, one partition's at a time and in their order.
+/// Writes records to an external system, in order within each partition.
 pub(crate) trait Sink: Send {
-    /// Gets a partition. The note is what [`write`](Self::write) gave with the offset that was committed
-    /// last, on whichever node; what came behind it will come again.
+    /// Called when a partition is assigned. `note` is the metadata that [`write`](Self::write)
+    /// returned for the last committed offset, on any node. Later records will be redelivered.
     fn begin<'a>(
         &'a mut self,
         _partition: &'a TopicPartition,
@@ -82,15 +83,15 @@ pub(crate) trait Sink: Send {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// These partitions are somebody else's: what was collected of them is forgotten.
+    /// Called when partitions are revoked or lost. The sink discards their buffered records.
     fn leave(&mut self, _partitions: &[TopicPartition]) {}
 
-    /// Takes items. All of them are safe when it completes, but for those that it refuses. After an error
-    /// the same items come again; the text says in one sentence what is wrong.
+    /// Writes a batch. On success every item is durable, unless it is reported as refused or
+    /// buffered. After an error the same batch is retried.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>>;
 
-    /// Makes safe what was collected and is due, or all of it, and gives where those partitions go on.
-    /// Asked for every second or more often.
+    /// Flushes the buffers that are due, or all if `is_last`, and returns the offsets to commit.
+    /// Called at least once per second.
     fn settle(
         &mut self,
         _is_last: bool,
@@ -99,24 +100,24 @@ pub(crate) trait Sink: Send {
     }
 }
 
-/// Items of one partition.
+/// Consecutive items of one partition.
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) partition: TopicPartition,
     pub(crate) items: Vec<Item>,
-    /// Where the partition goes on.
+    /// The offset after the batch.
     pub(crate) next: Offset,
-    /// The schema of the last of them, where the registry has one.
+    /// The Schema Registry schema of the last item that has one.
     pub(crate) schema: Option<Arc<Schema>>,
 }
 
-/// What became of a batch.
+/// The result of writing a batch to a sink.
 #[derive(Debug, Default)]
 pub(crate) struct Written {
-    /// Kept with the offset.
+    /// Metadata to commit with the offset.
     pub(crate) note: String,
-    /// Items that will never be taken, by their place in the batch, with the reasons.
+    /// Permanently rejected items: their index in the batch, and the reason.
     pub(crate) refused: Vec<(usize, String)>,
-    /// It was only collected: [`Sink::settle`] says when it is safe.
+    /// Whether the batch was only buffered. [`Sink::settle`] then reports when it is durable.
     pub(crate) is_held: bool,
 }

@@ -1,4 +1,4 @@
-//! A pipe that is to run, and the group by which nodes share it.
+//! The context of a running pipe, and the consumer group through which nodes share it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use tokio_util::sync::CancellationToken;
 use crate::place::Place;
 use crate::report::Report;
 
-/// How long a node may be silent before another one takes its pipes over.
+/// The group session timeout, after which another node takes over.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
-/// How often a node says that it is there.
+/// The group heartbeat interval.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// How long leaving a group may take.
+/// The timeout for leaving the group.
 pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(2);
 
-/// What a pipe needs to run.
+/// The configuration, status and cancellation token of one pipe on this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
     pub(crate) place: Place,
@@ -31,7 +31,7 @@ pub(crate) struct Job {
     pub(crate) end: CancellationToken,
 }
 
-/// Joins the group by which nodes share a pipe. Positions are committed by whoever reads.
+/// Joins the pipe's consumer group, `keld-pipe-NAME`. The caller commits offsets.
 pub(crate) fn join(
     client: &Client,
     pipe: &Pipe,

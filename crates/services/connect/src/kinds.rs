@@ -1,11 +1,11 @@
-//! What sources and sinks there are. A new one has a line here.
+//! The registry of source and sink types.
 
 use keld_pipes::{Kind, Kinds};
 
 use crate::interface::{SinkKind, Source};
 use crate::{sinks, sources};
 
-/// All kinds, for declarations.
+/// All source and sink types, for validating pipe configurations.
 pub const KINDS: Kinds = Kinds {
     sources: &[
         sources::http::SOURCE.kind,
@@ -40,12 +40,12 @@ const SINKS: [SinkKind; 5] = [
     sinks::http::SINK,
 ];
 
-/// The source of a kind.
+/// The implementation of a source type.
 pub(crate) fn source(kind: &Kind) -> Option<Source> {
     SOURCES.into_iter().find(|source| source.kind.name == kind.name)
 }
 
-/// The sink of a kind.
+/// The implementation of a sink type.
 pub(crate) fn sink(kind: &Kind) -> Option<SinkKind> {
     SINKS.into_iter().find(|sink| sink.kind.name == kind.name)
 }

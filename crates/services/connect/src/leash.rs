@@ -1,4 +1,4 @@
-//! Tasks that end with the pipe that started them.
+//! Cancels the tasks of a pipe when the pipe stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use keld_env::{Bell, BoxFuture, Env, Spawn};
 use tokio_util::sync::CancellationToken;
 
-/// Whatever is started through its environment ends when it is dropped.
+/// Cancels all tasks spawned through its environment when it is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Leash(CancellationToken);
 

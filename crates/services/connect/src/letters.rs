@@ -1,4 +1,4 @@
-//! What cannot go on: to the pipe's topic of errors, with the headers that Kafka Connect has for it.
+//! Builds dead-letter records with Kafka Connect's `__connect.errors.*` headers.
 
 use bytes::Bytes;
 use keld_client::ProducerRecord;
@@ -6,10 +6,11 @@ use keld_pipes::{Item, Pipe};
 use keld_record::Header;
 use keld_types::TopicName;
 
-/// More of a value would not fit into a record.
+/// Dead-letter values are truncated to this size, so that they fit into a record.
 const VALUE_BYTES_MAX: usize = 512 * 1024;
 
-/// The record that tells of an item: as far as it has come, with the reason.
+/// The dead-letter record for an item that failed at `stage`. It has the item as transformed so
+/// far.
 pub(crate) fn letter(pipe: &Pipe, item: &Item, stage: &str, reason: &str) -> ProducerRecord {
     let mut headers: Vec<Header> = item
         .headers

@@ -1,14 +1,14 @@
-//! Runs pipes: what brings events from programs, files and machines into topics, and records out of them.
+//! Runs pipes, Keld's built-in source and sink connectors.
 //!
 //! ```text
-//! role      which pipes run here, as the topic of pipes says
-//!   run     one pipe, started again when it fails
-//!     sources -> outlet | positions -> topics
-//!     topics -> sinking -> sinks
+//! worker         starts and stops pipes as configured in __keld_pipes
+//!   supervisor   runs one pipe and restarts it after a failure
+//!     sources -> source_writer | positions -> topics
+//!     topics -> sink_runner -> sinks
 //! ```
 //!
-//! What decides is in `keld_pipes`. To the cluster all of this speaks by the protocol, as any client could.
-//! `interface` has what a source and a sink have to do.
+//! The I/O-free logic is in `keld_pipes`. This crate reaches the cluster only as an ordinary Kafka
+//! client. `interface` defines what sources and sinks implement.
 
 mod decoding;
 mod grpc;
@@ -43,12 +43,12 @@ pub use store::Store;
 use keld_client::Client;
 use keld_pipes::{Item, Latest, Pipe, Way};
 
-/// What the cluster has now of what a pipe's steps look up.
+/// Loads the current lookup data for a pipe's `enrich` and `convert` transforms.
 pub async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
     lookups::latest(client, pipe).await
 }
 
-/// What a pipe's source would make of a sample, at a time in nanoseconds. Touches nothing.
+/// The items that a pipe would read from sample input at time `now_ns`. Does no I/O.
 pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
     match &pipe.way {
         Way::In { kind, options, .. } => match kinds::source(kind) {

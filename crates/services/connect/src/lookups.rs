@@ -1,5 +1,4 @@
-//! What steps look up, keys of topics and the schema of a subject: read, then followed. Whoever asks before
-//! that waits.
+//! Loads the lookup topics of `enrich` and the schema of `convert`, and keeps them current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -16,19 +15,19 @@ use tokio::sync::watch;
 
 use crate::decoding::decode;
 
-/// How long one look for new records takes.
+/// The poll timeout for lookup topics, and the refresh interval of the schema.
 const POLL: Duration = Duration::from_secs(1);
 
-/// How often is looked whether the topics are still the same.
+/// How often to check whether a lookup topic was recreated or has new partitions.
 const LOOK: Duration = Duration::from_secs(30);
 
-/// The pause while a partition has no leader.
+/// The backoff while a partition has no leader.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Bytes that are read at once.
+/// The fetch size during the initial load.
 const READ_BYTES_MAX: i32 = 1 << 20;
 
-/// See the module's documentation.
+/// The lookup data of one running pipe.
 #[derive(Debug)]
 pub(crate) struct Lookups {
     pipe: Arc<Pipe>,
@@ -36,10 +35,10 @@ pub(crate) struct Lookups {
     is_read: watch::Sender<bool>,
 }
 
-/// Topics by what tells them from others that had their names before, with their partitions.
+/// The id and partitions of each lookup topic. The id reveals a recreated topic.
 type Topics = Vec<(TopicId, Vec<TopicPartition>)>;
 
-/// Topics as they are now, and where each partition goes on.
+/// The result of a full load, with the offsets from which to continue.
 struct Read {
     latest: Latest,
     topics: Topics,
@@ -57,20 +56,20 @@ impl Lookups {
         }
     }
 
-    /// Completes when all topics were read.
+    /// Waits until the initial load is complete.
     pub(crate) async fn ready(&self) {
         if !*self.is_read.borrow() {
-            // Its sender is here.
+            // Cannot fail, because `self` owns the sender.
             self.is_read.subscribe().wait_for(|is_read| *is_read).await.ok();
         }
     }
 
-    /// Carries out the steps of the pipe, as [`Pipe::carry`] does.
+    /// Applies the pipe's transforms, as [`Pipe::carry`] does.
     pub(crate) fn carry(&self, item: &mut Item) -> Result<bool, (String, String)> {
         self.pipe.carry(item, &self.latest.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Keeps the topics up to date, until it fails.
+    /// Keeps the lookup data current. Returns only on failure.
     pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, String> {
         loop {
             let Read { latest, topics, next, schemas } = read(client, &self.pipe).await?;
@@ -83,7 +82,7 @@ impl Lookups {
         }
     }
 
-    /// Takes each new version of the subject, until it has none.
+    /// Polls for new versions of the subject. Fails if it has no schema any more.
     async fn follow_subject(
         &self,
         client: &Client,
@@ -104,7 +103,8 @@ impl Lookups {
         }
     }
 
-    /// Takes what comes behind these offsets, until the topics are others.
+    /// Applies new records from the offsets in `next`. Returns when a topic is recreated or gains
+    /// partitions.
     async fn follow(
         &self,
         client: &Client,
@@ -126,7 +126,7 @@ impl Lookups {
         loop {
             let records = match consumer.poll(POLL).await {
                 Ok(records) => records,
-                // What is known counts until somebody leads again.
+                // Keep serving the loaded data until there is a leader again.
                 Err(error) if error.is_retriable() => {
                     timer::sleep(clock, PAUSE).await;
                     continue;
@@ -149,7 +149,7 @@ impl Lookups {
     }
 }
 
-/// What the cluster has now of what a pipe's steps look up.
+/// Loads a pipe's lookup data once.
 pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
     read(client, pipe).await.map(|read| read.latest)
 }
@@ -194,7 +194,7 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<Read, String> {
                     }
                 }
             }
-            // What follows belongs to an open transaction: it comes when that has ended.
+            // The rest belongs to an open transaction. `follow` reads it once that has ended.
             if read.next == at {
                 break;
             }
@@ -206,7 +206,7 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<Read, String> {
     Ok(Read { latest, topics, next, schemas })
 }
 
-/// The schema by which a pipe writes values, if it does.
+/// The latest schema of the pipe's `convert` subject, if it has one.
 async fn registered(schemas: &mut Schemas, pipe: &Pipe) -> Result<Option<Registered>, String> {
     let Some(subject) = pipe.subject() else { return Ok(None) };
     let id = schemas.latest(subject).await.map_err(|fault| fault.to_string())?;
@@ -219,7 +219,7 @@ async fn registered(schemas: &mut Schemas, pipe: &Pipe) -> Result<Option<Registe
     Ok(Some(Registered { id, schema }))
 }
 
-/// A record with its key and value as texts; nothing if they cannot be read.
+/// Decodes a schema-encoded key and value to JSON. Returns `None` if they are undecodable.
 async fn plain(
     schemas: &mut Schemas,
     topic: &TopicName,

@@ -1,8 +1,8 @@
-//! From a source into topics: steps, classes, room, and one producer a class.
+//! Writes a source's events to topics: transforms, classes, the memory budget, and one producer per
+//! class.
 //!
-//! An event takes its bytes from the pipe's room until it is written, so what is held in memory has a
-//! bound, and chatter leaves to critical events what their priority says. Whoever has to wait first
-//! waits for what it has sent itself: nobody waits for one who waits.
+//! An event reserves memory until it is written, which bounds the pipe's memory use. A sender that
+//! is out of budget first awaits its own in-flight records, so senders cannot deadlock.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -24,21 +24,24 @@ use crate::report::Report;
 use crate::topics::Topics;
 use crate::turns::Turns;
 
-/// How long an event may wait for room, and then for its topic. Senders give up after a minute.
+/// The timeout for reserving memory, and again for delivery. Clients typically give up after a
+/// minute.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What a record takes in memory beside its bytes.
+/// The estimated memory overhead per record in bytes.
 const RECORD_BYTES: u64 = 200;
 
-/// Five batches are under way at most, and may each wait for a disk: small ones would bound a pipe.
+/// The producer batch size. At most five batches are in flight and each may wait for an fsync, so
+/// small batches would limit throughput.
 pub(crate) const BATCH_BYTES: usize = 128 << 10;
 
-/// Events of a sender that are worked on before others have their turn.
+/// How many events of one sender are processed before it yields to others.
 pub(crate) const TURN_EVENTS: usize = 64;
 
-/// What a source hands over. Chatter that is left out never becomes an item, which is most of the work.
+/// An event as received by a source. Conversion to an [`Item`] is expensive, and is skipped for
+/// events that are sampled out or shed.
 pub(crate) trait Arrival {
-    /// The level that its item will have, if a glance tells it.
+    /// The event's log level, if it is known without conversion.
     fn level(&self) -> Option<&str>;
     fn into_item(self) -> Item;
 }
@@ -53,15 +56,15 @@ impl Arrival for Item {
     }
 }
 
-/// What became of events by class.
+/// Event counts by class.
 pub(crate) type Tally = BTreeMap<String, Counts>;
 
-/// Why events were not taken. Some of them may be written.
+/// The reason why a write failed. Some of its events may have been written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
-    /// Come again later.
+    /// The memory budget is exhausted. The client should retry later.
     Busy,
-    /// They cannot be written; the text says why.
+    /// The events cannot be written, for the given reason.
     Failed(String),
 }
 
@@ -83,26 +86,26 @@ impl From<ClientError> for Refused {
     }
 }
 
-/// See the module's documentation.
+/// Transforms a source's events and produces them to topics.
 #[derive(Debug)]
 pub(crate) struct Outlet {
     client: Client,
     pipe: Arc<Pipe>,
-    /// The class of all that comes, if it has one.
+    /// The pipe's `class` setting, or empty.
     class: String,
     classes: watch::Receiver<Arc<Classes>>,
     lookups: Arc<Lookups>,
     made: Mutex<Made>,
     room: Mutex<Room>,
-    /// Somebody has left the room.
+    /// Notified when memory is returned to the budget.
     left: Notify,
     turns: Turns,
     report: Arc<Report>,
-    /// The pipe ends: nothing more is taken.
+    /// Cancelled when the pipe stops. Later writes fail.
     end: CancellationToken,
 }
 
-/// What was made for the classes as they are.
+/// The producers and known topics for one version of the class configuration.
 #[derive(Debug)]
 struct Made {
     classes: Arc<Classes>,
@@ -110,14 +113,14 @@ struct Made {
     producers: BTreeMap<String, Producer>,
 }
 
-/// An item that is ready to be written.
+/// A transformed record that is ready to be produced.
 pub(crate) struct Ready {
-    /// The name of its class.
+    /// The name of the record's class, or empty for a dead-letter record.
     pub(crate) class: String,
     pub(crate) record: ProducerRecord,
 }
 
-/// A record under way, with its place in the room.
+/// An in-flight record and its memory reservation.
 struct Sent<'a> {
     class: String,
     overload: Overload,
@@ -138,13 +141,13 @@ impl Drop for Place<'_> {
 }
 
 impl Outlet {
-    /// For a pipe that goes into topics.
+    /// A writer for a pipe that has a source.
     pub(crate) fn new(job: &Job, lookups: &Arc<Lookups>) -> Self {
         let Job { place, pipe, classes, report, end } = job.clone();
         let client = place.client;
         let (class, memory_bytes) = match &pipe.way {
             Way::In { class, memory_bytes, .. } => (class.clone(), *memory_bytes),
-            // Nothing comes into such a pipe.
+            // Sink pipes do not use this writer.
             Way::Out { .. } => (String::new(), 0),
         };
         let made = Made {
@@ -167,7 +170,7 @@ impl Outlet {
         }
     }
 
-    /// Completes when items can be carried on, unless that takes too long.
+    /// Waits, with a timeout, until the lookup data is loaded.
     pub(crate) async fn ready(&self) -> Result<(), Refused> {
         let clock = &*self.client.env().clock;
         let ready = timer::until(clock, clock.monotonic() + PATIENCE, self.lookups.ready()).await;
@@ -175,7 +178,7 @@ impl Outlet {
         ready.map_err(|timer::Elapsed| Refused::Failed(reason.to_owned()))
     }
 
-    /// Gives way before a piece of long work.
+    /// Yields to other senders before a long piece of work.
     pub(crate) async fn turn(&self) {
         self.turns.next(self.client.env().clock.monotonic()).await;
     }
@@ -184,7 +187,7 @@ impl Outlet {
         self.room.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What was made, anew where the classes have changed.
+    /// Locks the per-class state, and resets it if the class configuration has changed.
     fn made(&self) -> MutexGuard<'_, Made> {
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         let classes = self.classes.borrow();
@@ -198,7 +201,7 @@ impl Outlet {
         made
     }
 
-    /// The classes as they are now.
+    /// The current event classes.
     pub(crate) fn classes(&self) -> Arc<Classes> {
         Arc::clone(&self.made().classes)
     }
@@ -211,7 +214,8 @@ impl Outlet {
         let config = ProducerConfig {
             acks: class.acks,
             idempotence: class.acks == RequiredAcks::AllInSync,
-            // Those who wait for an answer wait for this, too; the others come in large numbers.
+            // No linger for classes whose clients wait for the ack. The other classes have high
+            // volume.
             linger: Duration::from_millis(if class.overload == Overload::Wait { 0 } else { 5 }),
             batch_bytes: BATCH_BYTES,
             block_max: PATIENCE,
@@ -219,7 +223,7 @@ impl Outlet {
             create_topics: false,
             ..ProducerConfig::default()
         };
-        // Quotas go by this name: chatter uses up its own.
+        // One client id per class, so that debug events use up only their own quota.
         let mut own = self.client.config().clone();
         own.client_id = format!("{}-{}", own.client_id, class.name);
         let producer = Producer::new(&Client::lazy(self.client.env().clone(), own), config)?;
@@ -227,8 +231,8 @@ impl Outlet {
         Ok(producer)
     }
 
-    /// Carries out the steps and says where an item goes. Nothing if its way ends; what cannot be done
-    /// becomes a letter, which has no class.
+    /// Applies the transforms and builds the record. Returns `None` if the item is filtered out,
+    /// and a dead-letter record if a transform fails.
     pub(crate) async fn prepare(
         &self,
         classes: &Classes,
@@ -266,7 +270,7 @@ impl Outlet {
         Ok(Some(Ready { class: class.name.clone(), record }))
     }
 
-    /// Sees to it that a topic is there, which may be one class's own.
+    /// Creates a topic if it is missing. `class` is given if the topic is dedicated to that class.
     async fn ensure(
         &self,
         topic: &str,
@@ -287,7 +291,7 @@ impl Outlet {
         Ok(made?)
     }
 
-    /// Writes items, and completes when the promises of all their classes hold.
+    /// Writes events, and waits until each is acknowledged as its class requires.
     pub(crate) async fn write(&self, items: Vec<impl Arrival>) -> Result<Tally, Refused> {
         let mut tally = Tally::new();
         let written = self.write_counted(items, &mut tally).await;
@@ -324,7 +328,8 @@ impl Outlet {
             let is_letter = class.is_empty();
             let strictest;
             let class = if is_letter {
-                // It is worth as much as the most critical event: nobody else tells of it.
+                // A dead-letter record is the only trace of its event, so it gets the strictest
+                // guarantees.
                 strictest = classes.strictest();
                 &strictest
             } else {
@@ -360,7 +365,7 @@ impl Outlet {
         self.settle(&mut sent, tally).await
     }
 
-    /// Whether an event of a class goes on; it is counted if not.
+    /// Applies sampling and load shedding. Returns false, and counts the event, if it is dropped.
     fn keeps(&self, class: &Class, is_slow: bool, tally: &mut Tally) -> bool {
         match self.room().sift(class, is_slow) {
             Sifted::Kept => return true,
@@ -370,7 +375,7 @@ impl Outlet {
         false
     }
 
-    /// Finds a place for so many bytes; none where the event is not wanted.
+    /// Reserves memory for an event. Returns `None` if the event is shed.
     async fn enter<'a>(
         &'a self,
         class: &Class,
@@ -382,7 +387,7 @@ impl Outlet {
         let deadline = clock.monotonic() + PATIENCE;
         loop {
             let mut left = pin!(self.left.notified());
-            // Counts from here on, so that nobody leaves unseen between the look and the wait.
+            // Register before checking the budget, so that no release is missed.
             left.as_mut().enable();
             let entry = self.room().enter(class, bytes);
             match entry {
@@ -404,7 +409,7 @@ impl Outlet {
         }
     }
 
-    /// Waits until what was sent is written. Of classes that may be shed, what is not written is.
+    /// Awaits the in-flight records. A failed record counts as shed if its class allows that.
     async fn settle(&self, sent: &mut Vec<Sent<'_>>, tally: &mut Tally) -> Result<(), Refused> {
         let mut failure = None;
         for Sent { class, overload, delivery, _place } in sent.drain(..) {
@@ -424,7 +429,7 @@ impl Outlet {
     }
 }
 
-/// Takes a wait back however it ends.
+/// Removes a waiting event from the budget's accounting when dropped.
 struct Waiting<'a> {
     outlet: &'a Outlet,
     bytes: u64,

@@ -1,4 +1,4 @@
-//! Where pipes run, and what they may touch there.
+//! The environment in which pipes run, and the files that they may access.
 
 use std::path::{Path, PathBuf};
 
@@ -7,22 +7,22 @@ use keld_config::{SslOptions, StoreOptions};
 use keld_env::Env;
 use keld_pipes::{Form, Options, Setting};
 
-/// A node of the cluster, or a process of somebody's own.
+/// The context of a process that runs pipes: a cluster node or `keld pipe run`.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// The world.
+    /// The clock, disk, network and task spawner.
     pub env: Env,
-    /// The cluster.
+    /// The client for the cluster.
     pub client: Client,
-    /// What statuses and positions are kept under: a node's number, a machine's name.
+    /// The worker's name in statuses and positions: a node id or a host name.
     pub name: String,
-    /// Folders in which files may be read and written.
+    /// The directories that pipes may read and write.
     pub folders: Folders,
-    /// TLS of listeners that ask for it.
+    /// The TLS configuration for source listeners.
     pub https: Option<SslOptions>,
 }
 
-/// A setting of all that speak TLS to others.
+/// The setting for the CA certificates of outbound TLS connections.
 pub(crate) const AUTHORITIES: Setting = Setting {
     name: "tls.authorities",
     default: Some(""),
@@ -31,7 +31,7 @@ pub(crate) const AUTHORITIES: Setting = Setting {
 };
 
 impl Place {
-    /// TLS towards the servers that a pipe names.
+    /// The TLS configuration for a pipe's outbound connections.
     pub(crate) fn outward_tls(&self, options: &Options) -> Result<SslOptions, String> {
         let mut truststore = StoreOptions::default();
         let file = options.text(AUTHORITIES.name);
@@ -48,21 +48,21 @@ impl Place {
     }
 }
 
-/// Files that pipes may touch.
+/// The directories that pipes may access.
 #[derive(Clone, Debug)]
 pub enum Folders {
-    /// All that the process may.
+    /// No restriction.
     Any,
-    /// Those below these folders, wherever links lead.
+    /// Only paths inside these directories, after resolving symbolic links.
     Below(Vec<PathBuf>),
 }
 
 impl Folders {
-    /// Whether a file or folder that exists may be touched; the error says what to set.
+    /// Checks that an existing path is allowed. The error names the option to change.
     pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
         let Self::Below(folders) = self else { return Ok(()) };
         let real = path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?;
-        // A folder that is not there has nothing in it.
+        // Ignore configured directories that do not exist.
         let mut folders = folders.iter().filter_map(|folder| folder.canonicalize().ok());
         if folders.any(|folder| real.starts_with(folder)) {
             return Ok(());

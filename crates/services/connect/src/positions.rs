@@ -1,5 +1,6 @@
-//! How far sources have read, kept in a topic: written in one transaction with what was read, so that
-//! readers of committed records see everything once.
+//! Stores source positions in a topic, in the same transaction as the source's records.
+//!
+//! Consumers with `read_committed` therefore see each record exactly once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,43 +20,43 @@ use crate::interface::Inflow;
 use crate::outlet::{BATCH_BYTES, TURN_EVENTS, Tally};
 use crate::store::make_topic;
 
-/// One partition, compacted.
+/// The compacted single-partition topic of source positions.
 const TOPIC: &str = "__keld_pipe_positions";
 
-/// The pause while somebody else's transaction is open.
+/// The backoff while another pipe's transaction is open.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How long the last transaction may take to end.
+/// The timeout for closing the transactional producer.
 const CLOSE_MAX: Duration = Duration::from_secs(30);
 
-/// How often the end of a transaction is asked for again.
+/// The maximum number of attempts for a commit that gets no response.
 const ENDINGS_MAX: u32 = 5;
 
-/// Writes what a source has read, with how far it is.
+/// Writes a source's records and positions transactionally.
 #[derive(Debug)]
 pub(crate) struct Positions {
-    /// There until this is dropped.
+    /// `None` only during `drop`.
     producer: Option<TransactionalProducer>,
-    /// Its tasks outlive the pipe.
+    /// An environment whose tasks outlive the pipe.
     env: Env,
-    /// Before each key of this pipe and place.
+    /// The key prefix of this pipe and worker.
     prefix: String,
 }
 
-/// Who reads the source.
+/// Whether source positions are per worker or shared by the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Whose {
-    /// Each place its own.
+    /// Each worker has its own positions.
     Place,
-    /// One place at a time, for all.
+    /// One worker at a time runs the source, and all share its positions.
     Cluster,
 }
 
-/// A part of a source by its name, and how far it is; nothing when it is gone.
+/// The name of a source partition, such as a file, and its position. `None` deletes the position.
 pub(crate) type Position = (String, Option<Value>);
 
 impl Positions {
-    /// Takes over from whoever ran the pipe before, and gives how far that was.
+    /// Fences the previous instance of the pipe, and returns its committed positions.
     pub(crate) async fn begin(
         flow: &Inflow,
         whose: Whose,
@@ -80,8 +81,8 @@ impl Positions {
         Ok((Self { producer: Some(producer), env: client.env().clone(), prefix }, known))
     }
 
-    /// Writes items and positions, all or nothing. After an error the source has to begin again where it
-    /// was.
+    /// Writes items and positions atomically. After an error the source must restart from its
+    /// committed positions.
     pub(crate) async fn write(
         &mut self,
         flow: &Inflow,
@@ -123,7 +124,7 @@ impl Positions {
         self.producer.as_mut().expect("it is taken when this is dropped")
     }
 
-    /// The commit waits until it is written.
+    /// Does not await delivery, which the commit does.
     async fn send(&mut self, record: ProducerRecord) -> Result<(), String> {
         self.producer().send(record).await.map(drop).map_err(|error| error.to_string())
     }
@@ -141,16 +142,17 @@ impl Positions {
 }
 
 impl Drop for Positions {
-    /// A transaction that a paused pipe leaves open would hold up readers, and the start of other pipes.
+    /// Closes the producer. An open transaction would block `read_committed` consumers and the
+    /// start of other pipes.
     fn drop(&mut self) {
         let Some(producer) = self.producer.take() else { return };
-        // Where that fails the coordinator ends it, after a minute.
+        // If this fails, the coordinator aborts the transaction after a minute.
         let close = async move { drop(producer.close(CLOSE_MAX).await) };
         self.env.spawn.spawn("end a pipe's transaction", Box::pin(close));
     }
 }
 
-/// The positions under a prefix, as they were committed last.
+/// Reads the committed positions whose keys start with `prefix`.
 async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, ClientError> {
     let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
     let log = SharedLog::new(client, partition.clone());
@@ -178,7 +180,7 @@ async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, 
             }
         }
         if read.next == next {
-            // What follows belongs to a transaction of another pipe, which ends soon.
+            // Wait for another pipe's open transaction to end.
             timer::sleep(&*client.env().clock, PAUSE).await;
         }
         next = read.next;

@@ -1,7 +1,7 @@
-//! PostgreSQL's protocol (version 3), as far as pipes need it.
+//! A minimal client for PostgreSQL's wire protocol (version 3), including logical replication.
 //!
-//! Messages have a letter, an i32 length that counts itself, and their content; the first one of a client
-//! has no letter.
+//! A message has a type byte, an i32 length that includes itself, and a body. The client's first
+//! message has no type byte.
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -20,12 +20,13 @@ use crate::place::Place;
 const VERSION: u32 = 3 << 16;
 const TLS_REQUEST: u32 = 80_877_103;
 
-/// The longest message: a row cannot be longer than a gigabyte, and one this long fits into no record.
+/// The maximum message size. PostgreSQL allows rows of a gigabyte, but larger rows would not fit
+/// into a record.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// Settings of whatever speaks to a database.
+/// The first of the connection settings that the `postgres` source and sink share.
 pub(crate) const HOST: Setting =
     Setting { name: "host", default: Some("127.0.0.1"), form: Form::Text, about: "the server" };
 pub(crate) const PORT: Setting = Setting {
@@ -49,7 +50,7 @@ pub(crate) const PASSWORD: Setting = Setting {
     about: "the user's password",
 };
 
-/// How to get in.
+/// The address, TLS configuration and credentials of a PostgreSQL server.
 #[derive(Clone)]
 pub(crate) struct Login {
     address: Address,
@@ -60,7 +61,7 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Says what is wrong with the settings.
+    /// Reads the connection settings of a source or sink.
     pub(crate) fn new(place: &Place, options: &Options) -> Result<Self, String> {
         let port = u16::try_from(options.number("port")).unwrap_or_default();
         Ok(Self {
@@ -73,21 +74,21 @@ impl Login {
     }
 }
 
-/// A connection.
+/// A connection to PostgreSQL.
 pub(crate) struct Wire {
     stream: Box<dyn Stream>,
     received: BytesMut,
 }
 
-/// A part of an answer.
+/// One element of a streamed query result.
 pub(crate) enum Row {
-    /// Names and types.
+    /// The column names and types.
     Columns(Vec<(String, Type)>),
     Values(Vec<Option<String>>),
     End,
 }
 
-/// A message with its length.
+/// Frames a protocol message.
 fn message(kind: Option<u8>, content: &[u8]) -> Vec<u8> {
     let length = u32::try_from(content.len() + 4).unwrap_or(u32::MAX);
     kind.into_iter().chain(length.to_be_bytes()).chain(content.iter().copied()).collect()
@@ -98,13 +99,13 @@ pub(crate) fn sqlstate(error: &str) -> &str {
     error.rsplit_once('(').map_or("", |(_, code)| code.trim_end_matches(')'))
 }
 
-/// Whether a complaint is about values, which no second attempt makes better.
+/// Whether a server error is a data exception or constraint violation, which a retry cannot fix.
 pub(crate) fn is_of_values(complaint: &str) -> bool {
     let code = sqlstate(complaint);
     code.starts_with("22") || code.starts_with("23")
 }
 
-/// What the server complains of: fields of a letter and a text each.
+/// Formats an `ErrorResponse`, whose fields each have a type byte and a string.
 fn complaint(content: &[u8]) -> String {
     let fields = content.split(|byte| *byte == 0);
     let text = |wanted: u8| {
@@ -124,7 +125,7 @@ fn cut() -> String {
 }
 
 impl Wire {
-    /// Connects and logs in; `is_stream` for a connection that gives changes.
+    /// Connects and authenticates. `is_stream` opens a logical replication connection.
     pub(crate) async fn open(env: &Env, login: &Login, is_stream: bool) -> Result<Self, String> {
         let told = |error: std::io::Error| error.to_string();
         let stream = env.network.connect(login.address.clone()).await.map_err(told)?;
@@ -216,18 +217,18 @@ impl Wire {
         })
     }
 
-    /// The length of the next message, if that is known.
+    /// The length of the next message, once its header has arrived.
     fn length(&self) -> Option<usize> {
         let length = self.received.get(1..5)?.try_into().ok()?;
         Some(usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX).saturating_add(1))
     }
 
-    /// Whether another message is here already.
+    /// Whether a complete message is buffered.
     pub(crate) fn has_more(&self) -> bool {
         self.length().is_some_and(|length| self.received.len() >= length)
     }
 
-    /// The next message; complaints are errors.
+    /// The next message. An `ErrorResponse` becomes an error.
     async fn next(&mut self) -> Result<(u8, Bytes), String> {
         match self.receive().await? {
             (b'E', content) => Err(complaint(&content)),
@@ -235,7 +236,7 @@ impl Wire {
         }
     }
 
-    /// The next message. May be given up and asked for again.
+    /// The next message of any type. Cancel-safe.
     async fn receive(&mut self) -> Result<(u8, Bytes), String> {
         while !self.has_more() {
             if self.length().is_some_and(|length| length > MESSAGE_BYTES_MAX) {
@@ -254,7 +255,7 @@ impl Wire {
         Ok((kind, content))
     }
 
-    /// Asks by SQL; the answer comes by [`Self::next_row`].
+    /// Sends a query. Read its result with [`Self::next_row`].
     pub(crate) async fn ask(&mut self, sql: &str) -> Result<(), String> {
         self.send(&message(Some(b'Q'), format!("{sql}\0").as_bytes())).await
     }
@@ -271,7 +272,7 @@ impl Wire {
         }
     }
 
-    /// Asks, and gives all rows of a short answer.
+    /// Runs a query and collects all rows in memory.
     pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>, String> {
         self.ask(sql).await?;
         let (mut rows, mut error) = (Vec::new(), None);
@@ -303,7 +304,8 @@ impl Wire {
         Ok(self.texts(sql).await?.pop().map(|[value]| value).unwrap_or_default())
     }
 
-    /// Does something that the server may complain of, which the inner error is: the connection goes on.
+    /// Runs statements. The inner error is a server error, after which the connection is still
+    /// usable.
     pub(crate) async fn attempt(&mut self, sql: &str) -> Result<Result<(), String>, String> {
         self.ask(sql).await?;
         let mut done = Ok(());
@@ -316,12 +318,13 @@ impl Wire {
         }
     }
 
-    /// The columns of a table's primary key.
+    /// The primary key columns of the named table.
     pub(crate) async fn keys(&mut self, table: &str) -> Result<Vec<String>, String> {
         self.keys_of(&literal(&quoted(table))).await
     }
 
-    /// The same by what SQL takes for a relation, such as its number.
+    /// The primary key columns of a relation, given as SQL that casts to `regclass`, such as an
+    /// OID.
     pub(crate) async fn keys_of(&mut self, relation: &str) -> Result<Vec<String>, String> {
         let keys = format!(
             "SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND \
@@ -330,7 +333,8 @@ impl Wire {
         Ok(self.rows(&keys).await?.into_iter().flatten().flatten().collect())
     }
 
-    /// Has the server send what [`Self::next_copied`] gives from then on.
+    /// Runs a replication command that starts `CopyBoth` mode. Read the stream with
+    /// [`Self::next_copied`].
     pub(crate) async fn begin_copy(&mut self, command: &str) -> Result<(), String> {
         self.ask(command).await?;
         while self.next().await?.0 != b'W' {}
@@ -347,7 +351,7 @@ impl Wire {
         }
     }
 
-    /// Says up to where changes are written: the server may forget them.
+    /// Confirms that changes up to the LSN `place` are written, so the server may remove their WAL.
     pub(crate) async fn confirm(
         &mut self,
         place: u64,
@@ -361,7 +365,8 @@ impl Wire {
     }
 }
 
-/// Each: name, i32 table, i16 place, i32 type, i16 size, i32 modifier, i16 format.
+/// Parses a `RowDescription`. Each column has a name, i32 table, i16 number, i32 type, i16 size,
+/// i32 modifier and i16 format.
 fn columns(content: &mut Bytes) -> Option<Vec<(String, Type)>> {
     let count = content.try_get_u16().ok()?;
     let column = |_| {
@@ -380,7 +385,7 @@ fn columns(content: &mut Bytes) -> Option<Vec<(String, Type)>> {
     (0..count).map(column).collect()
 }
 
-/// Each: i32 length, −1 for null, and the text.
+/// Parses a `DataRow`. Each value has an i32 length, −1 for null, and text.
 fn values(content: &mut Bytes) -> Option<Vec<Option<String>>> {
     let count = content.try_get_u16().ok()?;
     let value = |_| {

@@ -1,4 +1,4 @@
-//! What a node says of the pipes that it runs, told to the cluster when it changes.
+//! Tracks the status of the pipes on this node and publishes it to `__keld_pipes`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,17 +11,17 @@ use keld_transport::timer;
 use keld_types::{PartitionIndex, TopicName};
 use tokio::sync::Notify;
 
-/// Counts that change are told this often, everything else at once.
+/// How often changed counts are published. Other changes are published immediately.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// How one pipe does here.
+/// The status of one pipe on this node.
 #[derive(Debug)]
 pub(crate) struct Report {
     clock: Arc<dyn Clock>,
     status: Mutex<Status>,
     /// Shown as the reason while the pipe is running.
     warning: Mutex<String>,
-    /// Somebody should hear of it now.
+    /// Wakes the status publisher.
     news: Arc<Notify>,
 }
 
@@ -55,7 +55,7 @@ impl Report {
         is_changed
     }
 
-    /// Says how it is from now on, with one sentence on what is wrong.
+    /// Sets the pipe's state, and the reason for it.
     pub(crate) fn is(&self, state: &str, reason: &str) {
         let mut status = self.lock();
         if status.state != state || status.reason != reason {
@@ -76,7 +76,7 @@ impl Report {
         self.news.notify_one();
     }
 
-    /// Adds what became of some events.
+    /// Adds to the event counts.
     pub(crate) fn count(&self, counts: BTreeMap<String, Counts>) {
         let mut status = self.lock();
         for (class, more) in counts {
@@ -85,12 +85,12 @@ impl Report {
     }
 }
 
-/// Tells the cluster how all pipes of a node do.
+/// Publishes the statuses of this node's pipes.
 #[derive(Debug)]
 pub(crate) struct Teller {
     client: Client,
     producer: Producer,
-    /// The name of the node.
+    /// The worker's name.
     place: String,
     told: BTreeMap<String, Status>,
 }
@@ -107,7 +107,7 @@ impl Teller {
         })
     }
 
-    /// Tells what is new, and forgets pipes that are not run any more.
+    /// Publishes changed statuses, and tombstones for pipes that no longer run here.
     pub(crate) async fn tell(&mut self, reports: &BTreeMap<String, Arc<Report>>) {
         let mut records = Vec::new();
         for (pipe, report) in reports {
@@ -135,16 +135,15 @@ impl Teller {
                 Err(error) => Err(error),
             };
             if let Err(error) = sent {
-                // What is true then is told again with the next change.
+                // The status is published again when it next changes.
                 tracing::debug!(%error, "how pipes do cannot be told");
             }
         }
     }
 
-    /// Completes when there is something to tell.
+    /// Waits for a status change, or for the publishing interval.
     pub(crate) async fn wait(&self, news: &Notify) {
         let clock = &*self.client.env().clock;
-        // Whichever comes first.
         timer::until(clock, clock.monotonic() + INTERVAL, news.notified()).await.ok();
     }
 }

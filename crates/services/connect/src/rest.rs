@@ -1,14 +1,14 @@
-//! Kafka Connect's REST interface over pipes, for consoles and command-line tools that know it.
+//! The Kafka Connect REST API, implemented on pipes for existing consoles and tools.
 //!
-//! | there | here |
+//! | Kafka Connect | Keld |
 //! |---|---|
-//! | a connector | a pipe; its configuration is the pipe's file |
+//! | a connector | a pipe, with the same configuration |
 //! | `connector.class` | `HttpSource`, `TableSink` and so on, instead of `source=http` and `sink=table` |
 //! | `topics`, `errors.deadletterqueue.topic.name` | `from`, `errors.topic` |
 //! | a task | a node that runs the pipe |
 //! | paused, stopped | paused |
 //!
-//! What a pipe keeps secret is not shown (`secrets.rs`).
+//! Secrets are redacted (`secrets.rs`).
 
 mod plugins;
 mod secrets;
@@ -30,21 +30,21 @@ use crate::kinds::KINDS;
 use crate::store::Store;
 use crate::web::answer;
 
-/// What the interface says of itself.
+/// The server information that `GET /` of the Connect REST API returns.
 #[derive(Clone, Debug)]
 pub struct About {
-    /// The cluster.
+    /// The cluster id.
     pub cluster_id: String,
-    /// This release.
+    /// Keld's version.
     pub version: String,
 }
 
-/// No configuration is longer.
+/// The maximum size of a request body.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 type Settings = BTreeMap<String, String>;
 
-/// The interface, for a cluster that a client knows.
+/// The routes of the Connect REST API for the cluster of `client`.
 pub fn routes(client: Client, about: About) -> Router {
     Router::new().fallback(move |request: Request| {
         let (client, about) = (client.clone(), about.clone());
@@ -52,7 +52,7 @@ pub fn routes(client: Client, about: About) -> Router {
     })
 }
 
-/// Why there is no answer, as Kafka Connect says it.
+/// An error response of the Connect REST API.
 struct Refusal(StatusCode, String);
 
 impl Refusal {
@@ -69,7 +69,7 @@ type Answer = Result<(StatusCode, Value), Refusal>;
 
 async fn serve(client: &Client, about: &About, request: Request) -> Response {
     let answered = match request.headers().get(header::ORIGIN) {
-        // Whoever looks at a page elsewhere did not mean to change pipes.
+        // Reject requests from browsers, to prevent cross-site request forgery.
         Some(_) => Err(Refusal(
             StatusCode::FORBIDDEN,
             "pages in a browser are not answered: consoles ask by their own servers".to_owned(),
@@ -243,7 +243,7 @@ fn texts(config: &Value) -> Result<Settings, Refusal> {
     Ok(there.map(|(key, value)| (key.clone(), text(value))).collect())
 }
 
-/// Reads a configuration of a class as the file of a pipe.
+/// Converts a connector configuration to pipe settings, and validates them.
 fn parsed(name: &str, config: &Settings, class: &str) -> Result<Settings, String> {
     let settings = settings_of(config, class)?;
     Pipe::parse(name, &settings, KINDS).map(|_| settings)
@@ -285,7 +285,7 @@ fn is_source(pipe: &Pipe) -> bool {
     matches!(pipe.way, Way::In { .. })
 }
 
-/// What nodes say of a pipe, those first that run it.
+/// The pipe's status on each node.
 fn nodes<'a>(state: &'a State, name: &str) -> Vec<(&'a str, &'a Status)> {
     let own = state.statuses.iter().filter(|((pipe, _), _)| pipe == name);
     own.map(|((_, node), status)| (node.as_str(), status)).collect()
@@ -297,7 +297,7 @@ fn info(state: &State, name: &str) -> Result<Value, Refusal> {
     config.insert("name".to_owned(), name.into());
     config.insert("connector.class".to_owned(), class_of(pipe.kind(), is_source(&pipe)).into());
     for (key, value) in secrets::shown(&pipe) {
-        // The class says those.
+        // `connector.class` replaces these settings.
         if !matches!(key.as_str(), "source" | "sink") {
             config.insert(name_there(&key).to_owned(), value.into());
         }
@@ -318,7 +318,7 @@ fn status(state: &State, name: &str) -> Result<Value, Refusal> {
     let of = |status: &Status| match &*status.state {
         _ if is_paused => "PAUSED",
         "failed" => "FAILED",
-        // Another node runs it, and this one would.
+        // A node that is waiting on standby also counts as running.
         _ => "RUNNING",
     };
     let all = match nodes.iter().map(|(_, status)| of(status)).max() {
@@ -341,11 +341,11 @@ fn status(state: &State, name: &str) -> Result<Value, Refusal> {
     }))
 }
 
-/// Names, or with `expand` what is asked for of each.
+/// The response to `GET /connectors`: the names, or the details requested with `expand`.
 fn listed(state: &State, query: &str) -> Value {
     let wanted: Vec<String> =
         pairs(query).filter(|(name, _)| name == "expand").map(|(_, what)| what).collect();
-    // One that a later release has declared says nothing here.
+    // Skip pipes that only a newer release can parse.
     let known = state.pipes.keys().filter(|name| pipe(state, name).is_ok());
     if wanted.is_empty() {
         return known.map(|name| Value::from(name.as_str())).collect();

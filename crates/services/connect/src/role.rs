@@ -1,8 +1,7 @@
-//! The role: runs what the topic of pipes says, as one of the group of nodes that do.
+//! The pipe worker of a node: starts and stops pipes as configured in `__keld_pipes`.
 //!
-//! Sources that listen or follow files run on every node, so that each has a part of the work and none is
-//! waited for when it dies. Everything else is shared by a consumer group of the pipe's own, which finds
-//! out who is gone.
+//! Sources that listen on a port or tail files run on every node, so they need no failover. Every
+//! other pipe has its own consumer group, which distributes the work and detects failed nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,27 +21,27 @@ use crate::report::{Report, Teller};
 use crate::run::keep;
 use crate::store::Store;
 
-/// How long a look for changes waits for one.
+/// The long-poll timeout for configuration changes.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// The pause after the cluster did not answer.
+/// The backoff when `__keld_pipes` is missing or cannot be read.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long pipes have to leave their groups when the node stops.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
-/// Pipes that run here.
+/// A handle to the pipes that run in this process.
 #[derive(Clone, Debug, Default)]
 pub struct Running {
     end: CancellationToken,
     tasks: TaskTracker,
-    /// Of pipes that the cluster does not know of.
+    /// The statuses of standalone pipes, which are not stored in the cluster.
     own: BTreeMap<String, Arc<Report>>,
-    /// Of those that it does.
+    /// The statuses of the cluster's pipes.
     reports: watch::Sender<BTreeMap<String, Arc<Report>>>,
 }
 
-/// A pipe that runs, as it was declared.
+/// A running pipe and the configuration with which it was started.
 #[derive(Debug)]
 struct One {
     declared: Declared,
@@ -51,7 +50,7 @@ struct One {
 }
 
 impl Running {
-    /// Ends all of them, so that other nodes take over at once.
+    /// Stops all pipes and leaves their groups, so that other nodes take over immediately.
     pub async fn stop(&self, place: &Place) {
         self.end.cancel();
         self.tasks.close();
@@ -62,7 +61,7 @@ impl Running {
         }
     }
 
-    /// How the pipes do that the cluster does not know of.
+    /// The statuses of the standalone pipes.
     pub fn state(&self, place: &Place) -> State {
         let status = |(pipe, report): (&String, &Arc<Report>)| {
             ((pipe.clone(), place.name.clone()), report.status())
@@ -70,11 +69,11 @@ impl Running {
         State { statuses: self.own.iter().map(status).collect(), ..State::default() }
     }
 
-    /// What became of events since the node began with each pipe, and which pipes fail, for Prometheus.
+    /// The event counts and failure gauges of the cluster's pipes, in Prometheus text format.
     pub fn metrics(&self) -> String {
         let reports = self.reports.borrow().clone();
         let (mut events, mut failures) = (String::new(), String::new());
-        // Names of pipes, classes and topics have no letters that would have to be escaped.
+        // Pipe, class and topic names contain no characters that need escaping.
         for (pipe, report) in &reports {
             let status = report.status();
             let is_failed = u8::from(status.state == "failed");
@@ -98,14 +97,14 @@ impl Running {
         )
     }
 
-    /// Runs a task until it ends by itself.
+    /// Spawns a task that `stop` waits for.
     fn spawn(&self, place: &Place, worker: usize, task: impl Future<Output = ()> + Send + 'static) {
         place.env.spawn.spawn_on(worker, "pipe", Box::pin(self.tasks.track_future(task)));
     }
 }
 
-/// Runs the pipes of the cluster as they are declared, and tells how they do. Nothing is done before
-/// somebody has declared one, which `wanted` waits for.
+/// Starts the worker for the cluster's pipes. It stays idle until `wanted` completes, which signals
+/// that a pipe has been created.
 pub fn start(place: Place, wanted: BoxFuture<()>) -> Running {
     let running = Running::default();
     let (own, at) = (running.clone(), place.clone());
@@ -120,7 +119,7 @@ pub fn start(place: Place, wanted: BoxFuture<()>) -> Running {
     running
 }
 
-/// Runs some pipes that the cluster need not know of.
+/// Starts standalone pipes, which are not stored in the cluster.
 pub fn start_own(place: &Place, pipes: Vec<Pipe>, classes: Classes) -> Running {
     let mut running = Running::default();
     let (_, classes) = watch::channel(Arc::new(classes));
@@ -191,7 +190,7 @@ async fn follow(place: Place, running: Running) {
                     let job = Job { pipe: Arc::new(pipe), place, classes, report, end };
                     running.spawn(&job.place.clone(), started, keep(job));
                 }
-                // Declared by a node of a later release.
+                // The pipe was created by a newer release.
                 Err(reason) => report.is("failed", &reason),
             }
             pipes.insert(name.clone(), One { declared: declared.clone(), report, end });
@@ -205,7 +204,7 @@ async fn follow(place: Place, running: Running) {
     }
 }
 
-/// The pipes that shall run on a node.
+/// The pipes that should run on `node`.
 fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a Declared> {
     let is_for = |declared: &Declared| {
         let nodes = declared.settings.get("nodes").map(|nodes| nodes.trim()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! One pipe on one node: run, and started again with growing pauses whenever it fails.
+//! Runs one pipe on one node, and restarts it with exponential backoff after a failure.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::outlet::Outlet;
 use crate::place::Place;
 use crate::sinking::drain;
 
-/// How long a node that runs a source, or waits for that, looks for news of its group.
+/// The poll timeout of the group membership of a single-node source.
 const TURN: Duration = Duration::from_secs(1);
 
-/// Runs a pipe until it shall end.
+/// Runs and restarts a pipe until it is cancelled.
 pub(crate) async fn keep(job: Job) {
     let clock = Arc::clone(&job.place.env.clock);
     let mut restarts = Restarts::default();
@@ -55,7 +55,7 @@ pub(crate) async fn keep(job: Job) {
     }
 }
 
-/// Runs it until it fails, and gives the reason, or until it shall end.
+/// Runs a pipe once. Returns the error if it failed, or `None` if it was cancelled.
 async fn once(job: &Job) -> Option<String> {
     let lookups = Arc::new(Lookups::new(&job.pipe));
     tokio::select! {
@@ -103,8 +103,8 @@ async fn carry(job: &Job, lookups: &Arc<Lookups>) -> Option<String> {
     }
 }
 
-/// Runs a source while this node is the one of its group that has the one partition of the topic of
-/// pipes, of which it reads nothing.
+/// Runs a single-node source while this node is the leader. The leader is the group member that is
+/// assigned the only partition of `__keld_pipes`.
 async fn in_turn(source: Source, flow: Inflow, end: &CancellationToken) -> Option<String> {
     let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
     let mut consumer = match join(&flow.place.client, &flow.pipe, topics, config) {
@@ -133,7 +133,7 @@ async fn in_turn(source: Source, flow: Inflow, end: &CancellationToken) -> Optio
         for event in consumer.take_events() {
             running = None;
             if let RebalanceEvent::Assigned(partitions) = event {
-                // It is all that is there to be read.
+                // The partition serves only for leader election.
                 consumer.pause(&partitions).ok();
                 running = Some((source.run)(flow.clone()));
             }
@@ -144,7 +144,7 @@ async fn in_turn(source: Source, flow: Inflow, end: &CancellationToken) -> Optio
         }
     };
     drop(running);
-    // The next one need not wait until this one is missed.
+    // Leave the group, so that failover need not wait for the session timeout.
     consumer.close(LEAVE_MAX).await.ok();
     ended
 }

@@ -1,7 +1,7 @@
-//! From topics into a sink: read as a group, written, and only then committed.
+//! Runs a sink: consumes as a group member, writes to the sink, then commits offsets.
 //!
-//! While a sink takes nothing, the node stays a member of the group and tries again with growing pauses.
-//! After a rebalance everything begins again at what was committed, so nothing is passed over.
+//! While the sink fails, the node stays in the group and retries with backoff. After a rebalance,
+//! consumption resumes from the committed offsets, so no record is skipped.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,10 +24,10 @@ use crate::lookups::Lookups;
 use crate::outlet::Tally;
 use crate::topics::Topics;
 
-/// How long one look for records takes.
+/// The consumer's poll timeout.
 const POLL: Duration = Duration::from_secs(1);
 
-/// Records that are written together at most.
+/// The maximum number of records per poll.
 const RECORDS_MAX: usize = 1000;
 
 struct Drain<'a> {
@@ -40,7 +40,7 @@ struct Drain<'a> {
     schemas: Schemas,
 }
 
-/// Runs until it fails, and gives the reason, or until it shall end.
+/// Runs a sink. Returns the error if it failed, or `None` if it was cancelled.
 pub(crate) async fn drain(
     job: &Job,
     lookups: &Lookups,
@@ -48,7 +48,8 @@ pub(crate) async fn drain(
     sink: Box<dyn Sink>,
 ) -> Option<String> {
     let config = ConsumerConfig {
-        // All partitions are given back before any is given anew: what is held then is forgotten.
+        // An eager assignor: every rebalance revokes all partitions, which discards buffered
+        // records.
         assignors: vec![Assignor::Range],
         offset_reset: OffsetReset::Earliest,
         isolation: IsolationLevel::ReadCommitted,
@@ -69,14 +70,14 @@ pub(crate) async fn drain(
         Err(reason) = drain.run() => Some(reason),
     };
     if ended.is_none() {
-        // What is not safe in time is read again by whoever goes on.
+        // Records that are not flushed in time are redelivered to the next owner.
         let clock = &*job.place.env.clock;
         let settled = drain.sink.settle(true);
         if let Ok(Ok(safe)) = timer::until(clock, clock.monotonic() + LEAVE_MAX, settled).await {
             drain.commit(safe, "").await;
         }
     }
-    // Others need not wait until this node is missed.
+    // Leave the group, so that failover need not wait for the session timeout.
     drain.consumer.close(LEAVE_MAX).await.ok();
     ended
 }
@@ -88,7 +89,7 @@ impl Drain<'_> {
             self.take_partitions().await?;
             for batch in batches(records) {
                 if !self.carry(batch).await? {
-                    // It comes again, to whomever it belongs now.
+                    // After a rebalance, the remaining records are redelivered to their new owners.
                     break;
                 }
             }
@@ -96,7 +97,8 @@ impl Drain<'_> {
         }
     }
 
-    /// Commits what the sink has collected and made safe, however long that takes.
+    /// Flushes the sink's due buffers and commits their offsets. Retries until that succeeds or the
+    /// group rebalances.
     async fn settle(&mut self) -> Result<(), String> {
         let mut restarts = Restarts::default();
         let safe = loop {
@@ -116,17 +118,17 @@ impl Drain<'_> {
         Ok(())
     }
 
-    /// Commits where partitions go on, each with the sink's note.
+    /// Commits offsets, with the sink's note as their metadata.
     async fn commit(&mut self, safe: Vec<(TopicPartition, Offset)>, note: &str) {
         let offset = |offset| OffsetAndMetadata { offset, metadata: note.to_owned() };
         let offsets = safe.into_iter().map(|(partition, next)| (partition, offset(next)));
         if let Err(error) = self.consumer.commit_offsets(&offsets.collect()).await {
-            // Either the next commit says more, or the records come again after a rebalance.
+            // A later commit supersedes this one, or the records are redelivered after a rebalance.
             tracing::debug!(pipe = self.job.pipe.name, %error, "offsets were not committed");
         }
     }
 
-    /// Makes the sink ready for what the group has given. Whether there was anything new.
+    /// Passes rebalance events to the sink. Returns whether there were any.
     async fn take_partitions(&mut self) -> Result<bool, String> {
         let events = self.consumer.take_events();
         let is_changed = !events.is_empty();
@@ -149,7 +151,8 @@ impl Drain<'_> {
         Ok(is_changed)
     }
 
-    /// Writes a batch, however long it takes. False if the group was rebalanced meanwhile.
+    /// Transforms and writes a batch, retrying indefinitely. Returns false if the group rebalanced
+    /// meanwhile.
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
         let mut tally = Tally::new();
         let counts = tally.entry(batch.partition.topic.to_string()).or_default();
@@ -201,8 +204,7 @@ impl Drain<'_> {
         Ok(true)
     }
 
-    /// Tells why the sink has failed, and rests before it is tried again. False if the group was
-    /// rebalanced meanwhile.
+    /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.
     async fn rest_after(&mut self, reason: &str, restarts: &mut Restarts) -> Result<bool, String> {
         self.job.report.is("failed", reason);
         let is_same = self.rest(restarts.failed(Duration::ZERO)).await?;
@@ -212,7 +214,8 @@ impl Drain<'_> {
         Ok(is_same)
     }
 
-    /// Lets time pass as a member of the group. False if it was rebalanced.
+    /// Waits while polling with all partitions paused, to stay in the group. Returns false on a
+    /// rebalance.
     async fn rest(&mut self, pause: Duration) -> Result<bool, String> {
         let clock = Arc::clone(&self.job.place.env.clock);
         let until = clock.monotonic() + pause;
@@ -222,7 +225,7 @@ impl Drain<'_> {
             self.consumer.pause(&held).map_err(told)?;
             let left = until.saturating_sub(clock.monotonic());
             let records = self.consumer.poll(left.min(POLL)).await.map_err(told)?;
-            // Of partitions that have just come: they are read again from there.
+            // Records can only come from newly assigned partitions. Seek back to read them again.
             for batch in batches(records) {
                 if let Some(first) = batch.items.first() {
                     self.consumer
@@ -262,7 +265,7 @@ impl Drain<'_> {
     }
 }
 
-/// Records by partition, in the order of the first of each.
+/// Groups records into one batch per partition, in order of first appearance.
 fn batches(records: Vec<ConsumerRecord>) -> Vec<Batch> {
     let mut places: BTreeMap<TopicPartition, usize> = BTreeMap::new();
     let mut batches: Vec<Batch> = Vec::new();

@@ -1,4 +1,4 @@
-//! Where records go.
+//! The built-in sinks, which write records from topics to external systems.
 
 pub(crate) mod file;
 pub(crate) mod http;

@@ -1,4 +1,4 @@
-//! Where events come from.
+//! The built-in sources, which write events from external systems to topics.
 
 pub(crate) mod file;
 pub(crate) mod generate;

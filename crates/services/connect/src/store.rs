@@ -1,4 +1,4 @@
-//! The topic of pipes: read to its end, and changed only if nobody else has written since.
+//! Reads pipe configurations from `__keld_pipes`, and changes them with conditional appends.
 
 use std::time::Duration;
 
@@ -9,50 +9,50 @@ use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use crate::topics::create;
 
-/// Replicas of topics that pipes cannot do without, where there are as many brokers.
+/// The replication factor of the internal pipe topics, capped at the number of brokers.
 const REPLICAS: usize = 3;
 
-/// The pause while others write, or brokers hear of a new topic.
+/// The backoff after a conflicting write, or while a new topic's metadata propagates.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How often a change is decided anew because somebody else was faster.
+/// The maximum number of attempts for a change that conflicts with other writers.
 const ATTEMPTS_MAX: u32 = 100;
 
-/// See the module's documentation.
+/// A client for the pipe configurations and statuses in `__keld_pipes`.
 #[derive(Debug)]
 pub struct Store {
     client: Client,
     log: SharedLog,
     state: State,
-    /// The state has every record below.
+    /// The next offset to apply to `state`.
     next: Offset,
 }
 
 impl Store {
-    /// The pipes of the cluster that a client knows; nothing is read yet.
+    /// A store for the cluster of `client`. Nothing is read until [`Self::catch_up`].
     pub fn new(client: &Client) -> Self {
         let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
         let log = SharedLog::new(client, partition);
         Self { client: client.clone(), log, state: State::default(), next: Offset::ZERO }
     }
 
-    /// What was read so far.
+    /// The state as of the last read.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Reads to the end; where that is reached already, waits so long for more. False if there is no such
-    /// topic, for which nobody waits.
+    /// Reads to the end of the topic, waiting up to `wait` if there is nothing new. Returns false
+    /// immediately if the topic does not exist.
     pub async fn catch_up(&mut self, mut wait: Duration) -> Result<bool, ClientError> {
         loop {
             let read = match self.log.read(self.next, wait).await {
-                // Nobody has declared a pipe yet.
+                // No pipe has been created yet.
                 Err(ClientError::Topic { .. }) => {
                     (self.state, self.next) = (State::default(), Offset::ZERO);
                     return Ok(false);
                 }
                 Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                    // The topic was made anew, or its beginning was deleted.
+                    // The topic was recreated, or its first records were deleted.
                     (self.state, self.next) = (State::default(), self.log.start().await?);
                     continue;
                 }
@@ -72,7 +72,7 @@ impl Store {
         }
     }
 
-    /// Makes a change. False if all is so already.
+    /// Applies a change. Returns false if the state already matched.
     pub async fn change(
         &mut self,
         change: &Change,
@@ -103,7 +103,7 @@ impl Store {
     }
 }
 
-/// Makes a compacted topic of one partition, if nobody has.
+/// Creates a compacted single-partition topic unless it exists.
 pub(crate) async fn make_topic(client: &Client, name: &'static str) -> Result<(), ClientError> {
     let admin = Admin::new(client.clone());
     let brokers = admin.describe_cluster(false).await?.brokers.len();
@@ -114,6 +114,6 @@ pub(crate) async fn make_topic(client: &Client, name: &'static str) -> Result<()
         ..NewTopic::new(topic.clone()).with_config("cleanup.policy", "compact")
     };
     create(&admin, new).await?;
-    // Waits until brokers have heard of it.
+    // Wait until the topic appears in the metadata.
     client.topic(&topic, true).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! The topics that pipes write to, made as the classes of their events want them.
+//! Creates the output topics of pipes with the configs of their event classes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -9,7 +9,7 @@ use keld_client::{
 use keld_pipes::Class;
 use keld_types::{ErrorCode, TopicName};
 
-/// Makes a topic. False if it is there already.
+/// Creates a topic. Returns false if it already exists.
 pub(crate) async fn create(admin: &Admin, new: NewTopic) -> Result<bool, ClientError> {
     let name = new.name.clone();
     match admin.create_topics(&[new], false).await?.remove(&name) {
@@ -19,7 +19,7 @@ pub(crate) async fn create(admin: &Admin, new: NewTopic) -> Result<bool, ClientE
     }
 }
 
-/// Topics that are as they should be.
+/// Creates output topics on demand, and remembers those that are ready.
 #[derive(Debug)]
 pub(crate) struct Topics {
     admin: Admin,
@@ -31,13 +31,13 @@ impl Topics {
         Self { admin: Admin::new(client.clone()), known: Mutex::default() }
     }
 
-    /// Whether a topic is as it should be, as far as is known.
+    /// Whether `ensure` has already succeeded for this topic.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).contains(name)
     }
 
-    /// Sees to it that a topic is there. One that belongs to the class alone has its settings, also if
-    /// it was there before.
+    /// Creates a topic if it is missing. If `is_of_class`, an existing topic is also updated to the
+    /// class's configs.
     pub(crate) async fn ensure(
         &self,
         name: &str,
@@ -47,7 +47,7 @@ impl Topics {
         let topic = TopicName::new(name);
         let brokers = self.admin.describe_cluster(false).await?.brokers.len();
         let configs = class.of_topic(brokers);
-        // One more than the promise asks for, so that one may be missing.
+        // One replica more than `min.insync.replicas`, to tolerate one failed broker.
         let replicas = match class.replicas_min {
             ..2 => None,
             least => i16::try_from(brokers.min(usize::from(least) + 1)).ok(),
@@ -61,7 +61,7 @@ impl Topics {
         if is_of_class && !is_new {
             self.set(name, configs).await?;
         }
-        // Waits until brokers have heard of it.
+        // Wait until the topic appears in the metadata.
         self.admin.client().topic(&topic, true).await?;
         self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
         Ok(())

@@ -1,7 +1,7 @@
-//! Senders of many events take turns, so that a single event never waits for more than one of them.
+//! Cooperative scheduling of bulk senders, so that a single event waits for at most one of them.
 //!
-//! An event passes its thread several times until it is answered. If every sender had a turn in between,
-//! that would take as many times longer as there are senders.
+//! An event is polled several times before it is acknowledged. If every bulk sender ran in between,
+//! its latency would grow with the number of senders.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use keld_env::Monotonic;
 use tokio::sync::Semaphore;
 
-/// A line that was never empty for so long is no burst: more comes than the processor can do.
+/// A queue that stays non-empty for this long means CPU overload rather than a burst.
 const BURST_MAX: Duration = Duration::from_millis(100);
 
-/// See the module's documentation.
+/// A FIFO queue in which bulk senders wait for their time slice.
 #[derive(Debug)]
 pub(crate) struct Turns {
     one: Semaphore,
@@ -22,11 +22,11 @@ pub(crate) struct Turns {
 #[derive(Debug, Default)]
 struct Line {
     length: usize,
-    /// When it was empty last.
+    /// When the queue was last empty.
     since: Monotonic,
 }
 
-/// Leaves the line however the wait ends.
+/// Leaves the queue when dropped.
 struct Standing<'a>(&'a Turns);
 
 impl Drop for Standing<'_> {
@@ -44,7 +44,7 @@ impl Turns {
         self.line.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets those before the caller have their turns, and everything else on the thread after each.
+    /// Waits for the caller's time slice. Other tasks on the thread run between two slices.
     pub(crate) async fn next(&self, now: Monotonic) {
         let _standing = {
             let mut line = self.line();
@@ -54,12 +54,12 @@ impl Turns {
             line.length += 1;
             Standing(self)
         };
-        // It is never closed.
+        // The semaphore is never closed.
         let _turn = self.one.acquire().await;
         tokio::task::yield_now().await;
     }
 
-    /// Whether more comes than the processor can do.
+    /// Whether events arrive faster than the CPU can process them.
     pub(crate) fn are_short(&self, now: Monotonic) -> bool {
         let line = self.line();
         line.length > 0 && now.saturating_sub(line.since) > BURST_MAX

@@ -1,8 +1,7 @@
-//! What sources share that are served over HTTP: listeners, bodies, and who may send.
+//! Shared code of the HTTP-based sources: listeners, authentication, CORS and request bodies.
 //!
-//! They listen as everything else that is served over HTTP does. Pages of the web can send to any address
-//! that a browser reaches, this machine's own included, and say so by `Origin`: only those are let in that
-//! the pipe names.
+//! A web page can send requests to any address that the browser reaches, including localhost. So a
+//! request with an `Origin` header is accepted only if `source.origins` lists that origin.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -23,7 +22,7 @@ use tokio::sync::Semaphore;
 use crate::interface::{Endless, Inflow};
 use crate::outlet::Refused;
 
-/// Settings of every such source.
+/// The first of the settings that all HTTP-based sources share.
 pub(crate) const TOKEN: Setting = Setting {
     name: "token",
     default: Some(""),
@@ -43,16 +42,16 @@ pub(crate) const BODY: Setting = Setting {
     about: "the longest body, unpacked",
 };
 
-/// Bodies that are read at once: others wait before theirs are.
+/// The maximum number of request bodies that are read concurrently.
 const BODIES_MAX: usize = 64;
 
-/// A longer body waits for its turn to be decoded.
+/// A larger body waits for a time slice before it is decoded.
 const TURN_BYTES: usize = 16 << 10;
 
-/// How long a body may take to come.
+/// The timeout for receiving a request body.
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Who may send, and how much.
+/// Authenticates requests to a source and limits their bodies.
 #[derive(Debug)]
 pub(crate) struct Gate {
     flow: Inflow,
@@ -70,12 +69,13 @@ impl Gate {
         &self.flow
     }
 
-    /// The longest body, unpacked.
+    /// The maximum size of a decompressed body.
     pub(crate) fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
-    /// Reads a request of somebody who may send; otherwise says why not.
+    /// Checks a request's origin, method and token, and reads its decompressed body. The error is
+    /// the response to send.
     pub(crate) async fn read(&self, request: Request) -> Result<(HeaderMap, Vec<u8>), Response> {
         let (head, body) = request.into_parts();
         let origin = head.headers.get(header::ORIGIN);
@@ -100,9 +100,9 @@ impl Gate {
         if !token.is_empty() && !is_same(token.as_bytes(), shown) {
             return Err(refusal(StatusCode::UNAUTHORIZED, "the token is missing, or another one"));
         }
-        // Before anything of it is held.
+        // Wait before the body is buffered.
         self.flow.outlet.ready().await.map_err(|refused| later(&refused))?;
-        // It is never closed.
+        // The semaphore is never closed.
         let reading = self.bodies.acquire().await;
         let clock = &*self.flow.place.env.clock;
         let read = whole_body(body, self.bytes_max);
@@ -125,7 +125,7 @@ impl Gate {
         Ok((head.headers, body))
     }
 
-    /// Lets the pages read answers that may.
+    /// Adds CORS headers if the origin is allowed.
     fn allow(&self, origin: Option<HeaderValue>, mut response: Response) -> Response {
         if let Some(origin) = origin.filter(|origin| is_named(&self.flow.options, origin)) {
             let headers = response.headers_mut();
@@ -138,7 +138,7 @@ impl Gate {
     }
 }
 
-/// Why a body is not taken.
+/// The status and message with which a request body is rejected.
 pub(crate) struct Unfit(pub(crate) StatusCode, pub(crate) String);
 
 impl From<Unfit> for Response {
@@ -152,7 +152,7 @@ fn too_long(bytes_max: usize) -> Unfit {
     Unfit(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
-/// What somebody has packed by gzip, up to a length.
+/// Decompresses gzip data of at most `bytes_max` bytes.
 pub(crate) fn unpacked(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, Unfit> {
     let mut unpacked = Vec::new();
     let most = bytes_max as u64 + 1;
@@ -166,37 +166,37 @@ fn is_named(options: &Options, origin: &HeaderValue) -> bool {
     options.list(ORIGINS.name).any(|known| known.as_bytes() == origin.as_bytes())
 }
 
-/// Takes as long for every text of a length.
+/// Compares in constant time for inputs of equal length.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     let pairs = one.iter().zip(other);
     one.len() == other.len() && pairs.fold(0, |sum, (one, other)| sum | (one ^ other)) == 0
 }
 
-/// An answer in JSON.
+/// A response with a JSON body.
 pub(crate) fn answer(status: StatusCode, body: &serde_json::Value) -> Response {
     let kind = HeaderValue::from_static("application/json");
     (status, [(header::CONTENT_TYPE, kind)], Body::from(body.to_string())).into_response()
 }
 
-/// Why something is not taken, beside an answer that says so in JSON.
+/// A response extension with the error message, from which the gRPC status message is built.
 #[derive(Clone, Debug)]
 pub(crate) struct Reason(pub(crate) String);
 
-/// Why something is not taken.
+/// An error response with a JSON body.
 pub(crate) fn refusal(status: StatusCode, reason: &str) -> Response {
     let mut response = answer(status, &serde_json::json!({ "error": reason }));
     response.extensions_mut().insert(Reason(reason.to_owned()));
     response
 }
 
-/// The same where it may be taken later.
+/// A 503 response that asks the client to retry.
 pub(crate) fn later(refused: &Refused) -> Response {
     let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &refused.reason());
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }
 
-/// Runs a source that hands every request to `take`.
+/// Runs a source that passes every request to `take`.
 pub(crate) fn serve<F, A>(flow: Inflow, take: F) -> Endless
 where
     F: Fn(Arc<Gate>, Request) -> A + Clone + Send + Sync + 'static,
@@ -210,7 +210,7 @@ where
     })
 }
 
-/// Hands requests to `take`, and sees to what browsers ask of answers.
+/// A router that passes every request to `take` and adds CORS headers.
 fn routes<F, A>(gate: &Arc<Gate>, take: F) -> Router
 where
     F: Fn(Arc<Gate>, Request) -> A + Clone + Send + Sync + 'static,
@@ -227,7 +227,7 @@ where
     })
 }
 
-/// Listens at the addresses of `source.listen`, as long as the source runs.
+/// Listens on the addresses in `source.listen` until the source stops.
 async fn listen(flow: &Inflow, routes: Router) -> Result<(), String> {
     let mut listeners = Vec::new();
     for text in flow.options.list("listen") {
@@ -249,7 +249,7 @@ async fn listen(flow: &Inflow, routes: Router) -> Result<(), String> {
     Ok(())
 }
 
-/// An address, with the node's TLS where its scheme is the safe one.
+/// Parses a listener address. It uses the node's TLS configuration if its scheme equals `safe`.
 pub(crate) fn listener(
     text: &str,
     safe: &str,
@@ -269,7 +269,7 @@ pub(crate) fn listener(
     Ok(HttpListener { at, ssl })
 }
 
-/// A field of a request as text.
+/// A header's value, or an empty string.
 pub(crate) fn field(headers: &HeaderMap, name: HeaderName) -> &str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

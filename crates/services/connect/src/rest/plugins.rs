@@ -1,4 +1,4 @@
-//! Sources and sinks as plug-ins of Kafka Connect, with what can be set.
+//! Presents source and sink types as Kafka Connect plugins with config definitions.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 
 use crate::kinds::KINDS;
 
-/// Settings that Kafka Connect has for every connector, and that say nothing here.
+/// Connector settings that have no counterpart in a pipe's settings.
 const IDLE: [&str; 3] = ["name", "connector.class", "tasks.max"];
 
-/// Settings of pipes by the names that tools know.
+/// Kafka Connect's setting names, each with the pipe's name for it.
 const NAMES: [(&str, &str); 2] =
     [("topics", "from"), ("errors.deadletterqueue.topic.name", "errors.topic")];
 
-/// What tools call a setting of a pipe.
+/// Kafka Connect's name for a pipe setting.
 pub(super) fn name_there(here: &str) -> &str {
     NAMES.iter().find(|(_, known)| *known == here).map_or(here, |(there, _)| *there)
 }
@@ -23,12 +23,12 @@ fn name_here(there: &str) -> &str {
     NAMES.iter().find(|(known, _)| *known == there).map_or(there, |(_, here)| *here)
 }
 
-/// What a file of a pipe and tools call its end.
+/// `source` or `sink`: the connector type, and the prefix of its settings.
 pub(super) fn end_of(is_source: bool) -> &'static str {
     if is_source { "source" } else { "sink" }
 }
 
-/// `HttpSource` for the source `http`.
+/// The connector class name, such as `HttpSource` for the source `http`.
 pub(super) fn class_of(kind: &Kind, is_source: bool) -> String {
     let (first, rest) = kind.name.split_at(1);
     let end = if is_source { "Source" } else { "Sink" };
@@ -41,7 +41,7 @@ fn all() -> impl Iterator<Item = (&'static Kind, bool)> {
 }
 
 fn find(class: &str) -> Result<(&'static Kind, bool), String> {
-    // With or without a package in front.
+    // The class name may have a Java package prefix.
     let short = class.rsplit('.').next().unwrap_or_default();
     all().find(|(kind, is_source)| class_of(kind, *is_source) == short).ok_or_else(|| {
         let known: Vec<String> = all().map(|(kind, is_source)| class_of(kind, is_source)).collect();
@@ -53,7 +53,7 @@ fn find(class: &str) -> Result<(&'static Kind, bool), String> {
     })
 }
 
-/// The file of the pipe that a configuration means.
+/// Converts a connector configuration to pipe settings.
 pub(super) fn settings_of(
     config: &BTreeMap<String, String>,
     class: &str,
@@ -67,7 +67,7 @@ pub(super) fn settings_of(
     Ok(settings)
 }
 
-/// The list of all.
+/// The response to `GET /connector-plugins`.
 pub(super) fn plugins(version: &str) -> Value {
     let plugin = |(kind, is_source): (&Kind, bool)| {
         json!({
@@ -100,7 +100,7 @@ fn definition(name: &str, required: bool, default: Option<&str>, form: Form, abo
     })
 }
 
-/// What can be set for a class.
+/// The config definitions of a connector class.
 pub(super) fn described(class: &str) -> Result<Value, String> {
     let (kind, is_source) = find(class)?;
     let text = |name: &str, required: bool, about: &str| {
@@ -120,7 +120,7 @@ pub(super) fn described(class: &str) -> Result<Value, String> {
     Ok([class, common].into_iter().chain(own).collect())
 }
 
-/// What is wrong with a configuration, beside the setting that it is about.
+/// Validates a configuration, and attaches the error to the setting that caused it.
 pub(super) fn validated(
     class: &str,
     parse: impl Fn(&str) -> Result<BTreeMap<String, String>, String>,

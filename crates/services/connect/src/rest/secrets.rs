@@ -1,19 +1,19 @@
-//! What is not shown of a pipe: its secrets, and the login and the query of a URL.
+//! Redacts a pipe's secrets, and the credentials and query strings of its URLs.
 //!
-//! They stay as they were where somebody sends back what he was shown, but only for the same receiver:
-//! else he could have them sent to himself.
+//! A client may send a redacted value back to keep the secret, but only if the destination is
+//! unchanged. Otherwise the client could redirect the secret to its own server.
 
 use keld_pipes::{HIDDEN, Pipe};
 
 use super::Settings;
 
-/// Settings of sources and sinks that are URLs.
+/// The source and sink settings that are URLs.
 const URLS: [&str; 2] = ["url", "s3.endpoint"];
 
-/// The others that say who gets a secret, and who can read it on its way.
+/// The other settings that decide who receives a secret, or who can read it in transit.
 const RECEIVER: [&str; 6] = ["host", "port", "tls", "tls.authorities", "location", "s3.region"];
 
-/// The file of a pipe, for everybody who asks.
+/// The pipe's settings with secrets redacted.
 pub(super) fn shown(pipe: &Pipe) -> Settings {
     let mut shown = pipe.shown();
     for (_, url) in shown.iter_mut().filter(|(key, _)| is_among(key, &URLS)) {
@@ -22,14 +22,15 @@ pub(super) fn shown(pipe: &Pipe) -> Settings {
     shown
 }
 
-/// What a node says of a pipe, for everybody who asks.
+/// Redacts the pipe's URLs in a status message.
 pub(super) fn told(pipe: &Pipe, reason: &str) -> String {
     let urls = pipe.settings.iter().filter(|(key, _)| is_among(key, &URLS));
     let urls = urls.map(|(_, url)| url.trim());
     urls.fold(reason.to_owned(), |reason, url| reason.replace(url, &shown_url(url)))
 }
 
-/// Puts back into `wanted` what was hidden of the pipe that is there; an error says why not.
+/// Replaces redacted values in `wanted` with those of the existing pipe. Fails if the destination
+/// changes.
 pub(super) fn keep(there: &Pipe, wanted: &mut Settings) -> Result<(), String> {
     let shown = shown(there);
     let mut kept = None;
@@ -41,7 +42,7 @@ pub(super) fn keep(there: &Pipe, wanted: &mut Settings) -> Result<(), String> {
             }
             _ => continue,
         }
-        // What stands in a URL goes nowhere else.
+        // A URL's credentials go only to that URL, so they need no destination check.
         if !is_among(key, &URLS) {
             kept = Some(key.clone());
         }

@@ -1,7 +1,7 @@
-//! Records as lines of files, one file a partition, each line once.
+//! The `file` sink: writes each record exactly once as a line, with one file per partition.
 //!
-//! With an offset goes how long the file was then. Whoever begins again cuts what was written behind
-//! that, and writes it anew. A file that somebody has renamed is begun anew, as log rotation wants it.
+//! The file's length is committed with each offset. After a restart the file is truncated to that
+//! length. A file that was renamed by log rotation is recreated.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -36,7 +36,7 @@ struct Files {
     open: BTreeMap<TopicPartition, Held>,
 }
 
-/// A file and how much of it counts.
+/// An open output file and its valid length.
 #[derive(Clone, Debug)]
 struct Held {
     path: PathBuf,
@@ -61,7 +61,7 @@ impl Sink for Files {
         Box::pin(async move {
             let name = format!("{}-{}.jsonl", partition.topic, partition.partition);
             let path = self.folder.join(name);
-            // Another node has other files.
+            // A length committed by another node refers to that node's file.
             let own = note.rsplit_once(' ').filter(|(place, _)| *place == self.place.name);
             let length = own.and_then(|(_, length)| length.parse::<u64>().ok());
             let disk = Arc::clone(&self.place.env.disk);
@@ -95,7 +95,7 @@ impl Sink for Files {
     }
 }
 
-/// A value as one line: as it is where it has no line's end in it, else as JSON.
+/// The value as one line. A value that contains line breaks is encoded as JSON.
 fn line(item: &Item) -> String {
     let text = item.text();
     if !text.contains(['\n', '\r']) {
@@ -110,7 +110,7 @@ fn line(item: &Item) -> String {
     }
 }
 
-/// Opens a file and cuts what is behind the length that was committed with it.
+/// Opens a file and truncates it to the committed length.
 fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<Held> {
     let file = disk.open(&path, OpenMode::Create)?;
     let found = file.len()?;
@@ -118,7 +118,7 @@ fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<Held> 
     if length < found {
         file.truncate(length)?;
     }
-    // A shorter one is another file: the one that was committed has been taken away.
+    // A shorter file is a new one: the committed file was rotated away.
     Ok(Held { path, file, length: length.min(found) })
 }
 
@@ -129,7 +129,7 @@ fn append(disk: &dyn Disk, mut held: Held, text: &[u8]) -> io::Result<Held> {
     }
     let written = held.file.write_all_at(&mut [IoSlice::new(text)], held.length);
     if let Err(error) = written.and_then(|()| held.file.sync_data()) {
-        // Half of it would stand there until the next attempt is longer.
+        // Remove the partial write, which a shorter retry would not overwrite.
         held.file.truncate(held.length).ok();
         let text = format!("{} cannot be written: {error}", held.path.display());
         return Err(io::Error::new(error.kind(), text));
@@ -138,7 +138,7 @@ fn append(disk: &dyn Disk, mut held: Held, text: &[u8]) -> io::Result<Held> {
     Ok(held)
 }
 
-/// Whether the path still leads to the file.
+/// Whether `path` still refers to the open file.
 fn is_at(file: &dyn File, path: &Path) -> bool {
     let Some(descriptor) = file.descriptor() else { return true };
     let id = |stat: rustix::fs::Stat| (stat.st_dev, stat.st_ino);
@@ -160,7 +160,7 @@ mod tests {
         let held = cut(&OsDisk, path.clone(), None).expect("made");
         let held = append(&OsDisk, held, b"one\n").expect("written");
         append(&OsDisk, held.clone(), b"two\n").expect("written");
-        // Killed before the second was committed.
+        // Simulate a crash before the second line was committed.
         let held = cut(&OsDisk, path.clone(), Some(held.length)).expect("opened");
         assert_eq!(read(&path), "one\n");
         let held = append(&OsDisk, held, b"two\n").expect("written");

@@ -1,10 +1,10 @@
-//! Records sent by HTTP: only to the URL that the pipe names, and never where an answer points to.
+//! The `http` sink: posts records to the configured URL, and never follows redirects.
 //!
-//! | answer | what it means |
+//! | response | action |
 //! |---|---|
-//! | 2xx | all of them are taken |
-//! | 400, 413, 422 | some will never be: halves are sent until the one is found, which becomes a letter |
-//! | everything else, and none | nothing is known: all are sent again after a pause |
+//! | 2xx | the records are delivered |
+//! | 400, 413, 422 | the batch is bisected, and each rejected record goes to the dead-letter topic |
+//! | any other, or none | the request is retried after a backoff |
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// Headers that receivers want.
+/// The setting for custom request headers.
 pub(super) const HEADER: Setting = Setting {
     name: "header.",
     default: None,
@@ -60,12 +60,12 @@ pub(super) const HEADER: Setting = Setting {
     about: "a header of each request, such as sink.header.Authorization=Bearer ...",
 };
 
-/// More of an answer is not read.
+/// The maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 struct Poster {
     endpoint: Endpoint,
-    /// Without a password that may stand in it.
+    /// The URL for messages, without its query string, which may contain a secret.
     shown: String,
     pipe: String,
     head: String,
@@ -75,11 +75,11 @@ struct Poster {
     begun: Option<Begun>,
 }
 
-/// A batch that was not taken to its end: what was is not sent again.
+/// The progress of a partly delivered batch, so that a retry does not resend its delivered records.
 struct Begun {
     partition: TopicPartition,
     first_offset: i64,
-    /// Items that are settled.
+    /// The number of leading items that were delivered or rejected.
     settled: usize,
     refused: Vec<(usize, String)>,
 }
@@ -109,7 +109,7 @@ fn open(flow: Outflow) -> Opening {
     })
 }
 
-/// What each request begins with, with the headers that the pipe names.
+/// The fixed headers of each request, including the configured ones.
 pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
     let mut head = format!("Content-Type: {kind}\r\nUser-Agent: keld\r\n");
     for (name, value) in options.all("header.") {
@@ -123,7 +123,7 @@ pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
     Ok(head)
 }
 
-/// What is at the URL that a setting of the pipe names.
+/// Creates the endpoint for a URL. `setting` names the URL's setting in errors.
 pub(super) async fn endpoint(
     place: &Place,
     options: &Options,
@@ -131,14 +131,14 @@ pub(super) async fn endpoint(
     url: String,
 ) -> Result<Endpoint, String> {
     let (env, tls) = (place.env.clone(), place.outward_tls(options)?);
-    // Certificates are read.
+    // This blocks while it reads certificates.
     let open = move || Endpoint::new(&env, &url, &tls);
     let endpoint = place.env.block("open a URL", open).await;
     let endpoint = endpoint.ok_or_else(|| format!("{setting} cannot be opened"))?;
     endpoint.map_err(|error| format!("{setting}: {error}"))
 }
 
-/// What an answer says of the values that were sent.
+/// The outcome of one request of the `http` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Verdict {
     Taken,
@@ -146,7 +146,7 @@ enum Verdict {
     Again(String),
 }
 
-/// What an answer says, in a line for people.
+/// Summarizes a response for an error message.
 pub(super) fn said(answer: &Answer) -> String {
     let text = String::from_utf8_lossy(&answer.body);
     let text: String = text.chars().filter(|letter| !letter.is_control()).take(200).collect();
@@ -215,7 +215,7 @@ impl Poster {
     }
 }
 
-/// JSON as it is, everything else as a text.
+/// The value as JSON. A value that is not valid JSON becomes a string.
 pub(super) fn value(item: &Item) -> Value {
     match &item.value {
         Payload::Nothing => Value::Null,
@@ -235,7 +235,7 @@ impl Sink for Poster {
             });
             let (settled, mut refused) =
                 begun.map_or((0, Vec::new()), |begun| (begun.settled, begun.refused));
-            // Stretches that are still to be sent, the next one last.
+            // A stack of the ranges that remain to be sent.
             let rest =
                 batch.items.get(settled..).unwrap_or_default().chunks(self.batch).enumerate();
             let mut left: Vec<(usize, &[Item])> =

@@ -1,13 +1,13 @@
-//! Records as documents of OpenSearch and Elasticsearch, by their bulk API.
+//! The `opensearch` sink: indexes records in OpenSearch or Elasticsearch with the bulk API.
 //!
-//! Each document has an id of its record's place, or of its key, so what comes again replaces itself.
-//! Every document has an answer of its own:
+//! A document's id comes from the record's offset or key, so redelivery is idempotent. Each
+//! document has its own status:
 //!
-//! | status | what it means |
+//! | status | action |
 //! |---|---|
-//! | 2xx, and 404 of a deletion | it is done |
-//! | 429, 5xx | the batch is sent again after a pause |
-//! | everything else | it will never be taken, and becomes a letter |
+//! | 2xx, and 404 for a delete | done |
+//! | 429, 5xx | the batch is retried after a backoff |
+//! | any other | the record goes to the dead-letter topic |
 
 use std::time::Duration;
 
@@ -49,10 +49,10 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// Requests are not much longer, as servers have a bound for them.
+/// A request is sent once its body reaches this size, because servers limit request sizes.
 const BODY_BYTES: usize = 5 << 20;
 
-/// More of an answer is not read.
+/// The maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -80,7 +80,8 @@ fn open(flow: Outflow) -> Opening {
     })
 }
 
-/// What the server says of documents, by their place; the error is the reason to send all again.
+/// The rejected documents of a bulk response, by index. An error means that the batch must be
+/// retried.
 fn judge(answer: &Value, count: usize) -> Result<Vec<(usize, String)>, String> {
     let items = answer["items"].as_array().filter(|items| items.len() == count);
     let items = items.ok_or("it does not answer as its bulk API does")?;
@@ -103,7 +104,7 @@ fn judge(answer: &Value, count: usize) -> Result<Vec<(usize, String)>, String> {
 }
 
 impl Indexer {
-    /// The lines of an item, or why it has none.
+    /// The bulk API lines for an item.
     fn lines(&self, item: &Item) -> Result<String, String> {
         let index = self.index.replace("{topic}", &item.topic).to_lowercase();
         let place = || format!("{}-{}-{}", item.topic, item.partition, item.offset);

@@ -1,7 +1,7 @@
-//! Records as rows of PostgreSQL, each key as its last record has it.
+//! The `postgres` sink: upserts and deletes rows by primary key.
 //!
-//! How far a partition is stands in a table of the same database, `keld_offsets`, and changes in one
-//! transaction with the rows: what comes again is passed over.
+//! Offsets are stored in the table `keld_offsets`, in the same transaction as the rows, so
+//! redelivered records are skipped.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,8 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// Where offsets are kept; `refused` has items of the last batch that the database did not take.
+/// Creates the offsets table. `refused` lists the records of the last batch that the database
+/// rejected.
 const OFFSETS: &str = "CREATE TABLE IF NOT EXISTS keld_offsets (pipe text, topic text, part int, \
                        topic_id text, next bigint, refused text, PRIMARY KEY (pipe, topic, part))";
 
@@ -55,7 +56,7 @@ struct Upserts {
     login: Login,
     table: String,
     wire: Option<Wire>,
-    /// Tells topics from others that had their names before.
+    /// Topic ids, which reveal a recreated topic.
     ids: BTreeMap<TopicName, String>,
     targets: BTreeMap<TopicName, Target>,
 }
@@ -82,13 +83,13 @@ impl Upserts {
             return Ok(wire);
         }
         let mut wire = Wire::open(&self.env, &self.login, false).await?;
-        // Texts are quoted as the standard has it, whatever the server is set to.
+        // `literal` relies on standard string quoting, whatever the server's default is.
         wire.rows("SET standard_conforming_strings = on").await?;
         wire.rows(OFFSETS).await?;
         Ok(wire)
     }
 
-    /// The table of a topic, as it is now.
+    /// The columns and key of a topic's target table, cached until a write fails.
     async fn target(&mut self, wire: &mut Wire, topic: &TopicName) -> Result<Target, String> {
         if let Some(target) = self.targets.get(topic) {
             return Ok(target.clone());
@@ -114,7 +115,7 @@ impl Upserts {
         Ok(target)
     }
 
-    /// Brings a batch into its table; everything in one transaction.
+    /// Writes a batch and its offset in one transaction.
     async fn carry(&mut self, wire: &mut Wire, batch: &Batch) -> Result<Written, String> {
         let TopicPartition { topic, partition } = &batch.partition;
         let target = self.target(wire, topic).await?;
@@ -132,7 +133,7 @@ impl Upserts {
             literal(&id)
         );
         wire.rows(&first).await?;
-        // Whoever else believes to have the partition waits here.
+        // The row lock serializes writers that both believe that they own the partition.
         let known =
             format!("SELECT topic_id, next, refused FROM keld_offsets WHERE {place} FOR UPDATE");
         let known = wire.rows(&known).await?.into_iter().next().unwrap_or_default();
@@ -144,7 +145,8 @@ impl Upserts {
         };
         let new = batch.items.partition_point(|item| item.offset < next);
         let (old, items) = batch.items.split_at(new);
-        // The offsets were not committed, so nobody has heard of these either.
+        // The group offset was not committed, so these records may not have reached the dead-letter
+        // topic.
         let mut refused: Vec<(usize, String)> = told
             .as_array()
             .into_iter()
@@ -173,15 +175,14 @@ impl Upserts {
     }
 }
 
-/// Brings items in, but for those that the database will never take: halves are tried until the one is
-/// found.
+/// Writes items, and returns those that the database rejects. It finds them by bisecting the batch.
 async fn insert(
     wire: &mut Wire,
     target: &Target,
     items: &[Item],
 ) -> Result<Vec<(usize, String)>, String> {
     let mut refused = Vec::new();
-    // Stretches that are still to come, the next one last.
+    // A stack of the ranges that remain to be written.
     let mut left = vec![(0, items)];
     while let Some((place, items)) = left.pop() {
         if items.is_empty() {
@@ -243,7 +244,8 @@ impl Sink for Upserts {
             let written = self.carry(&mut wire, batch).await;
             match &written {
                 Ok(_) => self.wire = Some(wire),
-                // The connection ends, and with it what was not committed. Perhaps the table has changed.
+                // Dropping the connection rolls the transaction back. The table may have been
+                // altered.
                 Err(_) => self.targets.clear(),
             }
             written

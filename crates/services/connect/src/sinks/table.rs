@@ -1,8 +1,7 @@
-//! Records as rows of tables, a table a topic, which every engine reads that knows Apache Iceberg.
+//! The `table` sink: writes each topic to an Apache Iceberg table.
 //!
-//! Records are collected for a while, as a file of each batch would be small. How far the table is stands
-//! in the table itself and changes with its files, so whoever goes on after a kill, or beside somebody who
-//! is thought to be dead, writes what is not there yet and nothing else.
+//! Records are buffered to avoid small files. Each partition's offset is committed in the table
+//! with its files. So neither a restart nor a zombie writer can duplicate or skip a record.
 
 mod catalog;
 mod objects;
@@ -87,49 +86,49 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// Bytes of records that are collected at most: they do not wait for the interval then.
+/// At this many buffered bytes, all buffers are flushed before the interval ends.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
-/// What a record takes beside its bytes.
+/// The estimated memory overhead per buffered record in bytes.
 const ROW_BYTES: usize = 100;
 
-/// How often a commit is tried while others commit, too.
+/// The maximum number of attempts for a commit that conflicts with other writers.
 const ATTEMPTS_MAX: u32 = 100;
 
 struct Tables {
     place: Place,
-    /// Before the names of properties that say how far partitions are.
+    /// The prefix of the table properties that store this pipe's offsets.
     prefix: String,
     catalog: Catalog,
     interval: Duration,
     file_bytes_max: i64,
     history_ms: i64,
-    /// What the pipe says of new columns.
+    /// The column types from `sink.column.NAME`.
     told: BTreeMap<String, keld_tables::Kind>,
-    /// The same with what the last schema says.
+    /// The configured column types, merged with those of the latest schema.
     kinds: Arc<BTreeMap<String, keld_tables::Kind>>,
     schema: Option<Arc<Schema>>,
     held: BTreeMap<TopicPartition, Held>,
 }
 
-/// What was collected of a partition.
+/// The buffered rows of one partition.
 struct Held {
-    /// Tells the topic from another one that had its name before.
+    /// The topic id, which reveals a recreated topic.
     topic_id: String,
     rows: Arc<Vec<Row>>,
     bytes: usize,
-    /// Where the partition goes on.
+    /// The offset after the buffered records.
     next: i64,
-    /// When the first of it came.
+    /// When the oldest buffered batch arrived.
     since: Option<Duration>,
 }
 
-/// Files that wait for their commit.
+/// Data files that are written but not yet committed.
 struct Made {
     columns: Columns,
     files: Vec<File>,
     merged: BTreeSet<String>,
-    /// Properties, with what they must have been.
+    /// The offset properties to update: name, expected value and new value.
     moves: Vec<(String, Option<String>, String)>,
 }
 
@@ -157,7 +156,8 @@ fn open(flow: Outflow) -> Opening {
     })
 }
 
-/// How far a partition is, as a property says; a topic that was made anew begins anew.
+/// Parses an offset property. Returns 0 if it is missing or belongs to an earlier topic of the same
+/// name.
 fn position(told: Option<&str>, topic_id: &str) -> i64 {
     let told = told.and_then(|told| told.split_once(' ')).filter(|(id, _)| *id == topic_id);
     told.and_then(|(_, next)| next.parse().ok()).unwrap_or_default()
@@ -172,7 +172,7 @@ impl Tables {
         format!("{:016x}", self.place.env.random.next_u64())
     }
 
-    /// Puts everything that was collected of a topic into its table; where its partitions go on.
+    /// Commits all buffered rows of a topic, and returns the offsets to commit to the group.
     async fn flush(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, Offset)>, String> {
         let mut is_there = false;
         for _ in 0..ATTEMPTS_MAX {
@@ -198,14 +198,14 @@ impl Tables {
         }
         for (partition, _) in &safe {
             if let Err(reason) = self.merge(partition).await {
-                // The table is whole without that, and the next commit tries again.
+                // Compaction is optional, and is retried after the next commit.
                 tracing::warn!(%partition, reason, "small files of a table were not merged");
             }
         }
         Ok(safe)
     }
 
-    /// Writes files of what is not in the table yet.
+    /// Writes data files for the buffered rows that the table does not have yet.
     async fn make(&mut self, topic: &TopicName) -> Result<Made, String> {
         let table = self.catalog.current(topic).await?;
         let (mut made, mut columns) = (Vec::new(), table.columns());
@@ -281,7 +281,7 @@ impl Tables {
         Ok(false)
     }
 
-    /// Makes one of a partition's small files, where there are many.
+    /// Compacts a partition's small files if there are enough of them.
     async fn merge(&mut self, partition: &TopicPartition) -> Result<(), String> {
         let topic = &partition.topic;
         let Some(table) = self.catalog.cached(topic) else { return Ok(()) };
@@ -341,7 +341,7 @@ impl Sink for Tables {
         if let Some(schema) = &batch.schema
             && self.schema.as_ref().is_none_or(|known| !Arc::ptr_eq(known, schema))
         {
-            // What the pipe says counts before the schema.
+            // Configured types override those of the schema.
             let mut kinds = keld_tables::kinds(schema);
             kinds.extend(self.told.clone());
             (self.kinds, self.schema) = (Arc::new(kinds), Some(Arc::clone(schema)));

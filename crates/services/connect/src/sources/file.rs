@@ -1,15 +1,14 @@
-//! Lines of files as they grow, each once: through rotation, truncation and restarts.
+//! The `file` source: tails files exactly once across rotation, truncation and restarts.
 //!
-//! A file is known by its device and inode, not by its name. It is read to its end although it was renamed,
-//! and the one that has its name now from its start. How far each was read is written in one transaction
-//! with its lines.
+//! A file is identified by its device and inode. A renamed file is read to its end, and its
+//! replacement from the start. Positions are committed in the same transaction as the lines.
 //!
-//! | what happens to a file | what is done |
+//! | event | action |
 //! |---|---|
-//! | it grows | its new lines are read; one without an end waits for it |
-//! | it is renamed, or deleted | it is read to its end, then forgotten |
-//! | it is shorter than what was read | it was emptied: it is read from its start |
-//! | another file gets its inode | its first bytes are others: it is read from its start |
+//! | the file grows | new lines are read; an unterminated line waits for its newline |
+//! | the file is renamed or deleted | it is read to its end, then forgotten |
+//! | the file is shorter than the position | it was truncated, and is read from the start |
+//! | another file reuses the inode | its first bytes differ, so it is read from the start |
 
 mod files;
 mod followed;
@@ -62,16 +61,16 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// How often is looked for files that are new.
+/// How often to scan for new files.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// How often files are looked at that had nothing new.
+/// The poll interval while no file has new data.
 const REST: Duration = Duration::from_millis(100);
 
-/// The name of the position that says that the pipe has run before.
+/// The key of the position that marks that the pipe has run before.
 const BEGUN: &str = "begun";
 
-/// Events that are written in one transaction at most.
+/// The maximum number of events per transaction.
 const EVENTS_MAX: usize = 5000;
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
@@ -155,11 +154,11 @@ fn run(flow: Inflow) -> Endless {
                     let begins = begins.clone();
                     let mut file = Followed::new(new, begins, bytes_max, at.as_ref(), is_from_end);
                     file.is_named = is_named;
-                    // Also that nothing was read of it is remembered.
+                    // Store a position even before anything is read.
                     changes.push((id.to_string(), Some(file.position())));
                     files.insert(id, file);
                 }
-                // What is nowhere any more was read as far as it could be.
+                // Forget the positions of files that no longer exist.
                 let gone = std::mem::take(&mut known).into_keys();
                 changes.extend(gone.map(|id| (id.to_string(), None)));
                 if std::mem::take(&mut is_new) {
@@ -168,7 +167,7 @@ fn run(flow: Inflow) -> Endless {
             }
             let wanted = files.iter().filter_map(|(id, file)| Some((*id, file.wanted()?)));
             let mut wanted: Vec<_> = wanted.collect();
-            // So that the last ones have their turn, too.
+            // Rotate the order, so that no file starves.
             turn = (turn + 1) % wanted.len().max(1);
             wanted.rotate_left(turn);
             let reads = env.block("read files", move || read(wanted)).await;

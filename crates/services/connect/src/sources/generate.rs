@@ -1,4 +1,4 @@
-//! Events out of nothing, for trials: numbered, of every level, at a steady pace.
+//! The `generate` source: produces numbered test events of every log level at a fixed rate.
 
 use std::time::Duration;
 
@@ -30,10 +30,10 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// So often a second events are made.
+/// The number of batches per second.
 const ROUNDS: u64 = 10;
 
-/// How levels follow each other: most events say little.
+/// The repeating sequence of log levels, mostly low ones.
 const LEVELS: [&str; 10] =
     ["debug", "info", "debug", "trace", "info", "debug", "warn", "debug", "info", "error"];
 

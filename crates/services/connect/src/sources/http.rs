@@ -1,11 +1,12 @@
-//! Events by HTTP, one or many in a request, answered when the promises of their classes hold.
+//! The `http` source: accepts events by POST, and responds once they are acknowledged as their
+//! classes require.
 //!
-//! | body | what it is |
+//! | body | events |
 //! |---|---|
-//! | JSON | an event, a list of them, or one behind the other in lines |
-//! | CloudEvents | one in a body of its own, a batch, or one in headers with its data as the body |
+//! | JSON | one event, an array, or one event per line |
+//! | CloudEvents | structured, batched or binary mode |
 //! | a form | one event, as Python's `HTTPHandler` sends it |
-//! | plain text | an event a line |
+//! | plain text | one event per line |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,7 +70,7 @@ async fn take(gate: Arc<Gate>, request: Request) -> Response {
     }
 }
 
-/// What became of the events of a request, all classes together.
+/// The response body: the request's event counts, summed over all classes.
 fn told(tally: &Tally) -> Value {
     let mut all = keld_pipes::Counts::default();
     tally.values().for_each(|counts| all.add(*counts));
@@ -77,7 +78,7 @@ fn told(tally: &Tally) -> Value {
     counts.map(|(name, count)| (name.to_owned(), json!(count))).collect::<Map<_, _>>().into()
 }
 
-/// A value of a body.
+/// One JSON value from a request body.
 struct Posted {
     value: Value,
     is_event: bool,
@@ -106,7 +107,7 @@ fn posted(options: &Options, values: Vec<Value>, now_ns: i64) -> Vec<Posted> {
 fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
     let kind = field(headers, header::CONTENT_TYPE).to_ascii_lowercase();
     let kind = kind.split(';').next().unwrap_or_default().trim();
-    // Programs that send JSON without a word about it, as curl does, call it a form.
+    // Clients such as curl label JSON as a form unless they are given a content type.
     let looks_like_json = matches!(body.trim_ascii_start().first(), Some(b'{' | b'['));
     if headers.contains_key("ce-specversion") {
         return Ok(vec![cloud_event(headers, kind, body)]);
@@ -121,11 +122,11 @@ fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
     }
 }
 
-/// One whose attributes are headers: `ce-type` and so on.
+/// Reads a CloudEvent in binary mode, whose attributes are `ce-` headers.
 fn cloud_event(headers: &HeaderMap, kind: &str, body: &[u8]) -> Value {
     let attributes = headers.iter().filter_map(|(name, value)| {
         let name = name.as_str().strip_prefix("ce-")?;
-        // Letters beyond ASCII are escaped as in addresses.
+        // Non-ASCII characters are percent-encoded.
         let value = unescaped(&String::from_utf8_lossy(value.as_bytes()), false);
         Some((name.to_owned(), Value::from(value)))
     });
@@ -137,7 +138,8 @@ fn cloud_event(headers: &HeaderMap, kind: &str, body: &[u8]) -> Value {
     event.into()
 }
 
-/// `name=value&name=value`. Python writes `None` for what it does not know.
+/// Parses a URL-encoded form. Python's placeholders for missing values, such as `None`, are
+/// dropped.
 fn form(body: &[u8]) -> Value {
     let text = String::from_utf8_lossy(body);
     let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {

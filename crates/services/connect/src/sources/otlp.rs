@@ -1,4 +1,4 @@
-//! Logs of OpenTelemetry's exporters: by gRPC, and over HTTP in protobuf or JSON.
+//! The `otlp` source: accepts OpenTelemetry logs over gRPC, and over HTTP in Protobuf or JSON.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ const KIND: Kind = Kind {
 
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// Where logs are sent, and what is called to take them.
+/// The HTTP path of OTLP log exports. `CALL` is the gRPC method.
 const PATH: &str = "/v1/logs";
 const CALL: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 
@@ -72,7 +72,7 @@ async fn taken(gate: &Gate, request: Request, is_call: bool) -> Result<Response,
     };
     let events = events.map_err(|reason| refusal(StatusCode::BAD_REQUEST, &reason))?;
     flow.outlet.write(items(events, now_ns)).await.map_err(|refused| web::later(&refused))?;
-    // An answer without anything in it: all of them are taken.
+    // An empty response means that all records were accepted.
     if is_json {
         return Ok(web::answer(StatusCode::OK, &serde_json::json!({})));
     }

@@ -1,7 +1,7 @@
-//! Syslog by UDP, TCP and TLS.
+//! The `syslog` source: accepts messages over UDP, TCP and TLS.
 //!
-//! Nobody answers a message of syslog, so a connection is not read on until what came by it is written:
-//! its sender waits, and keeps what is not sent. Datagrams that find no reader are dropped by the system.
+//! Syslog has no acknowledgements. For backpressure, a connection is not read until its earlier
+//! messages are written. The kernel drops datagrams that are not read in time.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -35,23 +35,23 @@ const KIND: Kind = Kind {
     }],
 };
 
-/// Connections that wait to be accepted.
+/// The listen backlog.
 const BACKLOG: u32 = 128;
 
-/// The largest datagram.
+/// The maximum size of a datagram.
 const DATAGRAM_BYTES_MAX: usize = 65_536;
 
-/// How much of a connection is read at once.
+/// The size of a connection's read buffer.
 const READ_BYTES: usize = 64 * 1024;
 
-/// Datagrams that are written together, and such writes that are under way.
+/// The maximum number of datagrams per write. `WRITES_MAX` such writes may be in flight.
 const DATAGRAMS_MAX: usize = 500;
 const WRITES_MAX: usize = 8;
 
-/// The pause before what could not be written is tried again.
+/// The backoff after a failed write or accept.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// No handshake of TLS may take longer.
+/// The TLS handshake timeout.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
@@ -110,9 +110,10 @@ fn run(flow: Inflow) -> Endless {
     })
 }
 
-/// Writes messages, again and again until they are: their sender will not send them again.
+/// Writes messages, retrying until that succeeds, because the client will not resend them.
 async fn write(flow: &Inflow, items: Vec<Item>) {
-    // What is critical stays; what may be shed has been, if it had to.
+    // Events that may be shed do not fail the write, so only events that must be kept cause a
+    // retry.
     while let Err(refused) = flow.outlet.write(items.clone()).await {
         if let Refused::Failed(reason) = &refused {
             flow.report.is("failed", reason);
@@ -128,7 +129,7 @@ async fn receive(flow: &Inflow, mut socket: Box<dyn Datagrams>) -> Result<Infall
     loop {
         let now_ns = flow.now_ns();
         let mut items = Vec::new();
-        // All that are there, as one write costs little more than one message.
+        // Drain all available datagrams, since a batch costs little more than a single message.
         let came = poll_fn(|context| {
             while items.len() < DATAGRAMS_MAX {
                 match socket.poll_receive(context, &mut buffer) {

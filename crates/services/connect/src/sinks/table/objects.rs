@@ -1,6 +1,6 @@
-//! Where the files of tables are: a folder, or an object store.
+//! File storage for Iceberg tables: a local directory or S3.
 //!
-//! Of both a table needs one thing beyond writing and reading: making a file only if nobody else has.
+//! Besides reads and writes, commits need exclusive creation and consistent listings.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
@@ -11,17 +11,17 @@ use keld_pipes::Options;
 use super::s3::S3;
 use crate::place::Place;
 
-/// No file of a table is longer.
+/// The maximum size of a file that is read.
 const BYTES_MAX: u64 = 2 << 30;
 
-/// See the module's documentation. Paths are relative.
+/// The storage below `sink.location`. All paths are relative to that location.
 pub(super) enum Objects {
     Folder { env: Env, root: PathBuf },
     Store(Box<S3>),
 }
 
 impl Objects {
-    /// Says in a sentence what is wrong with the settings.
+    /// Opens the storage that `sink.location` names.
     pub(super) async fn new(place: &Place, options: &Options) -> Result<Self, String> {
         let location = options.text("location").trim_end_matches('/');
         if location.starts_with("s3://") {
@@ -37,7 +37,7 @@ impl Objects {
         Ok(Self::Folder { env: place.env.clone(), root })
     }
 
-    /// What other programs call a place in it.
+    /// The absolute location of `path`, as query engines address it.
     pub(super) fn location(&self, path: &str) -> String {
         match self {
             Self::Folder { root, .. } => format!("{}/{path}", root.display()),
@@ -45,7 +45,7 @@ impl Objects {
         }
     }
 
-    /// Works on the disk beside the tasks.
+    /// Runs a disk operation on the blocking thread pool.
     async fn work<T: Send + 'static>(
         env: &Env,
         path: PathBuf,
@@ -58,7 +58,7 @@ impl Objects {
         done.unwrap_or_else(|| Err("files of a table: it has failed".to_owned()))
     }
 
-    /// The bytes of a file that is there.
+    /// Reads a file, or returns `None` if it does not exist.
     pub(super) async fn get(&self, path: String) -> Result<Option<Vec<u8>>, String> {
         let (env, root) = match self {
             Self::Folder { env, root } => (env, root),
@@ -90,12 +90,12 @@ impl Objects {
         Ok(entries.into_iter().map(|it| it.name).filter(|name| name.starts_with(prefix)).collect())
     }
 
-    /// Writes a file whole, over one that may be there.
+    /// Creates or replaces a file atomically.
     pub(super) async fn put(&self, path: String, bytes: Vec<u8>) -> Result<(), String> {
         self.write(path, bytes, false).await.map(drop)
     }
 
-    /// Writes a file whole if there is none; false if there is.
+    /// Creates a file atomically. Returns false if it already exists.
     pub(super) async fn put_new(&self, path: String, bytes: Vec<u8>) -> Result<bool, String> {
         self.write(path, bytes, true).await
     }
@@ -115,7 +115,7 @@ impl Objects {
                 .write_all_at(&mut [IoSlice::new(&bytes)], 0)
                 .and_then(|()| file.sync_data())
                 .and_then(|()| match is_new {
-                    // A second name is given only where there is none.
+                    // Unlike a rename, a hard link fails if the target exists.
                     true => std::fs::hard_link(&temporary, path),
                     false => disk.rename(&temporary, path),
                 });
@@ -130,7 +130,7 @@ impl Objects {
         Self::work(env, root.join(path), write).await
     }
 
-    /// Deletes a file; it need not be there.
+    /// Deletes a file if it exists.
     pub(super) async fn delete(&self, path: String) -> Result<(), String> {
         let (env, root) = match self {
             Self::Folder { env, root } => (env, root),

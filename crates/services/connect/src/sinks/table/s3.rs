@@ -1,9 +1,9 @@
-//! Object stores that speak S3: requests signed as Amazon's version 4 wants it.
+//! A minimal S3 client with AWS Signature Version 4.
 //!
 //! ```text
-//! request   method, path, query, headers by name, their names, SHA-256 of the body; a line each
+//! request   method, path, query, sorted headers, their names, SHA-256 of the body; one line each
 //! to sign   AWS4-HMAC-SHA256, time, DAY/REGION/s3/aws4_request, SHA-256 of the request
-//! key       HMAC of day, region, s3 and aws4_request, each with the one before as its key
+//! key       chained HMAC of day, region, s3 and aws4_request
 //! ```
 
 use std::time::Duration;
@@ -16,25 +16,25 @@ use ring::{digest, hmac};
 use crate::place::Place;
 use crate::sinks::http::endpoint;
 
-/// How long an answer may take, with the time that a large body needs.
+/// The request timeout, which includes the transfer of large bodies.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// No file of a table is longer.
+/// The maximum size of an object that is read.
 const ANSWER_BYTES_MAX: usize = 2 << 30;
 
-/// See the module's documentation.
+/// A client for one prefix of an S3 bucket.
 pub(super) struct S3 {
     env: Env,
-    /// Its URL, such as `http://host:port`, without a path.
+    /// The endpoint URL without a path, such as `http://host:port`.
     url: String,
     server: Endpoint,
     bucket: String,
-    /// Before each path; empty, or with a slash at its end.
+    /// The key prefix: empty, or ending in a slash.
     prefix: String,
     signer: Signer,
 }
 
-/// Who asks whom.
+/// The host, region and credentials for signing requests.
 struct Signer {
     host: String,
     region: String,
@@ -50,7 +50,7 @@ fn sha256(bytes: &[u8]) -> String {
     hex(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 
-/// A path as requests and signatures have it.
+/// Percent-encodes a path for requests and signatures.
 fn escaped(path: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
     let letter = |byte: u8| match is_plain(byte) {
@@ -73,7 +73,7 @@ fn elements(xml: &str, name: &str) -> Vec<String> {
 }
 
 impl Signer {
-    /// The headers that say who asks.
+    /// The SigV4 authentication headers of a request.
     fn signed(&self, method: &str, target: &str, body: &[u8], now_ms: i64) -> String {
         let now = time::text(now_ms.div_euclid(1000).saturating_mul(1_000_000_000));
         let now: String = now.split('.').next().unwrap_or_default().replace(['-', ':'], "") + "Z";
@@ -214,13 +214,13 @@ impl S3 {
         }
     }
 
-    /// False if it should be new and is there already.
+    /// Uploads an object. With `is_new`, returns false instead of overwriting an existing one.
     pub(super) async fn put(&self, path: &str, body: &[u8], is_new: bool) -> Result<bool, String> {
         let more = if is_new { "If-None-Match: *\r\n" } else { "" };
         let answer = self.ask("PUT", path, body, more).await?;
         match answer.status {
             200..300 => Ok(true),
-            // 409: somebody else makes it at the same time.
+            // 409 means a concurrent conditional write of the same key.
             409 | 412 if is_new => Ok(false),
             _ => Err(self.refusal(path, &answer)),
         }

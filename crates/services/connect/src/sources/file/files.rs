@@ -1,4 +1,4 @@
-//! Finding and reading files. Everything here blocks.
+//! Finds and reads the files of the `file` source. All functions do blocking I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,19 +11,19 @@ use keld_env::{Disk, File, FileKind, OpenMode};
 
 use crate::place::Folders;
 
-/// How much of a file is read at once.
+/// The maximum number of bytes read from one file per round.
 const READ_BYTES: usize = 256 * 1024;
 
-/// How much of all files together.
+/// A round ends once this many bytes have been read from all files.
 const ROUND_BYTES: usize = 4 << 20;
 
-/// The first bytes, by which a file is told from another one with its inode.
+/// The number of leading bytes that fingerprint a file, to detect inode reuse.
 pub(super) const HEAD_BYTES: usize = 256;
 
-/// More files than one pipe follows, and a bound on what is open.
+/// The maximum number of files per pipe, which bounds open file descriptors.
 const FILES_MAX: usize = 1000;
 
-/// What a file is known by, whatever its name.
+/// The identity of a file, which survives a rename.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Id {
     device: u64,
@@ -47,7 +47,7 @@ impl Id {
     }
 }
 
-/// Names with `*` for any letters and `?` for one, in folders and in the file's own.
+/// A path pattern with `*` and `?` wildcards in any component.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Glob(Vec<String>);
 
@@ -71,7 +71,7 @@ impl Glob {
                 continue;
             }
             let below = |folder: &PathBuf| {
-                // One that cannot be listed has nothing that could be read.
+                // Skip directories that cannot be listed.
                 let entries = disk.list(folder).unwrap_or_default().into_iter();
                 let named = entries.filter(|entry| matches(part, &entry.name));
                 named.map(|entry| folder.join(entry.name)).collect::<Vec<_>>()
@@ -82,7 +82,8 @@ impl Glob {
     }
 }
 
-/// Whether a name is as a pattern has it. Hidden files have to be named.
+/// Whether `name` matches a wildcard pattern. Hidden files match only a pattern that starts with a
+/// dot.
 fn matches(pattern: &str, name: &str) -> bool {
     if name.starts_with('.') && !pattern.starts_with('.') {
         return false;
@@ -90,7 +91,7 @@ fn matches(pattern: &str, name: &str) -> bool {
     let (pattern, name): (Vec<char>, Vec<char>) =
         (pattern.chars().collect(), name.chars().collect());
     let (mut at, mut place) = (0, 0);
-    // Where the last star stands, and up to where it reaches.
+    // For backtracking: the index of the last `*`, and the end of its match.
     let mut star: Option<(usize, usize)> = None;
     while place < name.len() {
         match (pattern.get(at), star) {
@@ -112,7 +113,7 @@ fn matches(pattern: &str, name: &str) -> bool {
     pattern.get(at..).unwrap_or_default().iter().all(|letter| *letter == '*')
 }
 
-/// A file that was not followed yet.
+/// A newly discovered file.
 #[derive(Clone, Debug)]
 pub(super) struct New {
     pub(super) id: Id,
@@ -120,21 +121,21 @@ pub(super) struct New {
     pub(super) file: Arc<dyn File>,
     pub(super) length: u64,
     pub(super) head: Vec<u8>,
-    /// The pipe's paths lead to it.
+    /// Whether the file matches `source.paths`.
     pub(super) is_named: bool,
 }
 
-/// What a look at the folders has found.
+/// The result of scanning for files.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    /// Where files are now that were followed already.
+    /// The current paths of files that are already being tailed.
     pub(super) paths: BTreeMap<Id, String>,
     pub(super) new: Vec<New>,
     pub(super) problems: Vec<String>,
 }
 
-/// Looks for the files of a pipe. `known` are those that are followed. `lost` are paths where some were
-/// when the pipe ran last: one that was renamed since is still in its folder.
+/// Scans for a pipe's files. `known` are being tailed. `lost` are the last paths of files from the
+/// previous run, whose directories are searched in case they were renamed.
 pub(super) fn look(
     disk: &dyn Disk,
     globs: &[Glob],
@@ -177,13 +178,13 @@ pub(super) fn look(
     found
 }
 
-/// A file with its length and its first bytes.
+/// An open file with its length and its first bytes.
 type Opened = (Arc<dyn File>, u64, Vec<u8>);
 
-/// A file that is open, and from where it is read on.
+/// An open file and the position from which to read.
 pub(super) type Wanted = (Arc<dyn File>, u64);
 
-/// Opens a file for its text; nothing where it is none.
+/// Opens a text file. Returns `None` for anything else.
 fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened>, String> {
     if !matches!(disk.stat(path), Ok(Some((FileKind::File, _)))) {
         return Ok(None);
@@ -193,7 +194,7 @@ fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened
     let file = disk.open(path, OpenMode::Read).map_err(told)?;
     let head = head(&*file).map_err(told)?;
     if let Err(InvalidText::Other(what)) = Text::decode(head.clone()) {
-        // As old logs are: their lines were read before they were packed.
+        // Typically a compressed rotated log, whose lines were read before it was compressed.
         tracing::debug!(path = %path.display(), "not followed: it is {what}");
         return Ok(None);
     }
@@ -201,7 +202,7 @@ fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened
     Ok(Some((file, length, head)))
 }
 
-/// What came of a file: bytes from where it was read to, or its length where that is less.
+/// The result of reading a file: new bytes, a truncation, or an error.
 #[derive(Debug)]
 pub(super) enum Bytes {
     More(Vec<u8>),
@@ -209,7 +210,8 @@ pub(super) enum Bytes {
     Failed(io::Error),
 }
 
-/// Reads on in files, each from a position, until enough is read; the others have their turn later.
+/// Reads each file from its position until `ROUND_BYTES` is reached. The other files wait for the
+/// next round.
 pub(super) fn read(wanted: Vec<(Id, Wanted)>) -> Vec<(Id, Bytes)> {
     let mut taken = 0;
     let read = |file: &dyn File, position: u64| {
@@ -232,7 +234,7 @@ pub(super) fn read(wanted: Vec<(Id, Wanted)>) -> Vec<(Id, Bytes)> {
     each.collect()
 }
 
-/// The first bytes of an open file.
+/// Reads the first bytes of a file, which are its fingerprint.
 pub(super) fn head(file: &dyn File) -> io::Result<Vec<u8>> {
     let mut head = vec![0; HEAD_BYTES];
     let read = file.read_at(&mut head, 0)?;

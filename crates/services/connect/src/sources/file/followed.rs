@@ -1,4 +1,4 @@
-//! One file that is followed: what was read of it, and what that says when the pipe begins again.
+//! The read state of one tailed file, and its stored position.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,14 @@ use serde_json::{Value, json};
 
 use super::files::{self, Bytes, New};
 
-/// How long an event may go on in a next line, and half a line of a file that nobody names any more.
+/// The idle time after which a multiline event is flushed, and also the unterminated last line of a
+/// rotated file.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long a file that was renamed or deleted is still looked at: its writer may not know yet.
+/// How long a renamed or deleted file is still polled, since its writer may still have it open.
 const FAREWELL: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// A file that the `file` source is tailing.
 #[derive(Debug)]
 pub(super) struct Followed {
     pub(super) path: String,
@@ -25,26 +26,26 @@ pub(super) struct Followed {
     joiner: Joiner,
     begins: Begins,
     bytes_max: usize,
-    /// The end of the last event that was given.
+    /// The position after the last emitted event.
     pub(super) end: u64,
-    /// The first bytes, by which it is told from others.
+    /// The file's first bytes, which are its fingerprint.
     head: Vec<u8>,
-    /// The pipe's paths lead to it.
+    /// Whether the file still matches `source.paths`.
     pub(super) is_named: bool,
-    /// When something came last.
+    /// When the file last grew.
     grew: Monotonic,
-    /// There may be more events in what was read: nothing more is read before they are given.
+    /// Whether buffered bytes may contain more events. Reading pauses until those are emitted.
     pub(super) is_behind: bool,
 }
 
-/// FNV-1a.
+/// The FNV-1a hash of `bytes`.
 fn sum(bytes: &[u8]) -> u64 {
     let step = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
 impl Followed {
-    /// A file that is new here, or was read up to a position.
+    /// Starts tailing a file. It resumes at `position` if the fingerprint matches.
     pub(super) fn new(
         new: New,
         begins: Begins,
@@ -73,7 +74,7 @@ impl Followed {
         followed
     }
 
-    /// What somebody shows as an example.
+    /// An instance without a file, for sample input.
     pub(super) fn of_sample(begins: Begins, bytes_max: usize) -> Self {
         Self {
             path: String::new(),
@@ -91,12 +92,12 @@ impl Followed {
         }
     }
 
-    /// How far it was read, for whoever begins again.
+    /// The position to store, with the file's path and fingerprint.
     pub(super) fn position(&self) -> Value {
         json!({ "path": self.path, "end": self.end, "head": self.head.len(), "sum": sum(&self.head) })
     }
 
-    /// The file, and from where it is read on.
+    /// The file and the position to read next, or `None` while reading is paused.
     pub(super) fn wanted(&self) -> Option<(Arc<dyn File>, u64)> {
         let file = self.file.clone().filter(|_| !self.is_behind)?;
         Some((file, self.cutter.position()))
@@ -106,7 +107,7 @@ impl Followed {
         self.cutter.push(bytes);
     }
 
-    /// Takes what was read.
+    /// Applies the result of a read.
     pub(super) fn take(&mut self, bytes: Bytes, now: Monotonic) {
         match bytes {
             Bytes::More(bytes) if bytes.is_empty() => {}
@@ -118,7 +119,7 @@ impl Followed {
                 {
                     self.head = files::head(&**file).unwrap_or_default();
                     let (encoding, mark) = Encoding::of_head(&self.head);
-                    // It was empty, or nearly, when that was looked at.
+                    // The file was too short to detect its encoding when it was opened.
                     if self.end < mark as u64 || encoding != self.encoding && self.end <= 3 {
                         self.begin_again(encoding, mark as u64);
                     }
@@ -144,7 +145,7 @@ impl Followed {
         self.end = position;
     }
 
-    /// The next event that is whole.
+    /// The next complete event.
     pub(super) fn next_piece(&mut self) -> Option<Piece> {
         loop {
             let piece = self.cutter.next_piece()?;
@@ -155,7 +156,7 @@ impl Followed {
         }
     }
 
-    /// What waits for lines that do not come.
+    /// Flushes a buffered event once the file has been idle for long enough.
     pub(super) fn overdue(&mut self, now: Monotonic) -> Option<Piece> {
         if now.saturating_sub(self.grew) < PATIENCE {
             return None;
@@ -168,14 +169,14 @@ impl Followed {
         Some(piece)
     }
 
-    /// Everything that is left, whole or not.
+    /// Flushes all buffered text, complete or not.
     pub(super) fn rest(&mut self) -> impl Iterator<Item = Piece> + use<> {
         let last = self.cutter.rest();
         let whole = last.and_then(|last| self.joiner.push(last));
         whole.into_iter().chain(self.joiner.take())
     }
 
-    /// Whether nothing more is to be expected of it.
+    /// Whether the file is rotated away, fully read and idle.
     pub(super) fn is_done(&self, now: Monotonic) -> bool {
         let is_read = self.end == self.cutter.position();
         let is_silent = now.saturating_sub(self.grew) > FAREWELL;
