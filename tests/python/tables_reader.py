@@ -1,6 +1,7 @@
 """Reads tables as analysts do, and is a store that speaks S3.
 
 First it prints where the store is; then a line of JSON with a table and a query gets a line with the rows.
+A line with `delete` removes that key from the store.
 """
 
 import json
@@ -17,13 +18,14 @@ server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
 server.start()
 endpoint = "http://{}:{}".format(*server.get_host_and_port())
 key, secret = "keld", "very-secret"
-boto3.client(
+store = boto3.client(
     "s3",
     endpoint_url=endpoint,
     region_name="us-east-1",
     aws_access_key_id=key,
     aws_secret_access_key=secret,
-).create_bucket(Bucket="lake")
+)
+store.create_bucket(Bucket="lake")
 properties = {
     "s3.endpoint": endpoint,
     "s3.region": "us-east-1",
@@ -34,6 +36,10 @@ print(json.dumps(endpoint), flush=True)
 
 for line in sys.stdin:
     asked = json.loads(line)
+    if "delete" in asked:
+        store.delete_object(Bucket="lake", Key=asked["delete"])
+        print("{}", flush=True)
+        continue
     try:
         scan = StaticTable.from_metadata(asked["table"], properties).scan()
         files = [task.file.file_path for task in scan.plan_files()]

@@ -1,7 +1,6 @@
 //! Tables are read by DuckDB and PyIceberg while they are written and the node that does so is killed.
 
 use super::{certify, create, node, protect};
-use crate::registry::call;
 use crate::support::unique;
 use crate::transactions::verbs::keld;
 use keld_testkit::{TestNode, eventually, setup};
@@ -133,7 +132,6 @@ fn an_idle_writer_commits_after_the_versions_it_knew_have_expired() {
     let mut reader = Reader::start();
     let node = node(root.path());
     let root = root.path().display().to_string();
-    let store = reader.endpoint.trim_start_matches("http://").to_owned();
     let endpoint = format!("sink.s3.endpoint={}", reader.endpoint);
     for (topic, location) in [("local", &*root), ("remote", "s3://lake")] {
         keld(&node, &["topic", "create", topic], "").expect("created");
@@ -144,7 +142,7 @@ fn an_idle_writer_commits_after_the_versions_it_knew_have_expired() {
             let filter = format!("step.1=filter .writer == {writer}");
             create(&node, &format!("{topic}-{writer}"), &[&common[..], &keys, &[&filter]].concat());
         }
-        let mut append = |writer: &str, rows: usize| {
+        let append = |reader: &mut Reader, writer: &str, rows: usize| {
             let record = format!("{}\n", json!({ "writer": writer }));
             keld(&node, &["produce", topic], &record).expect("produced");
             eventually("the table has the row", || {
@@ -153,8 +151,8 @@ fn an_idle_writer_commits_after_the_versions_it_knew_have_expired() {
                 (told["rows"] == json!([[rows]])).then_some(()).ok_or(told.to_string())
             });
         };
-        append("idle", 1);
-        (2..=5).for_each(|rows| append("busy", rows));
+        append(&mut reader, "idle", 1);
+        (2..=5).for_each(|rows| append(&mut reader, "busy", rows));
         // The shortest history is a minute, so the test expires the metadata itself.
         for name in
             ["v1.metadata.json", "v2.metadata.json", "v3.metadata.json", "version-hint.text"]
@@ -163,12 +161,12 @@ fn an_idle_writer_commits_after_the_versions_it_knew_have_expired() {
             if location == root {
                 std::fs::remove_file(format!("{root}/{path}")).expect("deleted");
             } else {
-                let deleted = call(&store, "DELETE", &format!("/lake/{path}"), &Value::Null);
-                assert_eq!(deleted.expect("a response").0, 204);
+                writeln!(reader.input, "{}", json!({ "delete": path })).expect("written");
+                assert_eq!(reader.line(), json!({}));
             }
         }
-        append("idle", 6);
-        append("busy", 7);
+        append(&mut reader, "idle", 6);
+        append(&mut reader, "busy", 7);
     }
 }
 
