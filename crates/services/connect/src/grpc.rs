@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use http_body_util::{BodyExt as _, Full};
 
-use crate::web::{Reason, Unfit, field, unpacked};
+use crate::http_server::{BodyError, Reason, field, unpacked};
 
 /// An empty gRPC message.
 const NOTHING: [u8; 5] = [0; 5];
@@ -27,8 +27,8 @@ pub(crate) fn message(
     headers: &HeaderMap,
     body: &[u8],
     bytes_max: usize,
-) -> Result<Vec<u8>, Unfit> {
-    let unfit = |status, reason: &str| Unfit(status, reason.to_owned());
+) -> Result<Vec<u8>, BodyError> {
+    let unfit = |status, reason: &str| BodyError(status, reason.to_owned());
     let wrong = || unfit(StatusCode::BAD_REQUEST, "the call has not one whole message");
     let ([is_packed, length @ ..], message) = body.split_first_chunk::<5>().ok_or_else(wrong)?;
     if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
@@ -86,8 +86,8 @@ pub(crate) fn answer(response: &Response) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outlet::Refused;
-    use crate::web::{later, refusal};
+    use crate::http_server::{later, refusal};
+    use crate::source_writer::WriteError;
     use futures_util::FutureExt as _;
 
     #[test]
@@ -99,7 +99,7 @@ mod tests {
             let text = |name: &str| trailers[name].to_str().expect("text").to_owned();
             (text("grpc-status"), text("grpc-message"))
         };
-        assert_eq!(told(&later(&Refused::Busy)).0, "14");
+        assert_eq!(told(&later(&WriteError::Busy)).0, "14");
         let refused = refusal(StatusCode::BAD_REQUEST, "100 % żółw");
         let reason = "100 %25 %C5%BC%C3%B3%C5%82w".to_owned();
         assert_eq!(told(&refused), ("3".to_owned(), reason));

@@ -1,7 +1,7 @@
 //! The interfaces that sources and sinks implement.
 //!
 //! To add one, create a file in `sources` or `sinks` that defines its settings and behaviour, and
-//! register it in `kinds`.
+//! register it in `connector_types`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,41 +11,41 @@ use keld_pipes::{Item, Kind, Options, Pipe};
 use keld_schemas::Schema;
 use keld_types::{Offset, TopicPartition};
 
-use crate::outlet::Outlet;
-use crate::place::Place;
-use crate::report::Report;
+use crate::source_writer::SourceWriter;
+use crate::status::StatusReporter;
+use crate::worker_context::Place;
 
 /// The implementation of a source type.
 #[derive(Clone, Copy)]
 pub(crate) struct Source {
     pub(crate) kind: &'static Kind,
     /// Whether only one node may run the source at a time.
-    pub(crate) is_alone: bool,
+    pub(crate) is_single_node: bool,
     /// Converts sample input to items for `keld pipe test`, given the time in nanoseconds. Does no
     /// I/O.
     pub(crate) sample: Sample,
     /// Runs the source until it fails. Dropping the future stops it.
-    pub(crate) run: fn(Inflow) -> Endless,
+    pub(crate) run: fn(SourceContext) -> SourceFuture,
 }
 
 type Sample = fn(&Options, &[u8], i64) -> Result<Vec<Item>, String>;
 
 /// A future that completes only with an error.
-pub(crate) type Endless = BoxFuture<'static, Result<Infallible, String>>;
+pub(crate) type SourceFuture = BoxFuture<'static, Result<Infallible, String>>;
 
 /// The configuration and services of a running source.
 #[derive(Clone, Debug)]
-pub(crate) struct Inflow {
+pub(crate) struct SourceContext {
     /// Tasks spawned through this environment are cancelled when the source stops.
     pub(crate) place: Place,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
     /// Writes items to topics with the guarantees of their classes.
-    pub(crate) outlet: Arc<Outlet>,
-    pub(crate) report: Arc<Report>,
+    pub(crate) writer: Arc<SourceWriter>,
+    pub(crate) report: Arc<StatusReporter>,
 }
 
-impl Inflow {
+impl SourceContext {
     /// The current time in nanoseconds since the epoch.
     pub(crate) fn now_ns(&self) -> i64 {
         self.place.env.clock.wall_ms().saturating_mul(1_000_000)
@@ -57,15 +57,15 @@ impl Inflow {
 pub(crate) struct SinkKind {
     pub(crate) kind: &'static Kind,
     /// Opens the sink. The error is shown to the user.
-    pub(crate) open: fn(Outflow) -> Opening,
+    pub(crate) open: fn(SinkContext) -> SinkFuture,
 }
 
 /// The future that opens a sink.
-pub(crate) type Opening = BoxFuture<'static, Result<Box<dyn Sink>, String>>;
+pub(crate) type SinkFuture = BoxFuture<'static, Result<Box<dyn Sink>, String>>;
 
 /// The configuration and services of a sink.
 #[derive(Clone, Debug)]
-pub(crate) struct Outflow {
+pub(crate) struct SinkContext {
     pub(crate) place: Place,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
@@ -88,7 +88,7 @@ pub(crate) trait Sink: Send {
 
     /// Writes a batch. On success every item is durable, unless it is reported as refused or
     /// buffered. After an error the same batch is retried.
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>>;
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>>;
 
     /// Flushes the buffers that are due, or all if `is_last`, and returns the offsets to commit.
     /// Called at least once per second.
@@ -113,11 +113,11 @@ pub(crate) struct Batch {
 
 /// The result of writing a batch to a sink.
 #[derive(Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct WriteOutcome {
     /// Metadata to commit with the offset.
     pub(crate) note: String,
     /// Permanently rejected items: their index in the batch, and the reason.
     pub(crate) refused: Vec<(usize, String)>,
     /// Whether the batch was only buffered. [`Sink::settle`] then reports when it is durable.
-    pub(crate) is_held: bool,
+    pub(crate) is_buffered: bool,
 }

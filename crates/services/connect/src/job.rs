@@ -9,25 +9,25 @@ use keld_types::{GroupId, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::place::Place;
-use crate::report::Report;
+use crate::status::StatusReporter;
+use crate::worker_context::Place;
 
 /// The group session timeout, after which another node takes over.
-const SILENCE_MAX: Duration = Duration::from_secs(6);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The group heartbeat interval.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// The timeout for leaving the group.
-pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(2);
+pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The configuration, status and cancellation token of one pipe on this node.
 #[derive(Clone, Debug)]
-pub(crate) struct Job {
+pub(crate) struct PipeContext {
     pub(crate) place: Place,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) classes: watch::Receiver<Arc<Classes>>,
-    pub(crate) report: Arc<Report>,
+    pub(crate) report: Arc<StatusReporter>,
     pub(crate) end: CancellationToken,
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn join(
     let config = ConsumerConfig {
         group: Some(GroupId::new(format!("keld-pipe-{}", pipe.name))),
         auto_commit: false,
-        session_timeout: SILENCE_MAX,
+        session_timeout: SESSION_TIMEOUT,
         heartbeat_interval: HEARTBEAT,
         create_topics: false,
         ..config

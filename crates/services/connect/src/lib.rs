@@ -10,35 +10,35 @@
 //! The I/O-free logic is in `keld_pipes`. This crate reaches the cluster only as an ordinary Kafka
 //! client. `interface` defines what sources and sinks implement.
 
+mod config_store;
+mod connector_types;
+mod dead_letters;
 mod decoding;
+mod fair_queue;
 mod grpc;
+mod http_server;
 mod interface;
 mod job;
-mod kinds;
-mod leash;
-mod letters;
 mod lookups;
-mod outlet;
-mod place;
 mod positions;
 mod postgres;
-mod report;
 mod rest;
-mod role;
-mod run;
-mod sinking;
+mod sink_runner;
 mod sinks;
+mod source_writer;
 mod sources;
-mod store;
+mod status;
+mod supervisor;
+mod task_scope;
 mod topics;
-mod turns;
-mod web;
+mod worker;
+mod worker_context;
 
-pub use kinds::KINDS;
-pub use place::{Folders, Place};
+pub use config_store::Store;
+pub use connector_types::KINDS;
 pub use rest::{About, routes};
-pub use role::{Running, start, start_own};
-pub use store::Store;
+pub use worker::{Running, start, start_own};
+pub use worker_context::{Folders, Place};
 
 use keld_client::Client;
 use keld_pipes::{Item, Latest, Pipe, Way};
@@ -51,7 +51,7 @@ pub async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
 /// The items that a pipe would read from sample input at time `now_ns`. Does no I/O.
 pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
     match &pipe.way {
-        Way::In { kind, options, .. } => match kinds::source(kind) {
+        Way::In { kind, options, .. } => match connector_types::source(kind) {
             Some(source) => (source.sample)(options, bytes, now_ns),
             None => Err(format!("there is no source {}", kind.name)),
         },

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use keld_client::{Client, ClientError, Consumer, ConsumerConfig, OffsetReset, Schemas, SharedLog};
-use keld_pipes::{Item, Latest, Payload, Pipe, Registered};
+use keld_pipes::{Item, Latest, Payload, Pipe, RegisteredSchema};
 use keld_record::RecordError;
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
@@ -19,10 +19,10 @@ use crate::decoding::decode;
 const POLL: Duration = Duration::from_secs(1);
 
 /// How often to check whether a lookup topic was recreated or has new partitions.
-const LOOK: Duration = Duration::from_secs(30);
+const METADATA_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The backoff while a partition has no leader.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The fetch size during the initial load.
 const READ_BYTES_MAX: i32 = 1 << 20;
@@ -39,7 +39,7 @@ pub(crate) struct Lookups {
 type Topics = Vec<(TopicId, Vec<TopicPartition>)>;
 
 /// The result of a full load, with the offsets from which to continue.
-struct Read {
+struct LoadedLookups {
     latest: Latest,
     topics: Topics,
     next: BTreeMap<TopicPartition, Offset>,
@@ -72,7 +72,7 @@ impl Lookups {
     /// Keeps the lookup data current. Returns only on failure.
     pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, String> {
         loop {
-            let Read { latest, topics, next, schemas } = read(client, &self.pipe).await?;
+            let LoadedLookups { latest, topics, next, schemas } = read(client, &self.pipe).await?;
             *self.latest.write().unwrap_or_else(PoisonError::into_inner) = latest;
             self.is_read.send_replace(true);
             tokio::select! {
@@ -128,7 +128,7 @@ impl Lookups {
                 Ok(records) => records,
                 // Keep serving the loaded data until there is a leader again.
                 Err(error) if error.is_retriable() => {
-                    timer::sleep(clock, PAUSE).await;
+                    timer::sleep(clock, RETRY_BACKOFF).await;
                     continue;
                 }
                 Err(error) => return Err(told(error)),
@@ -139,7 +139,7 @@ impl Lookups {
                     put(&mut self.latest.write().unwrap_or_else(PoisonError::into_inner), &item)?;
                 }
             }
-            if clock.monotonic().saturating_sub(looked_at) >= LOOK {
+            if clock.monotonic().saturating_sub(looked_at) >= METADATA_INTERVAL {
                 if self::topics(client, &self.pipe).await? != *topics {
                     return Ok(());
                 }
@@ -173,7 +173,7 @@ async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, String> {
     found.collect()
 }
 
-async fn read(client: &Client, pipe: &Pipe) -> Result<Read, String> {
+async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, String> {
     let topics = topics(client, pipe).await?;
     let (mut latest, mut schemas, mut next) =
         (pipe.latest(), Schemas::new(client), BTreeMap::new());
@@ -203,11 +203,14 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<Read, String> {
         next.insert(partition.clone(), at);
     }
     latest.schema = registered(&mut schemas, pipe).await?;
-    Ok(Read { latest, topics, next, schemas })
+    Ok(LoadedLookups { latest, topics, next, schemas })
 }
 
 /// The latest schema of the pipe's `convert` subject, if it has one.
-async fn registered(schemas: &mut Schemas, pipe: &Pipe) -> Result<Option<Registered>, String> {
+async fn registered(
+    schemas: &mut Schemas,
+    pipe: &Pipe,
+) -> Result<Option<RegisteredSchema>, String> {
     let Some(subject) = pipe.subject() else { return Ok(None) };
     let id = schemas.latest(subject).await.map_err(|fault| fault.to_string())?;
     let id = id.and_then(|id| i32::try_from(id).ok()).ok_or_else(|| {
@@ -216,7 +219,7 @@ async fn registered(schemas: &mut Schemas, pipe: &Pipe) -> Result<Option<Registe
         )
     })?;
     let schema = schemas.schema(id.into()).await.map_err(|fault| fault.to_string())?;
-    Ok(Some(Registered { id, schema }))
+    Ok(Some(RegisteredSchema { id, schema }))
 }
 
 /// Decodes a schema-encoded key and value to JSON. Returns `None` if they are undecodable.

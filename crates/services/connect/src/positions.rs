@@ -16,15 +16,15 @@ use keld_transport::timer;
 use keld_types::{PartitionIndex, TopicName, TopicPartition, TransactionalId};
 use serde_json::Value;
 
-use crate::interface::Inflow;
-use crate::outlet::{BATCH_BYTES, TURN_EVENTS, Tally};
-use crate::store::make_topic;
+use crate::config_store::make_topic;
+use crate::interface::SourceContext;
+use crate::source_writer::{BATCH_BYTES, EventCounts, TURN_EVENTS};
 
 /// The compacted single-partition topic of source positions.
 const TOPIC: &str = "__keld_pipe_positions";
 
 /// The backoff while another pipe's transaction is open.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The timeout for closing the transactional producer.
 const CLOSE_MAX: Duration = Duration::from_secs(30);
@@ -45,9 +45,9 @@ pub(crate) struct Positions {
 
 /// Whether source positions are per worker or shared by the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Whose {
+pub(crate) enum PositionScope {
     /// Each worker has its own positions.
-    Place,
+    Worker,
     /// One worker at a time runs the source, and all share its positions.
     Cluster,
 }
@@ -58,14 +58,14 @@ pub(crate) type Position = (String, Option<Value>);
 impl Positions {
     /// Fences the previous instance of the pipe, and returns its committed positions.
     pub(crate) async fn begin(
-        flow: &Inflow,
-        whose: Whose,
+        flow: &SourceContext,
+        scope: PositionScope,
     ) -> Result<(Self, BTreeMap<String, Value>), String> {
         let client = &flow.place.client;
         make_topic(client, TOPIC).await.map_err(|error| error.to_string())?;
-        let place = match whose {
-            Whose::Place => &flow.place.name,
-            Whose::Cluster => "*",
+        let place = match scope {
+            PositionScope::Worker => &flow.place.name,
+            PositionScope::Cluster => "*",
         };
         let prefix = format!("{}/{place}/", flow.pipe.name);
         let id = TransactionalId::new(format!("keld-pipe-{}-{place}", flow.pipe.name));
@@ -85,18 +85,18 @@ impl Positions {
     /// committed positions.
     pub(crate) async fn write(
         &mut self,
-        flow: &Inflow,
+        flow: &SourceContext,
         items: Vec<Item>,
         positions: Vec<Position>,
     ) -> Result<(), String> {
-        let classes = flow.outlet.classes();
-        let mut tally = Tally::new();
+        let classes = flow.writer.classes();
+        let mut tally = EventCounts::new();
         self.producer().begin().map_err(|error| error.to_string())?;
         for (number, item) in (1..).zip(items) {
             if number % TURN_EVENTS == 0 {
-                flow.outlet.turn().await;
+                flow.writer.turn().await;
             }
-            let ready = flow.outlet.prepare(&classes, item, &mut tally).await;
+            let ready = flow.writer.prepare(&classes, item, &mut tally).await;
             if let Some(ready) = ready.map_err(|refused| refused.reason())? {
                 if !ready.class.is_empty() {
                     tally.entry(ready.class).or_default().written += 1;
@@ -181,7 +181,7 @@ async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, 
         }
         if read.next == next {
             // Wait for another pipe's open transaction to end.
-            timer::sleep(&*client.env().clock, PAUSE).await;
+            timer::sleep(&*client.env().clock, RETRY_BACKOFF).await;
         }
         next = read.next;
     }

@@ -15,7 +15,7 @@ use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientExchange, ClientLogin};
 use keld_transport::tls::TlsConnector;
 
-use crate::place::Place;
+use crate::worker_context::Place;
 
 const VERSION: u32 = 3 << 16;
 const TLS_REQUEST: u32 = 80_877_103;
@@ -52,7 +52,7 @@ pub(crate) const PASSWORD: Setting = Setting {
 
 /// The address, TLS configuration and credentials of a PostgreSQL server.
 #[derive(Clone)]
-pub(crate) struct Login {
+pub(crate) struct PgConfig {
     address: Address,
     tls: Option<SslOptions>,
     database: String,
@@ -60,13 +60,13 @@ pub(crate) struct Login {
     password: String,
 }
 
-impl Login {
+impl PgConfig {
     /// Reads the connection settings of a source or sink.
     pub(crate) fn new(place: &Place, options: &Options) -> Result<Self, String> {
         let port = u16::try_from(options.number("port")).unwrap_or_default();
         Ok(Self {
             address: Address { host: options.text("host").to_owned(), port },
-            tls: options.is("tls").then(|| place.outward_tls(options)).transpose()?,
+            tls: options.is("tls").then(|| place.outbound_tls(options)).transpose()?,
             database: options.text("database").to_owned(),
             user: options.text("user").to_owned(),
             password: options.text("password").to_owned(),
@@ -75,7 +75,7 @@ impl Login {
 }
 
 /// A connection to PostgreSQL.
-pub(crate) struct Wire {
+pub(crate) struct PgConnection {
     stream: Box<dyn Stream>,
     received: BytesMut,
 }
@@ -100,13 +100,13 @@ pub(crate) fn sqlstate(error: &str) -> &str {
 }
 
 /// Whether a server error is a data exception or constraint violation, which a retry cannot fix.
-pub(crate) fn is_of_values(complaint: &str) -> bool {
-    let code = sqlstate(complaint);
+pub(crate) fn is_data_error(server_error: &str) -> bool {
+    let code = sqlstate(server_error);
     code.starts_with("22") || code.starts_with("23")
 }
 
 /// Formats an `ErrorResponse`, whose fields each have a type byte and a string.
-fn complaint(content: &[u8]) -> String {
+fn server_error(content: &[u8]) -> String {
     let fields = content.split(|byte| *byte == 0);
     let text = |wanted: u8| {
         let mut fields = fields.clone();
@@ -124,9 +124,9 @@ fn cut() -> String {
     "PostgreSQL's answer cannot be read".to_owned()
 }
 
-impl Wire {
+impl PgConnection {
     /// Connects and authenticates. `is_stream` opens a logical replication connection.
-    pub(crate) async fn open(env: &Env, login: &Login, is_stream: bool) -> Result<Self, String> {
+    pub(crate) async fn open(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
         let told = |error: std::io::Error| error.to_string();
         let stream = env.network.connect(login.address.clone()).await.map_err(told)?;
         let mut wire = Self { stream, received: BytesMut::new() };
@@ -164,7 +164,7 @@ impl Wire {
         Ok(wire)
     }
 
-    async fn log_in(&mut self, login: &Login, nonce: &str) -> Result<(), String> {
+    async fn log_in(&mut self, login: &PgConfig, nonce: &str) -> Result<(), String> {
         let mut exchange = None;
         loop {
             let (kind, content) = self.next().await?;
@@ -231,7 +231,7 @@ impl Wire {
     /// The next message. An `ErrorResponse` becomes an error.
     async fn next(&mut self) -> Result<(u8, Bytes), String> {
         match self.receive().await? {
-            (b'E', content) => Err(complaint(&content)),
+            (b'E', content) => Err(server_error(&content)),
             message => Ok(message),
         }
     }
@@ -280,7 +280,7 @@ impl Wire {
             // A fatal error is followed by the end of the connection instead of `ReadyForQuery`.
             match self.receive().await.map_err(|lost| error.take().unwrap_or(lost))? {
                 (b'D', mut content) => rows.push(values(&mut content).ok_or_else(cut)?),
-                (b'E', content) => error = Some(complaint(&content)),
+                (b'E', content) => error = Some(server_error(&content)),
                 (b'Z', _) => return error.map_or(Ok(rows), Err),
                 _ => {}
             }
@@ -311,7 +311,7 @@ impl Wire {
         let mut done = Ok(());
         loop {
             match self.receive().await? {
-                (b'E', content) => done = Err(complaint(&content)),
+                (b'E', content) => done = Err(server_error(&content)),
                 (b'Z', _) => return Ok(done),
                 _ => {}
             }

@@ -26,9 +26,9 @@ use keld_pipes::{Change, Pipe, Refused, State, Status, Way};
 use serde_json::{Map, Value, json};
 
 use self::plugins::{class_of, described, end_of, name_there, plugins, settings_of, validated};
-use crate::kinds::KINDS;
-use crate::store::Store;
-use crate::web::answer;
+use crate::config_store::Store;
+use crate::connector_types::KINDS;
+use crate::http_server::answer;
 
 /// The server information that `GET /` of the Connect REST API returns.
 #[derive(Clone, Debug)]
@@ -53,9 +53,9 @@ pub fn routes(client: Client, about: About) -> Router {
 }
 
 /// An error response of the Connect REST API.
-struct Refusal(StatusCode, String);
+struct RestError(StatusCode, String);
 
-impl Refusal {
+impl RestError {
     fn missing(name: &str) -> Self {
         Self(StatusCode::NOT_FOUND, format!("Connector {name} not found"))
     }
@@ -65,12 +65,12 @@ impl Refusal {
     }
 }
 
-type Answer = Result<(StatusCode, Value), Refusal>;
+type Answer = Result<(StatusCode, Value), RestError>;
 
 async fn serve(client: &Client, about: &About, request: Request) -> Response {
     let answered = match request.headers().get(header::ORIGIN) {
         // Reject requests from browsers, to prevent cross-site request forgery.
-        Some(_) => Err(Refusal(
+        Some(_) => Err(RestError(
             StatusCode::FORBIDDEN,
             "pages in a browser are not answered: consoles ask by their own servers".to_owned(),
         )),
@@ -79,7 +79,7 @@ async fn serve(client: &Client, about: &About, request: Request) -> Response {
     match answered {
         Ok((status, Value::Null)) => status.into_response(),
         Ok((status, body)) => answer(status, &body),
-        Err(Refusal(status, message)) => {
+        Err(RestError(status, message)) => {
             answer(status, &json!({ "error_code": status.as_u16(), "message": message }))
         }
     }
@@ -92,16 +92,16 @@ async fn handle(client: &Client, about: &About, request: Request) -> Answer {
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     let body = whole_body(body, BODY_BYTES_MAX).await;
     let body =
-        body.ok_or_else(|| Refusal::invalid("the body has not come whole, or is too long"))?;
+        body.ok_or_else(|| RestError::invalid("the body has not come whole, or is too long"))?;
     let read = || {
         serde_json::from_slice::<Value>(&body)
-            .map_err(|error| Refusal::invalid(format!("the body is no JSON: {error}")))
+            .map_err(|error| RestError::invalid(format!("the body is no JSON: {error}")))
     };
     let known = async || {
         let mut store = Store::new(client);
         let read = store.catch_up(Duration::ZERO).await;
-        read.map_err(|error| Refusal(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-        Ok::<_, Refusal>(store)
+        read.map_err(|error| RestError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+        Ok::<_, RestError>(store)
     };
     let ok = |value: Value| Ok((StatusCode::OK, value));
     match (head.method, &path[..]) {
@@ -119,13 +119,13 @@ async fn handle(client: &Client, about: &About, request: Request) -> Answer {
         (Method::GET, ["connector-plugins"]) => ok(plugins(&about.version)),
         (Method::GET, ["connector-plugins", class, "config"]) => {
             let config = described(class);
-            config.map(|config| (StatusCode::OK, config)).map_err(Refusal::invalid)
+            config.map(|config| (StatusCode::OK, config)).map_err(RestError::invalid)
         }
         (Method::PUT, ["connector-plugins", class, "config", "validate"]) => {
             let config = texts(&read()?)?;
             let name = config.get("name").cloned().unwrap_or_else(|| "unnamed".to_owned());
             let checked = validated(class, |of| parsed(&name, &config, of));
-            checked.map(|checked| (StatusCode::OK, checked)).map_err(Refusal::invalid)
+            checked.map(|checked| (StatusCode::OK, checked)).map_err(RestError::invalid)
         }
         (Method::GET, ["connectors"]) => {
             let store = known().await?;
@@ -138,7 +138,7 @@ async fn handle(client: &Client, about: &About, request: Request) -> Answer {
             let mut store = known().await?;
             if store.state().pipes.contains_key(&name) {
                 let text = format!("Connector {name} already exists");
-                return Err(Refusal(StatusCode::CONFLICT, text));
+                return Err(RestError(StatusCode::CONFLICT, text));
             }
             declare(&mut store, &name, &config).await?;
             if matches!(wanted["initial_state"].as_str(), Some("PAUSED" | "STOPPED")) {
@@ -150,11 +150,11 @@ async fn handle(client: &Client, about: &About, request: Request) -> Answer {
             let mut store = known().await?;
             let is_there = store.state().pipes.contains_key(*name);
             if !is_there && (method != Method::PUT || rest != ["config"]) {
-                return Err(Refusal::missing(name));
+                return Err(RestError::missing(name));
             }
             of_connector(&mut store, name, &method, rest, read).await
         }
-        _ => Err(Refusal(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned())),
+        _ => Err(RestError(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned())),
     }
 }
 
@@ -163,7 +163,7 @@ async fn of_connector(
     name: &str,
     method: &Method,
     rest: &[&str],
-    read: impl Fn() -> Result<Value, Refusal>,
+    read: impl Fn() -> Result<Value, RestError>,
 ) -> Answer {
     let ok = |value: Value| Ok((StatusCode::OK, value));
     let state = store.state();
@@ -181,7 +181,7 @@ async fn of_connector(
             let tasks = status(state, name)?["tasks"].as_array().cloned().unwrap_or_default();
             let id: Option<usize> = id.parse().ok();
             let found = id.and_then(|id| tasks.into_iter().nth(id));
-            found.map(|task| (StatusCode::OK, task)).ok_or_else(|| Refusal::missing(name))
+            found.map(|task| (StatusCode::OK, task)).ok_or_else(|| RestError::missing(name))
         }
         ("GET", ["topics"]) => {
             let pipe = pipe(state, name)?;
@@ -228,7 +228,7 @@ async fn of_connector(
             }
             Ok((StatusCode::NO_CONTENT, Value::Null))
         }
-        _ => Err(Refusal(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned())),
+        _ => Err(RestError(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned())),
     }
 }
 
@@ -236,9 +236,9 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn texts(config: &Value) -> Result<Settings, Refusal> {
+fn texts(config: &Value) -> Result<Settings, RestError> {
     let members =
-        config.as_object().ok_or_else(|| Refusal::invalid("there is no configuration"))?;
+        config.as_object().ok_or_else(|| RestError::invalid("there is no configuration"))?;
     let there = members.iter().filter(|(_, value)| !value.is_null());
     Ok(there.map(|(key, value)| (key.clone(), text(value))).collect())
 }
@@ -249,20 +249,20 @@ fn parsed(name: &str, config: &Settings, class: &str) -> Result<Settings, String
     Pipe::parse(name, &settings, KINDS).map(|_| settings)
 }
 
-async fn change(store: &mut Store, change: Change) -> Result<(), Refusal> {
+async fn change(store: &mut Store, change: Change) -> Result<(), RestError> {
     match store.change(&change, KINDS).await {
         Ok(_) => Ok(()),
-        Err(Refused::Invalid(reason)) => Err(Refusal::invalid(reason)),
+        Err(Refused::Invalid(reason)) => Err(RestError::invalid(reason)),
         Err(Refused::Failed(error)) => {
-            Err(Refusal(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+            Err(RestError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
         }
     }
 }
 
-async fn declare(store: &mut Store, name: &str, config: &Settings) -> Result<(), Refusal> {
+async fn declare(store: &mut Store, name: &str, config: &Settings) -> Result<(), RestError> {
     let class = config.get("connector.class").cloned().unwrap_or_default();
     let invalid = |reason: String| {
-        Refusal::invalid(format!(
+        RestError::invalid(format!(
             "Connector configuration is invalid and contains the following 1 error(s):\n{reason}"
         ))
     };
@@ -275,10 +275,10 @@ async fn declare(store: &mut Store, name: &str, config: &Settings) -> Result<(),
     change(store, Change::Declare { name, settings, is_replaced: true }).await
 }
 
-fn pipe(state: &State, name: &str) -> Result<Pipe, Refusal> {
-    let declared = state.pipes.get(name).ok_or_else(|| Refusal::missing(name))?;
+fn pipe(state: &State, name: &str) -> Result<Pipe, RestError> {
+    let declared = state.pipes.get(name).ok_or_else(|| RestError::missing(name))?;
     Pipe::parse(name, &declared.settings, KINDS)
-        .map_err(|reason| Refusal(StatusCode::INTERNAL_SERVER_ERROR, reason))
+        .map_err(|reason| RestError(StatusCode::INTERNAL_SERVER_ERROR, reason))
 }
 
 fn is_source(pipe: &Pipe) -> bool {
@@ -291,7 +291,7 @@ fn nodes<'a>(state: &'a State, name: &str) -> Vec<(&'a str, &'a Status)> {
     own.map(|((_, node), status)| (node.as_str(), status)).collect()
 }
 
-fn info(state: &State, name: &str) -> Result<Value, Refusal> {
+fn info(state: &State, name: &str) -> Result<Value, RestError> {
     let pipe = pipe(state, name)?;
     let mut config = Map::new();
     config.insert("name".to_owned(), name.into());
@@ -311,7 +311,7 @@ fn info(state: &State, name: &str) -> Result<Value, Refusal> {
     }))
 }
 
-fn status(state: &State, name: &str) -> Result<Value, Refusal> {
+fn status(state: &State, name: &str) -> Result<Value, RestError> {
     let pipe = pipe(state, name)?;
     let is_paused = state.pipes.get(name).is_some_and(|pipe| pipe.is_paused);
     let nodes = nodes(state, name);

@@ -14,7 +14,7 @@ use std::fmt;
 
 use keld_types::RequiredAcks;
 
-use crate::instead::instead;
+use crate::did_you_mean::did_you_mean;
 use crate::level::Level;
 
 /// The delivery guarantees and memory priority of a class of events.
@@ -105,7 +105,7 @@ const CLASSES_MAX: usize = 20;
 pub struct Classes(Vec<Class>);
 
 /// The default class.
-const USUAL: &str = "normal";
+const DEFAULT_CLASS: &str = "normal";
 
 impl Default for Classes {
     fn default() -> Self {
@@ -128,7 +128,7 @@ impl Default for Classes {
                 priority: Priority::High,
                 ..class("critical", &["fatal", "error"])
             },
-            class(USUAL, &["warn", "info"]),
+            class(DEFAULT_CLASS, &["warn", "info"]),
             Class {
                 acks: RequiredAcks::Leader,
                 retention_ms: DAY_MS,
@@ -144,7 +144,7 @@ impl Classes {
     /// Parses class settings on top of the built-in classes.
     pub fn parse(settings: &BTreeMap<String, String>) -> Result<Self, String> {
         let mut classes = Self::default();
-        let usual = Class { levels: Vec::new(), ..classes.get(USUAL).clone() };
+        let usual = Class { levels: Vec::new(), ..classes.get(DEFAULT_CLASS).clone() };
         for (key, value) in settings {
             let (name, property) = key.split_once('.').ok_or_else(|| {
                 format!("{key} is no setting of a class: write CLASS.acks and its like")
@@ -202,7 +202,7 @@ impl Classes {
     /// The class with this name, or `normal`.
     pub fn get(&self, name: &str) -> &Class {
         // The built-in classes always exist.
-        self.find(name).or_else(|| self.find(USUAL)).unwrap_or(&self.0[0])
+        self.find(name).or_else(|| self.find(DEFAULT_CLASS)).unwrap_or(&self.0[0])
     }
 
     /// The class of a log level: by its exact name first, then by its normalized [`Level`].
@@ -212,12 +212,12 @@ impl Classes {
             classes.find(|class| class.levels.iter().any(|level| level.eq_ignore_ascii_case(word)))
         };
         let known = || of(Level::of_name(word).unwrap_or(Level::Info).name());
-        of(word).or_else(known).unwrap_or_else(|| self.get(USUAL))
+        of(word).or_else(known).unwrap_or_else(|| self.get(DEFAULT_CLASS))
     }
 
     /// The topic settings for events of mixed classes: the strictest value of each.
     pub fn strictest(&self) -> Class {
-        let mut strictest = self.get(USUAL).clone();
+        let mut strictest = self.get(DEFAULT_CLASS).clone();
         let worth =
             |class: &Class| DURABILITIES.iter().position(|known| *known == class.durability);
         for class in &self.0 {
@@ -264,7 +264,7 @@ impl Class {
             "overload" => self.overload = Named::parse(value)?,
             _ => {
                 let names: Vec<&str> = self.settings().map(|(name, _)| name).into();
-                return Err(format!("is not known: {}", instead("", property, &names)));
+                return Err(format!("is not known: {}", did_you_mean("", property, &names)));
             }
         }
         Ok(())

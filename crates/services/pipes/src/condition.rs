@@ -20,7 +20,7 @@ use std::vec::IntoIter;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
-use crate::path::Path;
+use crate::json_path::JsonPath;
 
 /// The maximum nesting depth, which bounds stack use.
 const DEPTH_MAX: usize = 100;
@@ -35,7 +35,7 @@ const PARTS: [&str; 8] =
 pub struct InvalidCondition(String);
 
 /// A borrowed view of a record, against which conditions are evaluated.
-pub struct Parts<'a> {
+pub struct RecordView<'a> {
     /// The topic name.
     pub topic: &'a str,
     /// The partition index.
@@ -65,16 +65,16 @@ pub enum Content<'a> {
 
 /// A parsed filter expression.
 #[derive(Clone, Debug)]
-pub struct Condition(Test);
+pub struct Condition(Expression);
 
 #[derive(Clone, Debug)]
-enum Test {
-    Any(Vec<Test>),
-    All(Vec<Test>),
-    Not(Box<Test>),
+enum Expression {
+    Any(Vec<Expression>),
+    All(Vec<Expression>),
+    Not(Box<Expression>),
     /// The part exists and is not null.
     Has(Part),
-    Compared(Part, Operator, Wanted),
+    Compared(Part, Operator, Literal),
     Matches(Part, Regex),
 }
 
@@ -93,7 +93,7 @@ enum Part {
     /// A JSON field of the key or the value.
     Json {
         is_of_key: bool,
-        path: Path,
+        path: JsonPath,
     },
 }
 
@@ -109,7 +109,7 @@ enum Operator {
 
 /// The literal on the right side of a comparison.
 #[derive(Clone, PartialEq, Debug)]
-enum Wanted {
+enum Literal {
     Null,
     Text(String),
     /// A number and its source text, which is compared with non-numeric parts.
@@ -146,7 +146,7 @@ impl Number {
 }
 
 /// The value of a record part during evaluation.
-enum Found<'a> {
+enum PartValue<'a> {
     Nothing,
     Bytes(&'a [u8]),
     Text(String),
@@ -154,15 +154,15 @@ enum Found<'a> {
 }
 
 /// A record under evaluation. Its JSON is parsed lazily, at most once.
-struct Subject<'a, 'b> {
-    parts: &'a Parts<'b>,
+struct LazyRecord<'a, 'b> {
+    parts: &'a RecordView<'b>,
     key: OnceCell<Value>,
     value: OnceCell<Value>,
     /// The serialized form of a value that was given as JSON.
     text: OnceCell<Vec<u8>>,
 }
 
-impl Subject<'_, '_> {
+impl LazyRecord<'_, '_> {
     fn value(&self) -> Option<&[u8]> {
         match self.parts.value {
             Content::Nothing => None,
@@ -185,34 +185,34 @@ impl Subject<'_, '_> {
         }
     }
 
-    fn get(&self, part: &Part) -> Found<'_> {
+    fn get(&self, part: &Part) -> PartValue<'_> {
         let parts = self.parts;
         let bytes = |bytes| match bytes {
-            Some(bytes) => Found::Bytes(bytes),
-            None => Found::Nothing,
+            Some(bytes) => PartValue::Bytes(bytes),
+            None => PartValue::Nothing,
         };
         match part {
             Part::Key => bytes(parts.key),
             Part::Value => bytes(self.value()),
-            Part::Topic => Found::Bytes(parts.topic.as_bytes()),
-            Part::Partition => Found::Number(parts.partition.into()),
-            Part::Offset => Found::Number(parts.offset),
-            Part::Timestamp => Found::Number(parts.timestamp),
+            Part::Topic => PartValue::Bytes(parts.topic.as_bytes()),
+            Part::Partition => PartValue::Number(parts.partition.into()),
+            Part::Offset => PartValue::Number(parts.offset),
+            Part::Timestamp => PartValue::Number(parts.timestamp),
             Part::Size => {
                 let sizes = parts.key.into_iter().chain(self.value()).map(<[u8]>::len);
-                Found::Number(i64::try_from(sizes.sum::<usize>()).unwrap_or(i64::MAX))
+                PartValue::Number(i64::try_from(sizes.sum::<usize>()).unwrap_or(i64::MAX))
             }
             Part::Header(name) => bytes((parts.header)(name.as_bytes())),
             Part::Json { is_of_key, path } => match path.get(self.json(*is_of_key)) {
-                None | Some(Value::Null) => Found::Nothing,
-                Some(Value::String(text)) => Found::Text(text.clone()),
-                Some(other) => Found::Text(other.to_string()),
+                None | Some(Value::Null) => PartValue::Nothing,
+                Some(Value::String(text)) => PartValue::Text(text.clone()),
+                Some(other) => PartValue::Text(other.to_string()),
             },
         }
     }
 }
 
-impl Found<'_> {
+impl PartValue<'_> {
     fn number(&self) -> Option<Number> {
         match self {
             Self::Nothing => None,
@@ -298,27 +298,31 @@ impl Condition {
     }
 
     /// Whether the record satisfies the condition.
-    pub fn holds(&self, parts: &Parts<'_>) -> bool {
-        let subject =
-            Subject { parts, key: OnceCell::new(), value: OnceCell::new(), text: OnceCell::new() };
+    pub fn holds(&self, parts: &RecordView<'_>) -> bool {
+        let subject = LazyRecord {
+            parts,
+            key: OnceCell::new(),
+            value: OnceCell::new(),
+            text: OnceCell::new(),
+        };
         self.0.is_true(&subject)
     }
 }
 
-impl Test {
-    fn is_true(&self, subject: &Subject<'_, '_>) -> bool {
+impl Expression {
+    fn is_true(&self, subject: &LazyRecord<'_, '_>) -> bool {
         match self {
             Self::Any(conditions) => conditions.iter().any(|one| one.is_true(subject)),
             Self::All(conditions) => conditions.iter().all(|one| one.is_true(subject)),
             Self::Not(condition) => !condition.is_true(subject),
-            Self::Has(part) => !matches!(subject.get(part), Found::Nothing),
+            Self::Has(part) => !matches!(subject.get(part), PartValue::Nothing),
             Self::Matches(part, pattern) => subject.get(part).matches(pattern),
             Self::Compared(part, operator, wanted) => {
                 let found = subject.get(part);
                 let order = match wanted {
-                    Wanted::Null => matches!(found, Found::Nothing).then_some(Ordering::Equal),
-                    Wanted::Text(text) => found.with_text(text),
-                    Wanted::Number(number, digits) => match found.number() {
+                    Literal::Null => matches!(found, PartValue::Nothing).then_some(Ordering::Equal),
+                    Literal::Text(text) => found.with_text(text),
+                    Literal::Number(number, digits) => match found.number() {
                         Some(found) => found.compare(*number),
                         // Non-numeric text is neither less nor greater than a number.
                         None => found.with_text(digits).filter(|order| order.is_eq()),
@@ -415,28 +419,28 @@ impl Parser {
         self.tokens.next_if(|token| token.is_word(words)).is_some()
     }
 
-    fn any(&mut self, depth: usize) -> Result<Test, String> {
+    fn any(&mut self, depth: usize) -> Result<Expression, String> {
         let mut conditions = vec![self.all(depth)?];
         while self.takes(&["or", "||"]) {
             conditions.push(self.all(depth)?);
         }
-        Ok(Test::Any(conditions))
+        Ok(Expression::Any(conditions))
     }
 
-    fn all(&mut self, depth: usize) -> Result<Test, String> {
+    fn all(&mut self, depth: usize) -> Result<Expression, String> {
         let mut conditions = vec![self.one(depth)?];
         while self.takes(&["and", "&&"]) {
             conditions.push(self.one(depth)?);
         }
-        Ok(Test::All(conditions))
+        Ok(Expression::All(conditions))
     }
 
-    fn one(&mut self, depth: usize) -> Result<Test, String> {
+    fn one(&mut self, depth: usize) -> Result<Expression, String> {
         if depth > DEPTH_MAX {
             return Err("it goes too deep".to_owned());
         }
         if self.takes(&["not", "!"]) {
-            return Ok(Test::Not(Box::new(self.one(depth + 1)?)));
+            return Ok(Expression::Not(Box::new(self.one(depth + 1)?)));
         }
         match self.tokens.next() {
             Some(Token::Open) => {
@@ -452,11 +456,11 @@ impl Parser {
         }
     }
 
-    fn compared(&mut self, part: Part) -> Result<Test, String> {
+    fn compared(&mut self, part: Part) -> Result<Expression, String> {
         let is_end = |sign: &String| matches!(sign.as_str(), "&&" | "||");
         let sign = match self.tokens.peek() {
             Some(Token::Sign(sign)) if !is_end(sign) => sign.clone(),
-            _ => return Ok(Test::Has(part)),
+            _ => return Ok(Expression::Has(part)),
         };
         self.tokens.next();
         let (text, is_quoted) = match self.tokens.next() {
@@ -468,9 +472,9 @@ impl Parser {
             "~" | "!~" | "=~" => {
                 let pattern =
                     self.patterns.compile(&text).map_err(|InvalidCondition(reason)| reason)?;
-                let matches = Test::Matches(part, pattern);
+                let matches = Expression::Matches(part, pattern);
                 let is_negated = sign == "!~";
-                return Ok(if is_negated { Test::Not(Box::new(matches)) } else { matches });
+                return Ok(if is_negated { Expression::Not(Box::new(matches)) } else { matches });
             }
             "=" | "==" => Operator::Equal,
             "!=" | "<>" => Operator::Unequal,
@@ -481,18 +485,18 @@ impl Parser {
             _ => return Err(format!("`{sign}` is none of = != < <= > >= ~ !~")),
         };
         let wanted = match Number::parse(&text) {
-            _ if is_quoted => Wanted::Text(text),
-            Some(number) => Wanted::Number(number, text),
-            None if text == "null" => Wanted::Null,
-            None => Wanted::Text(text),
+            _ if is_quoted => Literal::Text(text),
+            Some(number) => Literal::Number(number, text),
+            None if text == "null" => Literal::Null,
+            None => Literal::Text(text),
         };
-        Ok(Test::Compared(part, operator, wanted))
+        Ok(Expression::Compared(part, operator, wanted))
     }
 }
 
 fn part(word: &str) -> Result<Part, String> {
     let (name, rest) = word.split_at(word.find(['.', '[']).unwrap_or(word.len()));
-    let json = |is_of_key| Ok(Part::Json { is_of_key, path: Path::parse(rest)? });
+    let json = |is_of_key| Ok(Part::Json { is_of_key, path: JsonPath::parse(rest)? });
     match (name, rest.is_empty()) {
         ("key", true) => Ok(Part::Key),
         ("value", true) => Ok(Part::Value),
@@ -522,7 +526,7 @@ mod tests {
 
     fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
         let header = |name: &[u8]| (name == b"source").then_some(&b"web"[..]);
-        let parts = |value| Parts {
+        let parts = |value| RecordView {
             topic: "orders",
             partition: 3,
             offset: 17,

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::condition::{Condition, Content, Parts};
+use crate::condition::{Condition, Content, RecordView};
 
 /// A record in a pipe, with its log level and event class.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -86,7 +86,7 @@ impl Item {
             let mut headers = self.headers.iter().rev();
             headers.find(|(known, _)| **known == *name)?.1.as_deref()
         };
-        condition.holds(&Parts {
+        condition.holds(&RecordView {
             topic: &self.topic,
             partition: self.partition,
             offset: self.offset,

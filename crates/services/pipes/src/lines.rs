@@ -10,9 +10,9 @@ use regex::Regex;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encoding {
     /// UTF-8, with a fallback to Windows-1252 for invalid lines.
-    Narrow,
+    Utf8,
     /// UTF-16.
-    Wide(ByteOrder),
+    Utf16(ByteOrder),
 }
 
 impl Encoding {
@@ -20,24 +20,24 @@ impl Encoding {
     /// mark.
     pub fn of_head(head: &[u8]) -> (Self, usize) {
         match ByteOrder::of_head(head) {
-            Some((order, mark)) => (Self::Wide(order), mark),
-            None if head.starts_with(&keld_config::UTF_8_MARK) => (Self::Narrow, 3),
-            None => (Self::Narrow, 0),
+            Some((order, mark)) => (Self::Utf16(order), mark),
+            None if head.starts_with(&keld_config::UTF_8_MARK) => (Self::Utf8, 3),
+            None => (Self::Utf8, 0),
         }
     }
 
     const fn width(self) -> usize {
         match self {
-            Self::Narrow => 1,
-            Self::Wide(_) => 2,
+            Self::Utf8 => 1,
+            Self::Utf16(_) => 2,
         }
     }
 
     /// The index of the first newline.
     fn end(self, bytes: &[u8]) -> Option<usize> {
         match self {
-            Self::Narrow => memchr::memchr(b'\n', bytes),
-            Self::Wide(order) => {
+            Self::Utf8 => memchr::memchr(b'\n', bytes),
+            Self::Utf16(order) => {
                 let (units, _) = bytes.as_chunks::<2>();
                 units.iter().position(|unit| order.unit(*unit) == 0x0a).map(|at| at * 2)
             }
@@ -47,11 +47,11 @@ impl Encoding {
     /// The last character boundary at or before `length`.
     fn boundary(self, bytes: &[u8], length: usize) -> usize {
         match self {
-            Self::Narrow => {
+            Self::Utf8 => {
                 let is_inner = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
                 (length.saturating_sub(3)..=length).rev().find(|at| !is_inner(at)).unwrap_or(length)
             }
-            Self::Wide(order) => {
+            Self::Utf16(order) => {
                 let length = length & !1;
                 let last =
                     bytes.get(length.saturating_sub(2)..length).and_then(|it| it.first_chunk());
@@ -64,11 +64,11 @@ impl Encoding {
 
     fn decode(self, bytes: &[u8]) -> (String, bool) {
         match self {
-            Self::Narrow => {
+            Self::Utf8 => {
                 let Text { text, guessed_lines } = Text::of_bytes(bytes.to_vec());
                 (text, !guessed_lines.is_empty())
             }
-            Self::Wide(order) => {
+            Self::Utf16(order) => {
                 let (units, _) = bytes.as_chunks::<2>();
                 let letters = char::decode_utf16(units.iter().map(|unit| order.unit(*unit)));
                 let mut is_guessed = false;
@@ -84,7 +84,7 @@ impl Encoding {
 
 /// A line, a multiline event, or a part of an oversized line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Piece {
+pub struct TextSegment {
     /// The text without its line terminator.
     pub text: String,
     /// The byte position after the text and its terminator.
@@ -97,7 +97,7 @@ pub struct Piece {
 
 /// Splits pushed bytes into lines.
 #[derive(Debug)]
-pub struct Cutter {
+pub struct LineFramer {
     encoding: Encoding,
     bytes_max: usize,
     pending: BytesMut,
@@ -109,7 +109,7 @@ pub struct Cutter {
     parts: u32,
 }
 
-impl Cutter {
+impl LineFramer {
     /// Starts at `position`, which must be the start of a line.
     pub fn new(position: u64, encoding: Encoding, bytes_max: usize) -> Self {
         let pending = BytesMut::new();
@@ -127,7 +127,7 @@ impl Cutter {
     }
 
     /// The next complete line, or the next part of an oversized line.
-    pub fn next_piece(&mut self) -> Option<Piece> {
+    pub fn next_piece(&mut self) -> Option<TextSegment> {
         // Include the terminator of a line that has exactly the maximum length.
         let limit = self.bytes_max + self.encoding.width();
         let window = self.pending.len().min(limit);
@@ -146,7 +146,7 @@ impl Cutter {
     }
 
     /// Flushes the unterminated last line at the end of the stream.
-    pub fn rest(&mut self) -> Option<Piece> {
+    pub fn rest(&mut self) -> Option<TextSegment> {
         if self.pending.is_empty() {
             return None;
         }
@@ -156,7 +156,7 @@ impl Cutter {
         Some(rest)
     }
 
-    fn cut(&mut self, length: usize, end: usize) -> Piece {
+    fn cut(&mut self, length: usize, end: usize) -> TextSegment {
         let bytes = self.pending.split_to(length);
         self.pending.advance(end);
         self.position += (length + end) as u64;
@@ -170,13 +170,13 @@ impl Cutter {
         if end > 0 {
             self.parts = 0;
         }
-        Piece { text, end: self.position, is_guessed, part }
+        TextSegment { text, end: self.position, is_guessed, part }
     }
 }
 
 /// Which lines start a new multiline event.
 #[derive(Clone, Debug)]
-pub enum Begins {
+pub enum MultilineStart {
     /// Every line.
     Each,
     /// Lines that are not indented and do not continue a Java or Python stack trace.
@@ -185,7 +185,7 @@ pub enum Begins {
     Matching(Regex),
 }
 
-impl Begins {
+impl MultilineStart {
     fn is_begun_by(&self, line: &str) -> bool {
         match self {
             Self::Each => true,
@@ -202,21 +202,21 @@ impl Begins {
 
 /// Joins continuation lines into multiline events.
 #[derive(Debug)]
-pub struct Joiner {
-    begins: Begins,
+pub struct MultilineAggregator {
+    begins: MultilineStart,
     bytes_max: usize,
-    held: Option<Piece>,
+    held: Option<TextSegment>,
 }
 
-impl Joiner {
+impl MultilineAggregator {
     /// An aggregator whose joined events are at most `bytes_max` long.
-    pub fn new(begins: Begins, bytes_max: usize) -> Self {
+    pub fn new(begins: MultilineStart, bytes_max: usize) -> Self {
         Self { begins, bytes_max, held: None }
     }
 
     /// Adds a line, and returns the event that it completes, if any.
-    pub fn push(&mut self, piece: Piece) -> Option<Piece> {
-        if matches!(self.begins, Begins::Each) {
+    pub fn push(&mut self, piece: TextSegment) -> Option<TextSegment> {
+        if matches!(self.begins, MultilineStart::Each) {
             return Some(piece);
         }
         match &mut self.held {
@@ -237,7 +237,7 @@ impl Joiner {
     }
 
     /// Flushes the buffered event. Call it after the input has been idle for a while.
-    pub fn take(&mut self) -> Option<Piece> {
+    pub fn take(&mut self) -> Option<TextSegment> {
         self.held.take()
     }
 }
@@ -246,11 +246,11 @@ impl Joiner {
 mod tests {
     use super::*;
 
-    fn pieces(cutter: &mut Cutter, bytes: &[u8], chunk: usize) -> Vec<(String, u64, u32)> {
+    fn pieces(framer: &mut LineFramer, bytes: &[u8], chunk: usize) -> Vec<(String, u64, u32)> {
         let mut found = Vec::new();
         for chunk in bytes.chunks(chunk) {
-            cutter.push(chunk);
-            while let Some(piece) = cutter.next_piece() {
+            framer.push(chunk);
+            while let Some(piece) = framer.next_piece() {
                 found.push((piece.text, piece.end, piece.part));
             }
         }
@@ -261,17 +261,16 @@ mod tests {
     fn lines_are_cut_however_their_bytes_come() {
         let text = "one\r\nzażółć 😀\n\nhalf";
         let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (encoding, bytes) in [
-            (Encoding::Narrow, text.as_bytes().to_vec()),
-            (Encoding::Wide(ByteOrder::Little), wide),
-        ] {
+        for (encoding, bytes) in
+            [(Encoding::Utf8, text.as_bytes().to_vec()), (Encoding::Utf16(ByteOrder::Little), wide)]
+        {
             for chunk in 1..9 {
-                let mut cutter = Cutter::new(100, encoding, 1000);
-                let found = pieces(&mut cutter, &bytes, chunk);
+                let mut framer = LineFramer::new(100, encoding, 1000);
+                let found = pieces(&mut framer, &bytes, chunk);
                 let texts: Vec<&str> = found.iter().map(|(text, ..)| &**text).collect();
                 assert_eq!(texts, ["one", "zażółć 😀", ""], "{encoding:?} by {chunk}");
-                assert_eq!(cutter.position(), 100 + bytes.len() as u64);
-                let rest = cutter.rest().expect("half a line");
+                assert_eq!(framer.position(), 100 + bytes.len() as u64);
+                let rest = framer.rest().expect("half a line");
                 assert_eq!((&*rest.text, rest.end), ("half", 100 + bytes.len() as u64));
             }
         }
@@ -282,11 +281,10 @@ mod tests {
         let line = "ż😀".repeat(9);
         let wide: Vec<u8> = line.encode_utf16().chain([10]).flat_map(u16::to_be_bytes).collect();
         let narrow = format!("{line}\n").into_bytes();
-        for (encoding, bytes) in
-            [(Encoding::Narrow, narrow), (Encoding::Wide(ByteOrder::Big), wide)]
+        for (encoding, bytes) in [(Encoding::Utf8, narrow), (Encoding::Utf16(ByteOrder::Big), wide)]
         {
-            let mut cutter = Cutter::new(0, encoding, 11);
-            let found = pieces(&mut cutter, &[&bytes[..], &bytes[..]].concat(), 1000);
+            let mut framer = LineFramer::new(0, encoding, 11);
+            let found = pieces(&mut framer, &[&bytes[..], &bytes[..]].concat(), 1000);
             let joined: String = found.iter().map(|(text, ..)| &**text).collect();
             assert_eq!(joined, line.repeat(2), "{encoding:?}");
             let parts: Vec<u32> = found.iter().map(|(.., part)| *part).collect();
@@ -297,24 +295,25 @@ mod tests {
 
     #[test]
     fn another_encoding_is_read_and_told() {
-        let mut cutter = Cutter::new(0, Encoding::Narrow, 100);
-        cutter.push(b"Jos\xe9\n");
-        let piece = cutter.next_piece().expect("a line");
+        let mut framer = LineFramer::new(0, Encoding::Utf8, 100);
+        framer.push(b"Jos\xe9\n");
+        let piece = framer.next_piece().expect("a line");
         assert_eq!((&*piece.text, piece.is_guessed), ("José", true));
-        assert_eq!(Encoding::of_head(b"\xff\xfea\0"), (Encoding::Wide(ByteOrder::Little), 2));
-        assert_eq!(Encoding::of_head(b"\xef\xbb\xbfa"), (Encoding::Narrow, 3));
+        assert_eq!(Encoding::of_head(b"\xff\xfea\0"), (Encoding::Utf16(ByteOrder::Little), 2));
+        assert_eq!(Encoding::of_head(b"\xef\xbb\xbfa"), (Encoding::Utf8, 3));
     }
 
     #[test]
     fn traces_stay_with_their_first_line() {
-        let mut joiner = Joiner::new(Begins::Unindented, 1000);
+        let mut aggregator = MultilineAggregator::new(MultilineStart::Unindented, 1000);
         let lines = ["ERROR x", "java.lang.E: y", "\tat a", "Caused by: z", "\tat b", "INFO"];
         let mut found = Vec::new();
         for (at, line) in lines.iter().enumerate() {
-            let piece = Piece { text: (*line).to_owned(), end: at as u64, ..Piece::default() };
-            found.extend(joiner.push(piece));
+            let piece =
+                TextSegment { text: (*line).to_owned(), end: at as u64, ..TextSegment::default() };
+            found.extend(aggregator.push(piece));
         }
-        found.extend(joiner.take());
+        found.extend(aggregator.take());
         let texts: Vec<&str> = found.iter().map(|piece| &*piece.text).collect();
         assert_eq!(texts, ["ERROR x", "java.lang.E: y\n\tat a\nCaused by: z\n\tat b", "INFO"]);
         assert_eq!(found[1].end, 4);

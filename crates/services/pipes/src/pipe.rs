@@ -20,10 +20,10 @@ use std::collections::BTreeMap;
 use regex::Regex;
 
 use crate::class::{Class, Classes};
-use crate::instead::instead;
+use crate::did_you_mean::did_you_mean;
 use crate::item::Item;
-use crate::latest::Latest;
-use crate::step::{Step, steps};
+use crate::lookup_tables::Latest;
+use crate::transform::{Step, steps};
 
 /// A source or sink type: its name and the settings that it accepts.
 #[derive(Debug)]
@@ -276,7 +276,7 @@ impl Pipe {
         for topic in steps.iter().filter_map(Step::topic) {
             check_topic(topic, "route")?;
         }
-        for topic in steps.iter().filter_map(Step::looked_up) {
+        for topic in steps.iter().filter_map(Step::lookup_topic) {
             check_topic(topic, "enrich")?;
         }
         if matches!(way, Way::Out { .. }) && steps.iter().any(|step| step.subject().is_some()) {
@@ -315,7 +315,7 @@ impl Pipe {
 
     /// The topics that `enrich` transforms read.
     pub fn looked_up(&self) -> impl Iterator<Item = &str> {
-        self.steps.iter().filter_map(Step::looked_up)
+        self.steps.iter().filter_map(Step::lookup_topic)
     }
 
     /// The Schema Registry subject of the `convert` transform, if any.
@@ -407,7 +407,7 @@ fn find(name: &str, kinds: &[&'static Kind], what: &str) -> Result<&'static Kind
     let found = kinds.iter().find(|kind| kind.name.eq_ignore_ascii_case(name)).copied();
     found.ok_or_else(|| {
         let names: Vec<&str> = kinds.iter().map(|kind| kind.name).collect();
-        format!("there is no {what} {name}: {}", instead("", name, &names))
+        format!("there is no {what} {name}: {}", did_you_mean("", name, &names))
     })
 }
 
@@ -421,7 +421,7 @@ fn options(
         let Some(name) = key.strip_prefix(prefix) else { continue };
         let setting = kind.setting(name).ok_or_else(|| {
             let names: Vec<&str> = kind.settings.iter().map(|setting| setting.name).collect();
-            format!("{key} is not known: {}", instead(prefix, name, &names))
+            format!("{key} is not known: {}", did_you_mean(prefix, name, &names))
         })?;
         let value = setting.form.spelled(value.trim());
         setting.form.check(value).map_err(|reason| match setting.form {

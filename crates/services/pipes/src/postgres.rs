@@ -69,7 +69,7 @@ type Cell = Result<Option<String>, ()>;
 
 /// A decoded `pgoutput` message.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Told {
+pub enum DecodedMessage {
     /// The start of a transaction, with its commit LSN.
     Begin(u64),
     /// The end of a transaction, with the LSN after its commit record.
@@ -165,7 +165,7 @@ impl Changes {
     }
 
     /// Decodes the message at the LSN `place`. Returns `None` if it is malformed.
-    pub fn take(&mut self, message: &[u8], place: u64, now_ms: i64) -> Option<Told> {
+    pub fn take(&mut self, message: &[u8], place: u64, now_ms: i64) -> Option<DecodedMessage> {
         self.place = place;
         let mut reader = Reader(message);
         Some(match reader.byte()? {
@@ -174,11 +174,11 @@ impl Changes {
                 let time_us = reader.long()?.cast_signed().saturating_add(EPOCH_US);
                 self.time_ms = time_us / 1000;
                 self.transaction = reader.int()?;
-                Told::Begin(committed)
+                DecodedMessage::Begin(committed)
             }
             b'C' => {
                 reader.take(9)?;
-                Told::End(reader.long()?)
+                DecodedMessage::End(reader.long()?)
             }
             b'R' => {
                 let id = reader.int()?;
@@ -194,7 +194,7 @@ impl Changes {
                 let columns: Vec<Column> = columns.collect::<Option<_>>()?;
                 let has_key = !is_whole && columns.iter().any(|column| column.is_key);
                 self.tables.insert(id, Table { schema, name, columns });
-                if has_key { Told::Nothing } else { Told::WithoutKey(id) }
+                if has_key { DecodedMessage::Nothing } else { DecodedMessage::WithoutKey(id) }
             }
             kind @ (b'I' | b'U' | b'D') => {
                 let table = self.tables.get(&reader.int()?)?;
@@ -214,7 +214,7 @@ impl Changes {
                     unsent.for_each(|(cell, old)| cell.clone_from(old));
                 }
                 let change = Change { of: self, table, is_snapshot: false, now_ms };
-                Told::Change(match (kind, old, new) {
+                DecodedMessage::Change(match (kind, old, new) {
                     (b'I', _, Some(new)) => vec![change.item("c", None, Some(&new))],
                     (b'D', Some(old), _) => change.deletion(&old).into(),
                     (b'U', Some(old), Some(new)) if change.key(&old) != change.key(&new) => {
@@ -237,9 +237,9 @@ impl Changes {
                     let change = Change { of: self, table, is_snapshot: false, now_ms };
                     items.push(Item { key: None, ..change.item("t", None, None) });
                 }
-                Told::Change(items)
+                DecodedMessage::Change(items)
             }
-            _ => Told::Nothing,
+            _ => DecodedMessage::Nothing,
         })
     }
 
@@ -382,9 +382,10 @@ mod tests {
     fn changes_have_the_envelope_that_consumers_know() {
         let mut changes = Changes::new("db", "shop");
         let begin = [&b"B"[..], &[0, 0, 0, 0, 0, 0, 0, 9], &[0; 8], &[0, 0, 0, 5]].concat();
-        assert_eq!(changes.take(&begin, 8, 1), Some(Told::Begin(9)));
-        assert_eq!(changes.take(&relation(), 8, 1), Some(Told::Nothing));
-        let Some(Told::Change(items)) = changes.take(&change("I", "4", Some("hi")), 8, 1) else {
+        assert_eq!(changes.take(&begin, 8, 1), Some(DecodedMessage::Begin(9)));
+        assert_eq!(changes.take(&relation(), 8, 1), Some(DecodedMessage::Nothing));
+        let Some(DecodedMessage::Change(items)) = changes.take(&change("I", "4", Some("hi")), 8, 1)
+        else {
             panic!("a change")
         };
         let value: Value = serde_json::from_str(&items[0].text()).expect("JSON");
@@ -395,7 +396,8 @@ mod tests {
             (&*items[0].topic, items[0].key.as_deref()),
             ("db.public.shop", Some(&b"{\"id\":4}"[..]))
         );
-        let Some(Told::Change(items)) = changes.take(&change("D", "4", None), 8, 1) else {
+        let Some(DecodedMessage::Change(items)) = changes.take(&change("D", "4", None), 8, 1)
+        else {
             panic!("a change")
         };
         assert_eq!((items.len(), &items[1].value), (2, &Payload::Nothing));

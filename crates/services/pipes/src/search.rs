@@ -8,7 +8,7 @@ use keld_record::{BatchHeader, Compression, Record};
 use keld_types::TopicPartition;
 use regex::bytes::Regex;
 
-use crate::condition::{Condition, Content, InvalidCondition, Parts, Patterns};
+use crate::condition::{Condition, Content, InvalidCondition, Patterns, RecordView};
 
 /// Syntax that may be an anchor or word boundary. False positives, such as `^` in `[^a]`, only
 /// disable the batch scan.
@@ -25,7 +25,7 @@ pub struct Search {
 
 /// The result of scanning the bytes of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Glance {
+pub struct BatchScan {
     /// The number of bytes scanned.
     pub bytes: usize,
     /// Whether the batch may contain a matching record.
@@ -60,7 +60,7 @@ impl Search {
         (header, payload): (&BatchHeader, &[u8]),
         scratch: &mut Vec<u8>,
         bytes_max: u64,
-    ) -> Result<Glance, String> {
+    ) -> Result<BatchScan, String> {
         let bytes = match header.compression() {
             Some(Compression::None) => payload,
             Some(codec) => {
@@ -71,7 +71,7 @@ impl Search {
             None => return Err("its compression is of no known kind".to_owned()),
         };
         let mut plain = self.patterns.iter().take(self.plain);
-        Ok(Glance { bytes: bytes.len(), may_have: plain.all(|pattern| pattern.is_match(bytes)) })
+        Ok(BatchScan { bytes: bytes.len(), may_have: plain.all(|pattern| pattern.is_match(bytes)) })
     }
 
     /// Whether any pattern can rule out a whole batch.
@@ -90,7 +90,7 @@ impl Search {
             let mut headers = record.headers.iter().rev();
             headers.find(|header| *header.key == *name)?.value.as_deref()
         };
-        let parts = Parts {
+        let parts = RecordView {
             topic: partition.topic.as_str(),
             partition: partition.partition.get(),
             offset: record.offset.get(),

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use crate::event::Event;
 use crate::level::SEVERITIES;
-use crate::line::program;
+use crate::log_line::program;
 use crate::time;
 
 /// The maximum message size. Larger messages would not fit into a record by default.

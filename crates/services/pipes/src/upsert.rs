@@ -14,7 +14,7 @@ use crate::postgres::{Type, UNCHANGED, identifier, literal, quoted};
 
 /// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Target {
+pub struct TargetTable {
     /// The table name, optionally with its schema.
     pub name: String,
     /// The column names and types.
@@ -25,7 +25,7 @@ pub struct Target {
 
 /// The reason why a batch cannot be converted to SQL.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Misfit {
+pub enum UpsertError {
     /// The item at this index in the batch is permanently invalid.
     Item(usize, String),
     /// The table must be altered first.
@@ -34,22 +34,22 @@ pub enum Misfit {
 
 /// The net change of one key within a batch.
 #[derive(Default)]
-struct Fate {
+struct NetChange {
     is_deleted: bool,
     row: Option<Map<String, Value>>,
 }
 
-impl Target {
+impl TargetTable {
     /// The SQL statements that apply `items` to the table.
-    pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, Misfit> {
-        let mut fates: BTreeMap<String, Fate> = BTreeMap::new();
+    pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, UpsertError> {
+        let mut changes: BTreeMap<String, NetChange> = BTreeMap::new();
         for (place, item) in items.iter().enumerate() {
-            let wrong = |reason: String| Misfit::Item(place, reason);
+            let wrong = |reason: String| UpsertError::Item(place, reason);
             let (key, row) = self.read(item).map_err(wrong)?;
             if let Some(name) =
                 row.iter().flat_map(Map::keys).find(|name| self.kind(name).is_none())
             {
-                return Err(Misfit::Table(format!(
+                return Err(UpsertError::Table(format!(
                     "the table {} has no column {name}: add it, or leave it out by a step, `remove .{name}`",
                     self.name
                 )));
@@ -59,13 +59,13 @@ impl Target {
                 true => format!("{place:010}"),
                 false => Value::from(key.clone()).to_string(),
             };
-            let fate = fates.entry(id).or_default();
+            let change = changes.entry(id).or_default();
             match row {
-                Some(row) => fate.row.get_or_insert(key).extend(row),
-                None => *fate = Fate { is_deleted: true, row: None },
+                Some(row) => change.row.get_or_insert(key).extend(row),
+                None => *change = NetChange { is_deleted: true, row: None },
             }
         }
-        Ok(self.statements(fates))
+        Ok(self.statements(changes))
     }
 
     fn kind(&self, name: &str) -> Option<Type> {
@@ -131,7 +131,7 @@ impl Target {
         self.kind(name).and_then(|kind| kind.cell(&value)).unwrap_or(value)
     }
 
-    fn statements(&self, fates: BTreeMap<String, Fate>) -> Vec<String> {
+    fn statements(&self, changes: BTreeMap<String, NetChange>) -> Vec<String> {
         let table = quoted(&self.name);
         let names = |names: &[String]| {
             names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ")
@@ -143,7 +143,7 @@ impl Target {
             )
         };
         let mut statements = Vec::new();
-        let gone = fates.iter().filter(|(_, fate)| fate.is_deleted);
+        let gone = changes.iter().filter(|(_, change)| change.is_deleted);
         let gone: Vec<Value> = gone.filter_map(|(key, _)| serde_json::from_str(key).ok()).collect();
         if !gone.is_empty() {
             let is_same = self.keys.iter().map(|key| format!("t.{0} = gone.{0}", identifier(key)));
@@ -154,7 +154,7 @@ impl Target {
         }
         // Group rows by their set of columns, so that absent columns are left unchanged.
         let mut alike: BTreeMap<Vec<String>, Vec<Value>> = BTreeMap::new();
-        for row in fates.into_values().filter_map(|fate| fate.row) {
+        for row in changes.into_values().filter_map(|change| change.row) {
             let mut names: Vec<String> = row.keys().cloned().collect();
             names.sort_unstable();
             alike.entry(names).or_default().push(row.into());
@@ -194,10 +194,10 @@ mod tests {
         Item { key, value, ..Item::default() }
     }
 
-    fn target() -> Target {
+    fn target() -> TargetTable {
         let columns = [("id", 23), ("note", 25), ("day", 1082)];
         let columns = columns.map(|(name, kind)| (name.to_owned(), Type::of(kind)));
-        Target {
+        TargetTable {
             name: "shop.orders".to_owned(),
             columns: columns.into(),
             keys: vec!["id".to_owned()],
@@ -236,7 +236,7 @@ mod tests {
     fn what_has_no_place_is_told_with_what_would_give_it_one() {
         let told =
             |key: Value, value: Value| target().sql(&[item(key, value)]).expect_err("no row");
-        let Misfit::Table(reason) = told(json!(1), json!({ "colour": 1 })) else {
+        let UpsertError::Table(reason) = told(json!(1), json!({ "colour": 1 })) else {
             panic!("a column")
         };
         assert!(reason.contains("has no column colour: add it"), "{reason}");
@@ -245,7 +245,7 @@ mod tests {
             (json!(1), json!([1]), "the value is no object"),
             (json!(1), json!({ "op": "t", "after": null }), "was emptied"),
         ] {
-            let Misfit::Item(0, reason) = told(key, value) else { panic!("{expected}") };
+            let UpsertError::Item(0, reason) = told(key, value) else { panic!("{expected}") };
             assert!(reason.contains(expected), "{reason}");
         }
     }

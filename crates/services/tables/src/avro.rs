@@ -12,10 +12,10 @@ use serde_json::Value;
 
 use crate::thrift::{Writer, varint};
 
-const BEGINNING: &[u8] = b"Obj\x01";
+const MAGIC: &[u8] = b"Obj\x01";
 
 /// The sync marker. It need not be random, because readers never seek within these files.
-const MARK: &[u8; 16] = b"keld keld keld  ";
+const SYNC_MARKER: &[u8; 16] = b"keld keld keld  ";
 
 /// The maximum decompressed size of a block.
 const BYTES_MAX: u64 = 256 << 20;
@@ -36,7 +36,7 @@ pub(crate) fn file(
         let record = Json::parse(&record.to_string()).map_err(|error| error.to_string())?;
         data.extend(parsed.write(&record).map_err(|error| error.to_string())?);
     }
-    let mut out = Writer::after(BEGINNING);
+    let mut out = Writer::after(MAGIC);
     let number = |length: usize| i64::try_from(length).unwrap_or(i64::MAX);
     out.number(number(about.len() + 2));
     let always = [("avro.schema", schema), ("avro.codec", "null")];
@@ -47,11 +47,11 @@ pub(crate) fn file(
         }
     }
     out.number(0);
-    out.bytes.extend_from_slice(MARK);
+    out.bytes.extend_from_slice(SYNC_MARKER);
     out.number(number(records.len()));
     out.number(number(data.len()));
     out.bytes.extend(data);
-    out.bytes.extend_from_slice(MARK);
+    out.bytes.extend_from_slice(SYNC_MARKER);
     Ok(out.bytes)
 }
 
@@ -79,8 +79,8 @@ impl<'a> Reader<'a> {
 
 /// Decodes all records of a container file, using the writer's schema.
 pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
-    let mut reader = Reader(bytes.strip_prefix(BEGINNING).ok_or_else(unreadable)?);
-    let (schema, is_packed) = head(&mut reader).ok_or_else(unreadable)?;
+    let mut reader = Reader(bytes.strip_prefix(MAGIC).ok_or_else(unreadable)?);
+    let (schema, is_compressed) = head(&mut reader).ok_or_else(unreadable)?;
     // Decode a whole block as one Avro array.
     let list = format!("{{\"type\":\"array\",\"items\":{schema}}}");
     let schema = AvroSchema::parse(&list, &[], false).map_err(|error| error.to_string())?;
@@ -89,8 +89,8 @@ pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
         let mut block = Writer::default();
         block.number(reader.number().ok_or_else(unreadable)?);
         let data = reader.text().ok_or_else(unreadable)?;
-        reader.take(MARK.len()).ok_or_else(unreadable)?;
-        if is_packed {
+        reader.take(SYNC_MARKER.len()).ok_or_else(unreadable)?;
+        if is_compressed {
             let mut unpacked = DeflateDecoder::new(data).take(BYTES_MAX);
             unpacked.read_to_end(&mut block.bytes).map_err(|error| error.to_string())?;
         } else {
@@ -108,7 +108,7 @@ pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
 
 /// Parses the file header. Returns the schema, and whether blocks are deflate-compressed.
 fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
-    let (mut schema, mut is_packed) = (None, false);
+    let (mut schema, mut is_compressed) = (None, false);
     loop {
         let mut count = reader.number()?;
         if count == 0 {
@@ -123,12 +123,12 @@ fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
             match (reader.text()?, reader.text()?) {
                 (b"avro.schema", text) => schema = std::str::from_utf8(text).ok(),
                 (b"avro.codec", b"null") => {}
-                (b"avro.codec", b"deflate") => is_packed = true,
+                (b"avro.codec", b"deflate") => is_compressed = true,
                 (b"avro.codec", _) => return None,
                 _ => {}
             }
         }
     }
-    reader.take(MARK.len())?;
-    Some((schema?, is_packed))
+    reader.take(SYNC_MARKER.len())?;
+    Some((schema?, is_compressed))
 }

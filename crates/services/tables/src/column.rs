@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// The data type of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum ColumnType {
     /// Iceberg `boolean`.
     Boolean,
     /// A 64-bit integer.
@@ -19,7 +19,7 @@ pub enum Kind {
     Text,
 }
 
-impl Kind {
+impl ColumnType {
     const ALL: [(Self, &'static str, &'static str); 5] = [
         (Self::Boolean, "boolean", "boolean"),
         (Self::Long, "long", "long"),
@@ -54,7 +54,7 @@ pub struct Column {
     /// The column name.
     pub name: String,
     /// The data type, or `None` if another engine added the column with an unsupported type.
-    pub kind: Option<Kind>,
+    pub kind: Option<ColumnType>,
 }
 
 /// The columns of a table.
@@ -75,7 +75,7 @@ impl Columns {
             Some(Column {
                 id: i32::try_from(field["id"].as_i64()?).ok()?,
                 name: field["name"].as_str()?.to_owned(),
-                kind: field["type"].as_str().and_then(Kind::of_iceberg),
+                kind: field["type"].as_str().and_then(ColumnType::of_iceberg),
             })
         };
         let all = fields.as_array().into_iter().flatten().filter_map(column).collect();
@@ -94,7 +94,7 @@ impl Columns {
 
     /// Adds a column and returns its id. Returns `None` if the name is empty or taken, or the table
     /// is full.
-    pub(crate) fn add(&mut self, name: &str, kind: Kind) -> Option<i32> {
+    pub(crate) fn add(&mut self, name: &str, kind: ColumnType) -> Option<i32> {
         if name.is_empty() || self.all.len() >= COLUMNS_MAX || self.find(name).is_some() {
             return None;
         }
@@ -105,7 +105,7 @@ impl Columns {
     }
 
     /// The data type of the column with this id.
-    pub(crate) fn kind(&self, id: i32) -> Option<Kind> {
+    pub(crate) fn kind(&self, id: i32) -> Option<ColumnType> {
         self.get(id)?.kind
     }
 

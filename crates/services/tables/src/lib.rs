@@ -7,21 +7,21 @@
 //! The `table` sink in `keld-connect` reads and writes the files and runs the commit protocol.
 
 mod avro;
-mod cells;
 mod column;
-mod due;
-mod file;
+mod column_values;
+mod compaction;
+mod data_file;
 mod manifest;
 mod parquet;
 mod rows;
+mod schema_types;
 mod table;
 mod thrift;
-mod told;
 
-pub use column::{Column, Columns, Kind};
-pub use due::Span;
-pub use file::{File, Stats};
-pub use parquet::merged;
-pub use rows::{Row, written};
-pub use table::{Change, Commit, Refused, Stamp, Table};
-pub use told::kinds;
+pub use column::{Column, ColumnType, Columns};
+pub use compaction::OffsetRange;
+pub use data_file::{ColumnStats, DataFile};
+pub use parquet::merge_data_files;
+pub use rows::{Row, write_data_file};
+pub use schema_types::column_types;
+pub use table::{Commit, CommitContext, CommitError, Table, TableChange};

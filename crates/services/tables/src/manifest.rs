@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::avro;
-use crate::file::File;
+use crate::data_file::DataFile;
 
 /// The Avro schema of a manifest list entry.
 const LIST: &str = r#"{"type":"record","name":"manifest_file","fields":[
@@ -54,16 +54,16 @@ const ENTRY: &str = r#"{"type":"record","name":"manifest_entry","fields":[
 
 /// A manifest entry: a data file and the snapshot that added or deleted it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
-    pub(crate) file: File,
+pub(crate) struct ManifestEntry {
+    pub(crate) file: DataFile,
     pub(crate) snapshot: i64,
     pub(crate) sequence: i64,
-    pub(crate) status: Status,
+    pub(crate) status: EntryStatus,
 }
 
 /// Whether the manifest's snapshot kept, added or deleted a data file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Status {
+pub(crate) enum EntryStatus {
     Existing,
     Added,
     Deleted,
@@ -75,7 +75,7 @@ pub(crate) struct Manifest {
     /// The manifest's entry in the manifest list.
     pub(crate) listed: Value,
     /// The live entries, if loaded. Manifests of other engines are never loaded.
-    pub(crate) entries: Option<Vec<Entry>>,
+    pub(crate) entries: Option<Vec<ManifestEntry>>,
 }
 
 impl Manifest {
@@ -94,16 +94,16 @@ impl Manifest {
         let inherited = |name: &str| self.listed[name].as_i64().unwrap_or_default();
         let (snapshot, sequence) = (inherited("added_snapshot_id"), inherited("sequence_number"));
         let entry = |value: &Value| {
-            let file = File::of_json(&value["data_file"], location);
-            Some(Entry {
+            let file = DataFile::of_json(&value["data_file"], location);
+            Some(ManifestEntry {
                 file: file?,
                 snapshot: value["snapshot_id"].as_i64().unwrap_or(snapshot),
                 sequence: value["sequence_number"].as_i64().unwrap_or(sequence),
-                status: Status::Existing,
+                status: EntryStatus::Existing,
             })
         };
         let records = avro::records(bytes)?;
-        let there = records.iter().filter(|value| value["status"] != Status::Deleted as i64);
+        let there = records.iter().filter(|value| value["status"] != EntryStatus::Deleted as i64);
         let entries = there.map(entry).collect::<Option<Vec<_>>>();
         let reason = || format!("{} cannot be read", self.path());
         self.entries = Some(entries.ok_or_else(reason)?);
@@ -115,10 +115,10 @@ impl Manifest {
         path: &str,
         location: &str,
         schema: &Value,
-        entries: Vec<Entry>,
+        entries: Vec<ManifestEntry>,
         (snapshot, sequence): (i64, i64),
     ) -> Result<(Self, Vec<u8>), String> {
-        let record = |entry: &Entry| {
+        let record = |entry: &ManifestEntry| {
             json!({
                 "status": entry.status as i64,
                 "snapshot_id": entry.snapshot,
@@ -137,8 +137,8 @@ impl Manifest {
             ("content", "data"),
         ];
         let bytes = avro::file(ENTRY, &about, &records)?;
-        let of = |status: Status| entries.iter().filter(move |entry| entry.status == status);
-        let rows = |status: Status| of(status).map(|entry| entry.file.rows).sum::<i64>();
+        let of = |status: EntryStatus| entries.iter().filter(move |entry| entry.status == status);
+        let rows = |status: EntryStatus| of(status).map(|entry| entry.file.rows).sum::<i64>();
         let least = entries.iter().map(|entry| entry.sequence).min().unwrap_or(sequence);
         let listed = json!({
             "manifest_path": format!("{location}/{path}"),
@@ -148,17 +148,17 @@ impl Manifest {
             "sequence_number": sequence,
             "min_sequence_number": least,
             "added_snapshot_id": snapshot,
-            "added_files_count": of(Status::Added).count(),
-            "existing_files_count": of(Status::Existing).count(),
-            "deleted_files_count": of(Status::Deleted).count(),
-            "added_rows_count": rows(Status::Added),
-            "existing_rows_count": rows(Status::Existing),
-            "deleted_rows_count": rows(Status::Deleted),
+            "added_files_count": of(EntryStatus::Added).count(),
+            "existing_files_count": of(EntryStatus::Existing).count(),
+            "deleted_files_count": of(EntryStatus::Deleted).count(),
+            "added_rows_count": rows(EntryStatus::Added),
+            "existing_rows_count": rows(EntryStatus::Existing),
+            "deleted_rows_count": rows(EntryStatus::Deleted),
             "partitions": null,
         });
         let mut entries = entries;
-        entries.retain(|entry| entry.status != Status::Deleted);
-        entries.iter_mut().for_each(|entry| entry.status = Status::Existing);
+        entries.retain(|entry| entry.status != EntryStatus::Deleted);
+        entries.iter_mut().for_each(|entry| entry.status = EntryStatus::Existing);
         Ok((Self { listed, entries: Some(entries) }, bytes))
     }
 }

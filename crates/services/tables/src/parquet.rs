@@ -9,12 +9,12 @@
 //!
 //! Pages use no dictionary and are independent of each other, so merging only concatenates them.
 
-use crate::cells::{Cells, bits, length};
-use crate::column::{Column, Columns, Kind};
-use crate::file::{File, Stats};
-use crate::thrift::{Items, Writer, varint};
+use crate::column::{Column, ColumnType, Columns};
+use crate::column_values::{ColumnValues, bits, length};
+use crate::data_file::{ColumnStats, DataFile};
+use crate::thrift::{ElementType, Writer, varint};
 
-const MARK: &[u8; 4] = b"PAR1";
+const MAGIC: &[u8; 4] = b"PAR1";
 
 /// Zstandard's default compression level. Files are written once and read often.
 const LEVEL: i32 = 3;
@@ -24,11 +24,11 @@ const RLE: i32 = 3;
 const ZSTD: i32 = 6;
 
 /// A Parquet column chunk: the pages and statistics of one column.
-pub(crate) struct Chunk {
+pub(crate) struct ColumnChunk {
     pub(crate) id: i32,
     pages: Vec<u8>,
     /// The uncompressed size of the pages, including their headers.
-    unpacked: i64,
+    uncompressed: i64,
     nulls: i64,
     lower: Option<Vec<u8>>,
     upper: Option<Vec<u8>>,
@@ -38,11 +38,17 @@ fn signed(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }
 
-impl Chunk {
-    pub(crate) fn new(id: i32, cells: &Cells) -> Result<Self, String> {
+impl ColumnChunk {
+    pub(crate) fn new(id: i32, cells: &ColumnValues) -> Result<Self, String> {
         let (lower, upper) = cells.bounds();
-        let mut chunk =
-            Self { id, pages: Vec::new(), unpacked: 0, nulls: signed(cells.nulls()), lower, upper };
+        let mut chunk = Self {
+            id,
+            pages: Vec::new(),
+            uncompressed: 0,
+            nulls: signed(cells.nulls()),
+            lower,
+            upper,
+        };
         chunk.add_page(&cells.present, &cells.plain())?;
         Ok(chunk)
     }
@@ -53,7 +59,8 @@ impl Chunk {
         run.varint((present.len().div_ceil(8) as u64) << 1 | 1);
         run.bytes.extend(bits(present.iter().copied()));
         let content = [&length(run.bytes.len())[..], &run.bytes, values].concat();
-        let packed = zstd::bulk::compress(&content, LEVEL).map_err(|error| error.to_string())?;
+        let compressed =
+            zstd::bulk::compress(&content, LEVEL).map_err(|error| error.to_string())?;
         let size = |bytes: &[u8]| {
             i32::try_from(bytes.len()).map_err(|_| "a column has over 2 GiB in a file".to_owned())
         };
@@ -61,7 +68,7 @@ impl Chunk {
         header.begin();
         header.int(1, 0);
         header.int(2, size(&content)?);
-        header.int(3, size(&packed)?);
+        header.int(3, size(&compressed)?);
         header.structure(5);
         header.int(1, i32::try_from(present.len()).map_err(|error| error.to_string())?);
         header.int(2, PLAIN);
@@ -69,9 +76,9 @@ impl Chunk {
         header.int(4, RLE);
         header.end();
         header.end();
-        self.unpacked += signed(header.bytes.len() + content.len());
+        self.uncompressed += signed(header.bytes.len() + content.len());
         self.pages.extend(header.bytes);
-        self.pages.extend(packed);
+        self.pages.extend(compressed);
         Ok(())
     }
 
@@ -88,20 +95,20 @@ impl Chunk {
             let whole = pages.len();
             let mut rest = pages;
             number(&mut rest, 0x15)?;
-            let (unpacked, packed) = (number(&mut rest, 0x15)?, number(&mut rest, 0x15)?);
+            let (uncompressed, compressed) = (number(&mut rest, 0x15)?, number(&mut rest, 0x15)?);
             rest = rest.strip_prefix(&[0x2c])?;
             for _ in 0..4 {
                 number(&mut rest, 0x15)?;
             }
             rest = rest.strip_prefix(&[0, 0])?;
-            self.unpacked += signed(whole - rest.len() + unpacked);
-            pages = rest.get(packed..)?;
+            self.uncompressed += signed(whole - rest.len() + uncompressed);
+            pages = rest.get(compressed..)?;
         }
         Some(())
     }
 
-    fn stats(&self) -> Stats {
-        Stats {
+    fn stats(&self) -> ColumnStats {
+        ColumnStats {
             id: self.id,
             bytes: signed(self.pages.len()),
             nulls: self.nulls,
@@ -115,30 +122,30 @@ impl Chunk {
 pub(crate) fn file(
     path: String,
     columns: &Columns,
-    chunks: &[Chunk],
+    chunks: &[ColumnChunk],
     rows: i64,
-) -> (File, Vec<u8>) {
-    let mut bytes = MARK.to_vec();
+) -> (DataFile, Vec<u8>) {
+    let mut bytes = MAGIC.to_vec();
     let mut places = Vec::new();
     for chunk in chunks {
         places.push(signed(bytes.len()));
         bytes.extend_from_slice(&chunk.pages);
     }
-    let known = |chunk: &Chunk| columns.get(chunk.id).cloned();
+    let known = |chunk: &ColumnChunk| columns.get(chunk.id).cloned();
     let columns: Vec<Column> = chunks.iter().filter_map(known).collect();
     let footer = footer(&columns, chunks, &places, rows);
     bytes.extend_from_slice(&footer);
     bytes.extend(length(footer.len()));
-    bytes.extend_from_slice(MARK);
-    let columns = chunks.iter().map(Chunk::stats).collect();
-    (File { path, rows, bytes: signed(bytes.len()), columns }, bytes)
+    bytes.extend_from_slice(MAGIC);
+    let columns = chunks.iter().map(ColumnChunk::stats).collect();
+    (DataFile { path, rows, bytes: signed(bytes.len()), columns }, bytes)
 }
 
-fn footer(columns: &[Column], chunks: &[Chunk], places: &[i64], rows: i64) -> Vec<u8> {
+fn footer(columns: &[Column], chunks: &[ColumnChunk], places: &[i64], rows: i64) -> Vec<u8> {
     let mut out = Writer::default();
     out.begin();
     out.int(1, 1);
-    out.list(2, Items::Structs, columns.len() + 1);
+    out.list(2, ElementType::Structs, columns.len() + 1);
     out.begin();
     out.bytes_of(4, b"table");
     out.int(5, i32::try_from(columns.len()).unwrap_or(i32::MAX));
@@ -147,17 +154,17 @@ fn footer(columns: &[Column], chunks: &[Chunk], places: &[i64], rows: i64) -> Ve
         schema_element(&mut out, column);
     }
     out.long(3, rows);
-    out.list(4, Items::Structs, 1);
+    out.list(4, ElementType::Structs, 1);
     out.begin();
-    out.list(1, Items::Structs, columns.len());
+    out.list(1, ElementType::Structs, columns.len());
     for ((column, chunk), place) in columns.iter().zip(chunks).zip(places) {
         column_chunk(&mut out, column, chunk, *place, rows);
     }
-    out.long(2, chunks.iter().map(|chunk| chunk.unpacked).sum());
+    out.long(2, chunks.iter().map(|chunk| chunk.uncompressed).sum());
     out.long(3, rows);
     out.end();
     out.bytes_of(6, concat!("keld version ", env!("CARGO_PKG_VERSION")).as_bytes());
-    out.list(7, Items::Structs, columns.len());
+    out.list(7, ElementType::Structs, columns.len());
     for _ in columns {
         // `TYPE_ORDER`: statistics use the natural order of the type.
         out.begin();
@@ -169,12 +176,12 @@ fn footer(columns: &[Column], chunks: &[Chunk], places: &[i64], rows: i64) -> Ve
 }
 
 /// The Parquet physical type of a column type.
-fn physical(kind: Option<Kind>) -> i32 {
+fn physical(kind: Option<ColumnType>) -> i32 {
     match kind {
-        Some(Kind::Boolean) => 0,
-        Some(Kind::Long | Kind::Time) => 2,
-        Some(Kind::Double) => 5,
-        Some(Kind::Text) | None => 6,
+        Some(ColumnType::Boolean) => 0,
+        Some(ColumnType::Long | ColumnType::Time) => 2,
+        Some(ColumnType::Double) => 5,
+        Some(ColumnType::Text) | None => 6,
     }
 }
 
@@ -185,14 +192,14 @@ fn schema_element(out: &mut Writer, column: &Column) {
     out.int(3, 1);
     out.bytes_of(4, column.name.as_bytes());
     match column.kind {
-        Some(Kind::Text) => {
+        Some(ColumnType::Text) => {
             out.int(6, 0);
             out.int(9, column.id);
             out.structure(10);
             out.empty(1);
             out.end();
         }
-        Some(Kind::Time) => {
+        Some(ColumnType::Time) => {
             out.int(6, 10);
             out.int(9, column.id);
             out.structure(10);
@@ -210,25 +217,25 @@ fn schema_element(out: &mut Writer, column: &Column) {
     out.end();
 }
 
-fn column_chunk(out: &mut Writer, column: &Column, chunk: &Chunk, place: i64, rows: i64) {
+fn column_chunk(out: &mut Writer, column: &Column, chunk: &ColumnChunk, place: i64, rows: i64) {
     out.begin();
     out.long(2, place);
     out.structure(3);
     out.int(1, physical(column.kind));
-    out.list(2, Items::Numbers, 2);
+    out.list(2, ElementType::Numbers, 2);
     out.number(PLAIN.into());
     out.number(RLE.into());
-    out.list(3, Items::Texts, 1);
+    out.list(3, ElementType::Texts, 1);
     out.text(column.name.as_bytes());
     out.int(4, ZSTD);
     out.long(5, rows);
-    out.long(6, chunk.unpacked);
+    out.long(6, chunk.uncompressed);
     out.long(7, signed(chunk.pages.len()));
     out.long(9, place);
     out.structure(12);
     out.long(3, chunk.nulls);
     // String bounds may be truncated, which some readers do not expect in Parquet statistics.
-    if column.kind != Some(Kind::Text)
+    if column.kind != Some(ColumnType::Text)
         && let (Some(lower), Some(upper)) = (&chunk.lower, &chunk.upper)
     {
         out.bytes_of(5, upper);
@@ -241,11 +248,11 @@ fn column_chunk(out: &mut Writer, column: &Column, chunk: &Chunk, place: i64, ro
 
 /// Concatenates the rows of several data files, each given with its bytes. Returns `None` if a file
 /// does not match its metadata.
-pub fn merged(
+pub fn merge_data_files(
     path: String,
     columns: &Columns,
-    parts: &[(File, Vec<u8>)],
-) -> Option<(File, Vec<u8>)> {
+    parts: &[(DataFile, Vec<u8>)],
+) -> Option<(DataFile, Vec<u8>)> {
     let mut ids: Vec<i32> =
         parts.iter().flat_map(|(file, _)| &file.columns).map(|column| column.id).collect();
     ids.sort_unstable();
@@ -253,11 +260,17 @@ pub fn merged(
     let mut chunks = Vec::with_capacity(ids.len());
     for id in ids {
         let kind = columns.kind(id)?;
-        let mut chunk =
-            Chunk { id, pages: Vec::new(), unpacked: 0, nulls: 0, lower: None, upper: None };
+        let mut chunk = ColumnChunk {
+            id,
+            pages: Vec::new(),
+            uncompressed: 0,
+            nulls: 0,
+            lower: None,
+            upper: None,
+        };
         let mut is_open = false;
         for (file, bytes) in parts {
-            let mut place = MARK.len();
+            let mut place = MAGIC.len();
             let mut found = None;
             for column in &file.columns {
                 let length = usize::try_from(column.bytes).ok()?;
@@ -271,8 +284,10 @@ pub fn merged(
                 Some((column, pages)) => {
                     chunk.add_pages(pages)?;
                     chunk.nulls += column.nulls;
-                    chunk.lower = least(kind, chunk.lower.take(), column.lower.as_ref(), true);
-                    chunk.upper = least(kind, chunk.upper.take(), column.upper.as_ref(), false);
+                    chunk.lower =
+                        combine_bounds(kind, chunk.lower.take(), column.lower.as_ref(), true);
+                    chunk.upper =
+                        combine_bounds(kind, chunk.upper.take(), column.upper.as_ref(), false);
                     // This file has values but no upper bound, so the merged file has none either.
                     is_open |= column.lower.is_some() && column.upper.is_none();
                 }
@@ -293,8 +308,8 @@ pub fn merged(
 }
 
 /// Combines two bounds into their minimum if `is_least`, otherwise their maximum.
-fn least(
-    kind: Kind,
+fn combine_bounds(
+    kind: ColumnType,
     one: Option<Vec<u8>>,
     other: Option<&Vec<u8>>,
     is_least: bool,
@@ -302,11 +317,11 @@ fn least(
     let (Some(one), Some(other)) = (&one, other) else { return one.or_else(|| other.cloned()) };
     let number = |bytes: &[u8]| -> [u8; 8] { bytes.try_into().unwrap_or_default() };
     let is_less = match kind {
-        Kind::Long | Kind::Time => {
+        ColumnType::Long | ColumnType::Time => {
             i64::from_le_bytes(number(other)) < i64::from_le_bytes(number(one))
         }
-        Kind::Double => f64::from_le_bytes(number(other)) < f64::from_le_bytes(number(one)),
-        Kind::Text | Kind::Boolean => other < one,
+        ColumnType::Double => f64::from_le_bytes(number(other)) < f64::from_le_bytes(number(one)),
+        ColumnType::Text | ColumnType::Boolean => other < one,
     };
     Some(if is_less == is_least { other.clone() } else { one.clone() })
 }

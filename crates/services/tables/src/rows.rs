@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use crate::cells::{Cells, microseconds};
-use crate::column::{Columns, Kind};
-use crate::due::Span;
-use crate::file::File;
-use crate::parquet::{Chunk, file};
+use crate::column::{ColumnType, Columns};
+use crate::column_values::{ColumnValues, microseconds};
+use crate::compaction::OffsetRange;
+use crate::data_file::DataFile;
+use crate::parquet::{ColumnChunk, file};
 
 /// A record to be written to a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,56 +42,62 @@ const KEY: &str = "_key";
 const OTHER: &str = "_other";
 
 /// The metadata columns that every table has.
-const OWN: [(&str, Kind); 5] = [
-    (PARTITION, Kind::Long),
-    (OFFSET, Kind::Long),
-    (TIME, Kind::Time),
-    (KEY, Kind::Text),
-    (OTHER, Kind::Text),
+const METADATA_COLUMNS: [(&str, ColumnType); 5] = [
+    (PARTITION, ColumnType::Long),
+    (OFFSET, ColumnType::Long),
+    (TIME, ColumnType::Time),
+    (KEY, ColumnType::Text),
+    (OTHER, ColumnType::Text),
 ];
 
 /// The column for values that are not JSON objects.
 const VALUE: &str = "value";
 
-fn members(value: Option<&Bytes>) -> Map<String, Value> {
+fn fields(value: Option<&Bytes>) -> Map<String, Value> {
     let Some(value) = value else { return Map::new() };
     let read = serde_json::from_slice(value);
     match read.unwrap_or_else(|_| String::from_utf8_lossy(value).into_owned().into()) {
-        Value::Object(members) => members,
+        Value::Object(fields) => fields,
         other => [(VALUE.to_owned(), other)].into_iter().collect(),
     }
 }
 
 /// Infers a column type from a JSON value.
-fn kind_of(value: &Value) -> Option<Kind> {
+fn kind_of(value: &Value) -> Option<ColumnType> {
     match value {
         Value::Null => None,
-        Value::Bool(_) => Some(Kind::Boolean),
-        Value::Number(number) if number.is_i64() => Some(Kind::Long),
-        Value::Number(_) => Some(Kind::Double),
-        Value::String(_) if microseconds(value).is_some() => Some(Kind::Time),
-        Value::String(_) | Value::Array(_) | Value::Object(_) => Some(Kind::Text),
+        Value::Bool(_) => Some(ColumnType::Boolean),
+        Value::Number(number) if number.is_i64() => Some(ColumnType::Long),
+        Value::Number(_) => Some(ColumnType::Double),
+        Value::String(_) if microseconds(value).is_some() => Some(ColumnType::Time),
+        Value::String(_) | Value::Array(_) | Value::Object(_) => Some(ColumnType::Text),
     }
 }
 
 /// The narrowest type that can store values of both types.
-fn both(one: Kind, other: Kind) -> Kind {
+fn common_type(one: ColumnType, other: ColumnType) -> ColumnType {
     match (one, other) {
         (one, other) if one == other => one,
-        (Kind::Long, Kind::Double) | (Kind::Double, Kind::Long) => Kind::Double,
-        _ => Kind::Text,
+        (ColumnType::Long, ColumnType::Double) | (ColumnType::Double, ColumnType::Long) => {
+            ColumnType::Double
+        }
+        _ => ColumnType::Text,
     }
 }
 
-/// Adds a column for each field that has none. A type returned by `told` overrides inference.
-fn add_columns(columns: &mut Columns, rows: &[Row], told: &dyn Fn(&str) -> Option<Kind>) {
-    for (name, kind) in OWN {
+/// Adds a column for each field that has none. A type returned by `declared_type` overrides inference.
+fn add_columns(
+    columns: &mut Columns,
+    rows: &[Row],
+    declared_type: &dyn Fn(&str) -> Option<ColumnType>,
+) {
+    for (name, kind) in METADATA_COLUMNS {
         columns.add(name, kind);
     }
     let mut places: BTreeMap<String, usize> = BTreeMap::new();
-    let mut new: Vec<(String, Option<Kind>)> = Vec::new();
+    let mut new: Vec<(String, Option<ColumnType>)> = Vec::new();
     for row in rows {
-        for (name, value) in members(row.value.as_ref()) {
+        for (name, value) in fields(row.value.as_ref()) {
             if columns.find(&name).is_some() {
                 continue;
             }
@@ -101,14 +107,14 @@ fn add_columns(columns: &mut Columns, rows: &[Row], told: &dyn Fn(&str) -> Optio
             });
             let Some((_, known)) = new.get_mut(place) else { continue };
             *known = match (*known, kind_of(&value)) {
-                (Some(one), Some(other)) => Some(both(one, other)),
+                (Some(one), Some(other)) => Some(common_type(one, other)),
                 (one, other) => one.or(other),
             };
         }
     }
     for (name, seen) in new {
         // A field that has only been null gets no column yet.
-        if let Some(kind) = told(&name).or(seen) {
+        if let Some(kind) = declared_type(&name).or(seen) {
             columns.add(&name, kind);
         }
     }
@@ -116,25 +122,25 @@ fn add_columns(columns: &mut Columns, rows: &[Row], told: &dyn Fn(&str) -> Optio
 
 /// Encodes rows of one partition as a Parquet file, and adds missing columns to `columns`.
 ///
-/// `told` returns the declared type of a field, if any. `token` makes the file name unique.
-pub fn written(
-    span: Span,
+/// `declared_type` returns the declared type of a field, if any. `token` makes the file name unique.
+pub fn write_data_file(
+    span: OffsetRange,
     rows: &[Row],
     columns: &mut Columns,
-    told: &dyn Fn(&str) -> Option<Kind>,
+    declared_type: &dyn Fn(&str) -> Option<ColumnType>,
     token: &str,
-) -> Result<(File, Vec<u8>), String> {
-    add_columns(columns, rows, told);
+) -> Result<(DataFile, Vec<u8>), String> {
+    add_columns(columns, rows, declared_type);
     // Sorted by column id, which is the order in the file.
-    let mut cells: BTreeMap<i32, Cells> = BTreeMap::new();
+    let mut cells: BTreeMap<i32, ColumnValues> = BTreeMap::new();
     let mut ids: BTreeMap<&str, i32> = BTreeMap::new();
     for column in columns.iter() {
         if let Some(kind) = column.kind {
-            cells.insert(column.id, Cells::new(kind));
+            cells.insert(column.id, ColumnValues::new(kind));
             ids.insert(&column.name, column.id);
         }
     }
-    let is_own = |name: &str| OWN.iter().any(|(own, _)| *own == name);
+    let is_own = |name: &str| METADATA_COLUMNS.iter().any(|(own, _)| *own == name);
     for (place, row) in rows.iter().enumerate() {
         let mut put = |name: &str, value: &Value| {
             let Some(cells) = ids.get(name).and_then(|id| cells.get_mut(id)) else { return false };
@@ -144,7 +150,7 @@ pub fn written(
         put(PARTITION, &span.partition.into());
         put(OFFSET, &row.offset.into());
         let mut other = Map::new();
-        for (name, value) in members(row.value.as_ref()) {
+        for (name, value) in fields(row.value.as_ref()) {
             if is_own(&name) || !put(&name, &value) {
                 other.insert(name, value);
             }
@@ -158,7 +164,7 @@ pub fn written(
             put(KEY, &Value::String(key.into_owned()));
         }
         if let Some(cells) = ids.get(TIME).and_then(|id| cells.get_mut(id))
-            && columns.find(TIME).is_some_and(|column| column.kind == Some(Kind::Time))
+            && columns.find(TIME).is_some_and(|column| column.kind == Some(ColumnType::Time))
         {
             cells.skip_to(place);
             cells.put_long(row.time_ms.saturating_mul(1000));
@@ -167,7 +173,7 @@ pub fn written(
     let mut chunks = Vec::with_capacity(cells.len());
     for (id, mut cells) in cells {
         cells.skip_to(rows.len());
-        chunks.push(Chunk::new(id, &cells)?);
+        chunks.push(ColumnChunk::new(id, &cells)?);
     }
     let count = i64::try_from(rows.len()).unwrap_or(i64::MAX);
     Ok(file(span.path(token), columns, &chunks, count))

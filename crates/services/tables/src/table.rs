@@ -19,21 +19,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use crate::column::Columns;
-use crate::due::due;
-use crate::file::File;
-use crate::manifest::{self, Entry, Manifest, Status};
+use crate::compaction::compaction_candidates;
+use crate::data_file::DataFile;
+use crate::manifest::{self, EntryStatus, Manifest, ManifestEntry};
 
 /// New files are appended to the last manifest while it has fewer entries than this.
 const FILES_MAX: usize = 500;
 
 /// How many of the newest manifests are loaded. Files in older ones are too large to compact.
-const READ_MAX: usize = 10;
+const LOADED_MANIFESTS_MAX: usize = 10;
 
 /// The snapshot summary key that lists the files replaced by the snapshot.
 const REPLACED: &str = "keld.replaced";
 
 /// The file name prefix of manifests that Keld writes.
-const OWN: &str = "keld-";
+const MANIFEST_PREFIX: &str = "keld-";
 
 /// One version of an Iceberg table.
 #[derive(Clone, PartialEq, Debug)]
@@ -47,9 +47,9 @@ pub struct Table {
 
 /// The content of one commit: an append or a compaction.
 #[derive(Clone, Debug)]
-pub struct Change<'a> {
+pub struct TableChange<'a> {
     /// The new data files.
-    pub added: &'a [File],
+    pub added: &'a [DataFile],
     /// Paths of the data files that the new ones replace.
     pub merged: &'a BTreeSet<String>,
     /// All columns, including new ones.
@@ -60,7 +60,7 @@ pub struct Change<'a> {
 
 /// The time, randomness and retention for one commit.
 #[derive(Clone, Copy, Debug)]
-pub struct Stamp {
+pub struct CommitContext {
     /// The current time in milliseconds since the epoch.
     pub now_ms: i64,
     /// Random bits for the snapshot id and, in the first commit, the table UUID.
@@ -84,9 +84,9 @@ pub struct Commit {
 
 /// The reason why a commit cannot be prepared.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refused {
+pub enum CommitError {
     /// A concurrent commit changed the columns or files that the change depends on.
-    Moved,
+    Conflict,
     /// The metadata cannot be encoded, for the given reason.
     Failed(String),
 }
@@ -100,7 +100,7 @@ struct Manifests {
     replaced: Vec<String>,
 }
 
-impl From<String> for Refused {
+impl From<String> for CommitError {
     fn from(reason: String) -> Self {
         Self::Failed(reason)
     }
@@ -179,17 +179,17 @@ impl Table {
     }
 
     /// Loads the manifest list, and returns the paths of the manifests to load next.
-    pub fn take_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, String> {
+    pub fn load_manifest_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, String> {
         self.manifests = manifest::listed(bytes)?;
         let paths = self.manifests.iter().filter_map(|manifest| self.below(manifest.path()));
-        let own = paths.filter(|path| path.starts_with(&format!("metadata/{OWN}")));
+        let own = paths.filter(|path| path.starts_with(&format!("metadata/{MANIFEST_PREFIX}")));
         let own: Vec<&str> = own.collect();
-        let newest = own.len().saturating_sub(READ_MAX);
+        let newest = own.len().saturating_sub(LOADED_MANIFESTS_MAX);
         Ok(own.into_iter().skip(newest).map(str::to_owned).collect())
     }
 
     /// Loads the entries of a manifest.
-    pub fn take_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), String> {
+    pub fn load_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), String> {
         let full = format!("{}/{path}", self.location);
         let found = self.manifests.iter_mut().find(|manifest| manifest.path() == full);
         found.map_or(Ok(()), |manifest| manifest.read(bytes, &self.location))
@@ -206,30 +206,34 @@ impl Table {
         Columns::of_fields(fields, self.document["last-column-id"].as_i64().unwrap_or_default())
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry> {
+    fn entries(&self) -> impl Iterator<Item = &ManifestEntry> {
         self.manifests.iter().filter_map(|manifest| manifest.entries.as_ref()).flatten()
     }
 
     /// The newest files of a partition that should be compacted, oldest first.
-    pub fn due(&self, partition: i32, bytes_max: i64) -> Vec<File> {
+    pub fn compaction_candidates(&self, partition: i32, bytes_max: i64) -> Vec<DataFile> {
         // Delete files refer to rows by file and position, which compaction would invalidate.
         if self.manifests.iter().any(Manifest::has_deletes) {
             return Vec::new();
         }
         let files = self.entries().map(|entry| &entry.file);
-        due(files, partition, bytes_max).into_iter().cloned().collect()
+        compaction_candidates(files, partition, bytes_max).into_iter().cloned().collect()
     }
 
     /// Prepares the commit that applies `change` to this version.
-    pub fn next(&self, change: &Change<'_>, stamp: Stamp) -> Result<Commit, Refused> {
-        let new = change.columns.since(&self.columns()).ok_or(Refused::Moved)?;
+    pub fn next(
+        &self,
+        change: &TableChange<'_>,
+        stamp: CommitContext,
+    ) -> Result<Commit, CommitError> {
+        let new = change.columns.since(&self.columns()).ok_or(CommitError::Conflict)?;
         let known: BTreeSet<&str> = self.entries().map(|entry| &*entry.file.path).collect();
         if change.merged.iter().any(|path| !known.contains(&**path)) {
-            return Err(Refused::Moved);
+            return Err(CommitError::Conflict);
         }
         // Delete files committed since the merge began refer to the files that it would replace.
         if !change.merged.is_empty() && self.manifests.iter().any(Manifest::has_deletes) {
-            return Err(Refused::Moved);
+            return Err(CommitError::Conflict);
         }
         let now_ms =
             stamp.now_ms.max(self.document["last-updated-ms"].as_i64().unwrap_or_default());
@@ -299,11 +303,11 @@ impl Table {
 
     fn manifests(
         &self,
-        change: &Change<'_>,
+        change: &TableChange<'_>,
         schema: &Value,
         (id, sequence): (i64, i64),
-    ) -> Result<Manifests, Refused> {
-        let is_merged = |entry: &Entry| change.merged.contains(&entry.file.path);
+    ) -> Result<Manifests, CommitError> {
+        let is_merged = |entry: &ManifestEntry| change.merged.contains(&entry.file.path);
         let last = self.manifests.iter().rposition(|manifest| manifest.entries.is_some());
         let (mut stay, mut replaced, mut entries) = (Vec::new(), Vec::new(), Vec::new());
         for (place, manifest) in self.manifests.iter().enumerate() {
@@ -317,19 +321,19 @@ impl Table {
             }
         }
         for entry in entries.iter_mut().filter(|entry| is_merged(entry)) {
-            (entry.status, entry.snapshot) = (Status::Deleted, id);
+            (entry.status, entry.snapshot) = (EntryStatus::Deleted, id);
         }
-        let added = change.added.iter().map(|file| Entry {
+        let added = change.added.iter().map(|file| ManifestEntry {
             file: file.clone(),
             snapshot: id,
             sequence,
-            status: Status::Added,
+            status: EntryStatus::Added,
         });
         entries.extend(added);
         if entries.is_empty() {
             return Ok(Manifests { all: stay, new: None, replaced });
         }
-        let path = format!("metadata/{OWN}{id}.avro");
+        let path = format!("metadata/{MANIFEST_PREFIX}{id}.avro");
         let (manifest, bytes) =
             Manifest::write(&path, &self.location, schema, entries, (id, sequence))?;
         stay.push(manifest);
@@ -338,7 +342,7 @@ impl Table {
 
     fn summarized(
         &self,
-        change: &Change<'_>,
+        change: &TableChange<'_>,
         replaced: &[String],
         schema: &Value,
         (id, sequence, now_ms): (i64, i64, i64),

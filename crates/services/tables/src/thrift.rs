@@ -17,7 +17,7 @@ const STRUCT: u8 = 12;
 
 /// The element type of a Thrift list.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Items {
+pub(crate) enum ElementType {
     Numbers,
     Texts,
     Structs,
@@ -102,12 +102,12 @@ impl Writer {
     }
 
     /// Writes the header of a list field with `length` elements.
-    pub(crate) fn list(&mut self, number: u8, items: Items, length: usize) {
+    pub(crate) fn list(&mut self, number: u8, items: ElementType, length: usize) {
         self.field(number, LIST);
         let kind = match items {
-            Items::Numbers => I32,
-            Items::Texts => TEXT,
-            Items::Structs => STRUCT,
+            ElementType::Numbers => I32,
+            ElementType::Texts => TEXT,
+            ElementType::Structs => STRUCT,
         };
         match u8::try_from(length) {
             Ok(length @ ..15) => self.bytes.push(length << 4 | kind),

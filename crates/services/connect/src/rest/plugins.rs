@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use keld_pipes::{Form, Kind, Setting};
 use serde_json::{Value, json};
 
-use crate::kinds::KINDS;
+use crate::connector_types::KINDS;
 
 /// Connector settings that have no counterpart in a pipe's settings.
 const IDLE: [&str; 3] = ["name", "connector.class", "tasks.max"];

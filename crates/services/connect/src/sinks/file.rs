@@ -14,8 +14,8 @@ use keld_env::{Disk, File, OpenMode};
 use keld_pipes::{Form, Item, Kind, Payload, Setting};
 use keld_types::TopicPartition;
 
-use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
-use crate::place::Place;
+use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::worker_context::Place;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -30,29 +30,29 @@ const KIND: Kind = Kind {
     }],
 };
 
-struct Files {
+struct FileSink {
     place: Place,
     folder: PathBuf,
-    open: BTreeMap<TopicPartition, Held>,
+    open: BTreeMap<TopicPartition, OutputFile>,
 }
 
 /// An open output file and its valid length.
 #[derive(Clone, Debug)]
-struct Held {
+struct OutputFile {
     path: PathBuf,
     file: Arc<dyn File>,
     length: u64,
 }
 
-fn open(flow: Outflow) -> Opening {
+fn open(flow: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let folder = PathBuf::from(flow.options.text("folder"));
         flow.place.folders.check(&folder)?;
-        Ok(Box::new(Files { place: flow.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
+        Ok(Box::new(FileSink { place: flow.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
     })
 }
 
-impl Sink for Files {
+impl Sink for FileSink {
     fn begin<'a>(
         &'a mut self,
         partition: &'a TopicPartition,
@@ -74,7 +74,7 @@ impl Sink for Files {
         })
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         Box::pin(async move {
             let held = self.open.get(&batch.partition).cloned();
             let held = held.ok_or_else(|| format!("{} was not begun", batch.partition))?;
@@ -90,7 +90,7 @@ impl Sink for Files {
             let written = written.map_err(|error| error.to_string())?;
             let note = format!("{} {}", self.place.name, written.length);
             self.open.insert(batch.partition.clone(), written);
-            Ok(Written { note, ..Written::default() })
+            Ok(WriteOutcome { note, ..WriteOutcome::default() })
         })
     }
 }
@@ -111,7 +111,7 @@ fn line(item: &Item) -> String {
 }
 
 /// Opens a file and truncates it to the committed length.
-fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<Held> {
+fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<OutputFile> {
     let file = disk.open(&path, OpenMode::Create)?;
     let found = file.len()?;
     let length = length.unwrap_or(found);
@@ -119,10 +119,10 @@ fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<Held> 
         file.truncate(length)?;
     }
     // A shorter file is a new one: the committed file was rotated away.
-    Ok(Held { path, file, length: length.min(found) })
+    Ok(OutputFile { path, file, length: length.min(found) })
 }
 
-fn append(disk: &dyn Disk, mut held: Held, text: &[u8]) -> io::Result<Held> {
+fn append(disk: &dyn Disk, mut held: OutputFile, text: &[u8]) -> io::Result<OutputFile> {
     if !is_at(&*held.file, &held.path) {
         held.file = disk.open(&held.path, OpenMode::Create)?;
         held.length = held.file.len()?;

@@ -14,8 +14,8 @@ use keld_transport::https::{Answer, Endpoint, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
-use crate::place::{AUTHORITIES, Place};
+use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::worker_context::{CA_CERTIFICATES, Place};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -48,7 +48,7 @@ const KIND: Kind = Kind {
             about: "how long an answer may take",
         },
         HEADER,
-        AUTHORITIES,
+        CA_CERTIFICATES,
     ],
 };
 
@@ -63,7 +63,7 @@ pub(super) const HEADER: Setting = Setting {
 /// The maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-struct Poster {
+struct HttpSink {
     endpoint: Endpoint,
     /// The URL for messages, without its query string, which may contain a secret.
     shown: String,
@@ -72,11 +72,11 @@ struct Poster {
     format: String,
     batch: usize,
     timeout: Duration,
-    begun: Option<Begun>,
+    begun: Option<PartialDelivery>,
 }
 
 /// The progress of a partly delivered batch, so that a retry does not resend its delivered records.
-struct Begun {
+struct PartialDelivery {
     partition: TopicPartition,
     first_offset: i64,
     /// The number of leading items that were delivered or rejected.
@@ -84,7 +84,7 @@ struct Begun {
     refused: Vec<(usize, String)>,
 }
 
-fn open(flow: Outflow) -> Opening {
+fn open(flow: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &flow.options;
         let format = options.text("format").to_owned();
@@ -96,7 +96,7 @@ fn open(flow: Outflow) -> Opening {
         let head = head(options, kind)?;
         let url = options.text("url").to_owned();
         let endpoint = endpoint(&flow.place, options, "sink.url", url.clone()).await?;
-        Ok(Box::new(Poster {
+        Ok(Box::new(HttpSink {
             endpoint,
             shown: url.split('?').next().unwrap_or_default().to_owned(),
             pipe: flow.pipe.name.clone(),
@@ -130,7 +130,7 @@ pub(super) async fn endpoint(
     setting: &str,
     url: String,
 ) -> Result<Endpoint, String> {
-    let (env, tls) = (place.env.clone(), place.outward_tls(options)?);
+    let (env, tls) = (place.env.clone(), place.outbound_tls(options)?);
     // This blocks while it reads certificates.
     let open = move || Endpoint::new(&env, &url, &tls);
     let endpoint = place.env.block("open a URL", open).await;
@@ -140,7 +140,7 @@ pub(super) async fn endpoint(
 
 /// The outcome of one request of the `http` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Verdict {
+enum DeliveryOutcome {
     Taken,
     Refused(String),
     Again(String),
@@ -153,20 +153,20 @@ pub(super) fn said(answer: &Answer) -> String {
     format!("it answers {}: {text}", answer.status)
 }
 
-fn judge(answer: &Answer) -> Verdict {
+fn judge(answer: &Answer) -> DeliveryOutcome {
     match answer.status {
-        200..300 => Verdict::Taken,
-        400 | 413 | 422 => Verdict::Refused(said(answer)),
-        300..400 => Verdict::Again(format!(
+        200..300 => DeliveryOutcome::Taken,
+        400 | 413 | 422 => DeliveryOutcome::Refused(said(answer)),
+        300..400 => DeliveryOutcome::Again(format!(
             "it answers {} and points elsewhere, where nothing is sent: name that URL if it is right",
             answer.status
         )),
-        _ => Verdict::Again(said(answer)),
+        _ => DeliveryOutcome::Again(said(answer)),
     }
 }
 
-impl Poster {
-    async fn post(&self, items: &[Item]) -> Verdict {
+impl HttpSink {
+    async fn post(&self, items: &[Item]) -> DeliveryOutcome {
         let body = self.body(items);
         let key = match (items.first(), items.last()) {
             (Some(first), Some(last)) => {
@@ -188,7 +188,7 @@ impl Poster {
         };
         match self.endpoint.ask(request).await {
             Ok(answer) => judge(&answer),
-            Err(error) => Verdict::Again(error.to_string()),
+            Err(error) => DeliveryOutcome::Again(error.to_string()),
         }
     }
 
@@ -226,8 +226,8 @@ pub(super) fn value(item: &Item) -> Value {
     }
 }
 
-impl Sink for Poster {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+impl Sink for HttpSink {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         Box::pin(async move {
             let first_offset = batch.items.first().map_or(0, |item| item.offset);
             let begun = self.begun.take().filter(|begun| {
@@ -243,22 +243,26 @@ impl Sink for Poster {
             left.reverse();
             while let Some((place, items)) = left.pop() {
                 match (self.post(items).await, items) {
-                    (Verdict::Taken, _) => {}
-                    (Verdict::Again(reason), _) => {
+                    (DeliveryOutcome::Taken, _) => {}
+                    (DeliveryOutcome::Again(reason), _) => {
                         let partition = batch.partition.clone();
-                        self.begun =
-                            Some(Begun { partition, first_offset, settled: place, refused });
+                        self.begun = Some(PartialDelivery {
+                            partition,
+                            first_offset,
+                            settled: place,
+                            refused,
+                        });
                         return Err(format!("{}: {reason}", self.shown));
                     }
-                    (Verdict::Refused(reason), [_] | []) => refused.push((place, reason)),
-                    (Verdict::Refused(_), items) => {
+                    (DeliveryOutcome::Refused(reason), [_] | []) => refused.push((place, reason)),
+                    (DeliveryOutcome::Refused(_), items) => {
                         let (first, second) = items.split_at(items.len() / 2);
                         left.push((place + first.len(), second));
                         left.push((place, first));
                     }
                 }
             }
-            Ok(Written { refused, ..Written::default() })
+            Ok(WriteOutcome { refused, ..WriteOutcome::default() })
         })
     }
 }
@@ -272,10 +276,10 @@ mod tests {
         let judged = |status: u16| {
             judge(&Answer { status, head: String::new(), body: b"no\r\nway".to_vec() })
         };
-        assert_eq!(judged(204), Verdict::Taken);
-        assert_eq!(judged(422), Verdict::Refused("it answers 422: noway".to_owned()));
+        assert_eq!(judged(204), DeliveryOutcome::Taken);
+        assert_eq!(judged(422), DeliveryOutcome::Refused("it answers 422: noway".to_owned()));
         for status in [301, 401, 404, 429, 500, 503] {
-            assert!(matches!(judged(status), Verdict::Again(_)), "{status}");
+            assert!(matches!(judged(status), DeliveryOutcome::Again(_)), "{status}");
         }
     }
 }

@@ -17,8 +17,8 @@ use keld_transport::https::{Endpoint, Request};
 use serde_json::{Value, json};
 
 use super::http::{HEADER, endpoint, head, said, value};
-use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
-use crate::place::AUTHORITIES;
+use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -45,7 +45,7 @@ const KIND: Kind = Kind {
             about: "a document for each record, or for each key, whose last record counts and may delete it",
         },
         HEADER,
-        AUTHORITIES,
+        CA_CERTIFICATES,
     ],
 };
 
@@ -55,9 +55,9 @@ const BODY_BYTES: usize = 5 << 20;
 /// The maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Indexer {
+struct OpenSearchSink {
     endpoint: Endpoint,
     url: String,
     head: String,
@@ -65,12 +65,12 @@ struct Indexer {
     is_by_key: bool,
 }
 
-fn open(flow: Outflow) -> Opening {
+fn open(flow: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &flow.options;
         let url = options.text("url").trim_end_matches('/').to_owned();
         let endpoint = endpoint(&flow.place, options, "sink.url", format!("{url}/_bulk")).await?;
-        Ok(Box::new(Indexer {
+        Ok(Box::new(OpenSearchSink {
             endpoint,
             url,
             head: head(options, "application/x-ndjson")?,
@@ -103,7 +103,7 @@ fn judge(answer: &Value, count: usize) -> Result<Vec<(usize, String)>, String> {
     Ok(refused)
 }
 
-impl Indexer {
+impl OpenSearchSink {
     /// The bulk API lines for an item.
     fn lines(&self, item: &Item) -> Result<String, String> {
         let index = self.index.replace("{topic}", &item.topic).to_lowercase();
@@ -130,7 +130,7 @@ impl Indexer {
             head: &self.head,
             body: body.as_bytes(),
             answer_bytes_max: ANSWER_BYTES_MAX,
-            timeout: PATIENCE,
+            timeout: REQUEST_TIMEOUT,
         };
         let told = |reason: String| format!("{}: {reason}", self.url);
         let answer = self.endpoint.ask(request).await.map_err(|error| told(error.to_string()))?;
@@ -142,8 +142,8 @@ impl Indexer {
     }
 }
 
-impl Sink for Indexer {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+impl Sink for OpenSearchSink {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         Box::pin(async move {
             let (mut refused, mut body, mut places) = (Vec::new(), String::new(), Vec::new());
             for (place, item) in batch.items.iter().enumerate() {
@@ -162,7 +162,7 @@ impl Sink for Indexer {
                     (body, places) = (String::new(), Vec::new());
                 }
             }
-            Ok(Written { refused, ..Written::default() })
+            Ok(WriteOutcome { refused, ..WriteOutcome::default() })
         })
     }
 }

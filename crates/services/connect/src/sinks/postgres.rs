@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use keld_env::Env;
 use keld_pipes::postgres::{Type, literal, quoted};
-use keld_pipes::upsert::{Misfit, Target};
+use keld_pipes::upsert::{TargetTable, UpsertError};
 use keld_pipes::{Form, Item, Kind, Setting};
 use keld_types::{TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
-use crate::place::AUTHORITIES;
-use crate::postgres::{self, Login, Wire, is_of_values};
+use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::postgres::{self, PgConfig, PgConnection, is_data_error};
+use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -26,7 +26,7 @@ const KIND: Kind = Kind {
         postgres::HOST,
         postgres::PORT,
         postgres::TLS,
-        AUTHORITIES,
+        CA_CERTIFICATES,
         postgres::DATABASE,
         Setting {
             name: "user",
@@ -49,21 +49,21 @@ const KIND: Kind = Kind {
 const OFFSETS: &str = "CREATE TABLE IF NOT EXISTS keld_offsets (pipe text, topic text, part int, \
                        topic_id text, next bigint, refused text, PRIMARY KEY (pipe, topic, part))";
 
-struct Upserts {
+struct PostgresSink {
     env: Env,
     client: keld_client::Client,
     pipe: String,
-    login: Login,
+    login: PgConfig,
     table: String,
-    wire: Option<Wire>,
+    wire: Option<PgConnection>,
     /// Topic ids, which reveal a recreated topic.
     ids: BTreeMap<TopicName, String>,
-    targets: BTreeMap<TopicName, Target>,
+    targets: BTreeMap<TopicName, TargetTable>,
 }
 
-fn open(flow: Outflow) -> Opening {
-    let login = Login::new(&flow.place, &flow.options);
-    let sink = |login| Upserts {
+fn open(flow: SinkContext) -> SinkFuture {
+    let login = PgConfig::new(&flow.place, &flow.options);
+    let sink = |login| PostgresSink {
         env: flow.place.env.clone(),
         client: flow.place.client.clone(),
         pipe: flow.pipe.name.clone(),
@@ -77,12 +77,12 @@ fn open(flow: Outflow) -> Opening {
     Box::pin(std::future::ready(sink))
 }
 
-impl Upserts {
-    async fn connected(&mut self) -> Result<Wire, String> {
+impl PostgresSink {
+    async fn connected(&mut self) -> Result<PgConnection, String> {
         if let Some(wire) = self.wire.take() {
             return Ok(wire);
         }
-        let mut wire = Wire::open(&self.env, &self.login, false).await?;
+        let mut wire = PgConnection::open(&self.env, &self.login, false).await?;
         // `literal` relies on standard string quoting, whatever the server's default is.
         wire.rows("SET standard_conforming_strings = on").await?;
         wire.rows(OFFSETS).await?;
@@ -90,7 +90,11 @@ impl Upserts {
     }
 
     /// The columns and key of a topic's target table, cached until a write fails.
-    async fn target(&mut self, wire: &mut Wire, topic: &TopicName) -> Result<Target, String> {
+    async fn target(
+        &mut self,
+        wire: &mut PgConnection,
+        topic: &TopicName,
+    ) -> Result<TargetTable, String> {
         if let Some(target) = self.targets.get(topic) {
             return Ok(target.clone());
         }
@@ -110,13 +114,18 @@ impl Upserts {
             )),
             _ => None,
         });
-        let target = Target { columns: columns.collect(), keys: wire.keys(&name).await?, name };
+        let target =
+            TargetTable { columns: columns.collect(), keys: wire.keys(&name).await?, name };
         self.targets.insert(topic.clone(), target.clone());
         Ok(target)
     }
 
     /// Writes a batch and its offset in one transaction.
-    async fn carry(&mut self, wire: &mut Wire, batch: &Batch) -> Result<Written, String> {
+    async fn carry(
+        &mut self,
+        wire: &mut PgConnection,
+        batch: &Batch,
+    ) -> Result<WriteOutcome, String> {
         let TopicPartition { topic, partition } = &batch.partition;
         let target = self.target(wire, topic).await?;
         let id = self.ids.get(topic).cloned().unwrap_or_default();
@@ -171,14 +180,14 @@ impl Upserts {
             refused.extend(found.into_iter().map(|(place, reason)| (new + place, reason)));
         }
         wire.rows("COMMIT").await?;
-        Ok(Written { refused, ..Written::default() })
+        Ok(WriteOutcome { refused, ..WriteOutcome::default() })
     }
 }
 
 /// Writes items, and returns those that the database rejects. It finds them by bisecting the batch.
 async fn insert(
-    wire: &mut Wire,
-    target: &Target,
+    wire: &mut PgConnection,
+    target: &TargetTable,
     items: &[Item],
 ) -> Result<Vec<(usize, String)>, String> {
     let mut refused = Vec::new();
@@ -197,15 +206,15 @@ async fn insert(
                         wire.rows("RELEASE batch").await?;
                         continue;
                     }
-                    Err(reason) if !is_of_values(&reason) => return Err(reason),
+                    Err(reason) if !is_data_error(&reason) => return Err(reason),
                     Err(reason) => {
                         wire.rows("ROLLBACK TO batch").await?;
                         reason
                     }
                 }
             }
-            Err(Misfit::Table(reason)) => return Err(reason),
-            Err(Misfit::Item(wrong, reason)) => {
+            Err(UpsertError::Table(reason)) => return Err(reason),
+            Err(UpsertError::Item(wrong, reason)) => {
                 refused.push((place + wrong, reason));
                 let (before, rest) = items.split_at(wrong);
                 left.push((place + wrong + 1, rest.get(1..).unwrap_or_default()));
@@ -224,7 +233,7 @@ async fn insert(
     Ok(refused)
 }
 
-impl Sink for Upserts {
+impl Sink for PostgresSink {
     fn begin<'a>(
         &'a mut self,
         partition: &'a TopicPartition,
@@ -238,7 +247,7 @@ impl Sink for Upserts {
         })
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         Box::pin(async move {
             let mut wire = self.connected().await?;
             let written = self.carry(&mut wire, batch).await;

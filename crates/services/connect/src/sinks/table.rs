@@ -4,8 +4,8 @@
 //! with its files. So neither a restart nor a zombie writer can duplicate or skip a record.
 
 mod catalog;
-mod objects;
 mod s3;
+mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,13 +14,16 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use keld_pipes::{Form, Kind, Setting};
 use keld_schemas::Schema;
-use keld_tables::{Change, Columns, File, Refused, Row, Span, Stamp, merged, written};
+use keld_tables::{
+    Columns, CommitContext, CommitError, DataFile, OffsetRange, Row, TableChange, merge_data_files,
+    write_data_file,
+};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::catalog::{Catalog, CommitOutcome};
-use self::objects::Objects;
-use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
-use crate::place::{AUTHORITIES, Place};
+use self::storage::TableStorage;
+use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::worker_context::{CA_CERTIFICATES, Place};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -55,7 +58,7 @@ const KIND: Kind = Kind {
         Setting {
             name: "column.",
             default: None,
-            form: Form::Word(&keld_tables::Kind::NAMES),
+            form: Form::Word(&keld_tables::ColumnType::NAMES),
             about: "what a new column holds, such as sink.column.total=double; else its first values tell",
         },
         Setting {
@@ -82,12 +85,12 @@ const KIND: Kind = Kind {
             form: Form::Secret,
             about: "the access key",
         },
-        AUTHORITIES,
+        CA_CERTIFICATES,
     ],
 };
 
 /// At this many buffered bytes, all buffers are flushed before the interval ends.
-const HELD_BYTES_MAX: usize = 16 << 20;
+const BUFFER_BYTES_MAX: usize = 16 << 20;
 
 /// The estimated memory overhead per buffered record in bytes.
 const ROW_BYTES: usize = 100;
@@ -95,7 +98,7 @@ const ROW_BYTES: usize = 100;
 /// The maximum number of attempts for a commit that conflicts with other writers.
 const ATTEMPTS_MAX: u32 = 100;
 
-struct Tables {
+struct TableSink {
     place: Place,
     /// The prefix of the table properties that store this pipe's offsets.
     prefix: String,
@@ -104,15 +107,15 @@ struct Tables {
     file_bytes_max: i64,
     history_ms: i64,
     /// The column types from `sink.column.NAME`.
-    told: BTreeMap<String, keld_tables::Kind>,
+    told: BTreeMap<String, keld_tables::ColumnType>,
     /// The configured column types, merged with those of the latest schema.
-    kinds: Arc<BTreeMap<String, keld_tables::Kind>>,
+    kinds: Arc<BTreeMap<String, keld_tables::ColumnType>>,
     schema: Option<Arc<Schema>>,
-    held: BTreeMap<TopicPartition, Held>,
+    held: BTreeMap<TopicPartition, PartitionBuffer>,
 }
 
 /// The buffered rows of one partition.
-struct Held {
+struct PartitionBuffer {
     /// The topic id, which reveals a recreated topic.
     topic_id: String,
     rows: Arc<Vec<Row>>,
@@ -124,25 +127,25 @@ struct Held {
 }
 
 /// Data files that are written but not yet committed.
-struct Made {
+struct PendingFiles {
     columns: Columns,
-    files: Vec<File>,
+    files: Vec<DataFile>,
     merged: BTreeSet<String>,
     /// The offset properties to update: name, expected value and new value.
-    moves: Vec<(String, Option<String>, String)>,
+    offset_updates: Vec<(String, Option<String>, String)>,
 }
 
-fn open(flow: Outflow) -> Opening {
+fn open(flow: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &flow.options;
         let kinds = options.all("column.").filter_map(|(name, kind)| {
-            keld_tables::Kind::parse(kind).map(|kind| (name.to_owned(), kind))
+            keld_tables::ColumnType::parse(kind).map(|kind| (name.to_owned(), kind))
         });
-        let told: BTreeMap<String, keld_tables::Kind> = kinds.collect();
+        let told: BTreeMap<String, keld_tables::ColumnType> = kinds.collect();
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
-        let tables = Tables {
+        let tables = TableSink {
             prefix: format!("keld.{}.", flow.pipe.name),
-            catalog: Catalog::new(Objects::new(&flow.place, options).await?),
+            catalog: Catalog::new(TableStorage::new(&flow.place, options).await?),
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),
             history_ms: signed("history.ms"),
@@ -163,7 +166,7 @@ fn position(told: Option<&str>, topic_id: &str) -> i64 {
     told.and_then(|(_, next)| next.parse().ok()).unwrap_or_default()
 }
 
-impl Tables {
+impl TableSink {
     fn property(&self, partition: &TopicPartition) -> String {
         format!("{}{}", self.prefix, partition.partition)
     }
@@ -176,7 +179,7 @@ impl Tables {
     async fn flush(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, Offset)>, String> {
         let mut is_there = false;
         for _ in 0..ATTEMPTS_MAX {
-            let made = self.make(topic).await?;
+            let made = self.write_files(topic).await?;
             if made.files.is_empty() {
                 // The writer that committed these rows may have stopped before it updated the hint.
                 self.catalog.update_hint(topic).await?;
@@ -206,15 +209,15 @@ impl Tables {
     }
 
     /// Writes data files for the buffered rows that the table does not have yet.
-    async fn make(&mut self, topic: &TopicName) -> Result<Made, String> {
+    async fn write_files(&mut self, topic: &TopicName) -> Result<PendingFiles, String> {
         let table = self.catalog.current(topic).await?;
         let (mut made, mut columns) = (Vec::new(), table.columns());
-        let mut moves = Vec::new();
+        let mut offset_updates = Vec::new();
         for (partition, held) in self.held.iter().filter(|(at, _)| at.topic == *topic) {
             let name = self.property(partition);
             let told = table.property(&name);
             let first = position(told, &held.topic_id);
-            let span = Span { partition: partition.partition.get(), first, next: held.next };
+            let span = OffsetRange { partition: partition.partition.get(), first, next: held.next };
             let (rows, kinds) = (Arc::clone(&held.rows), Arc::clone(&self.kinds));
             let known = rows.partition_point(|row| row.offset < first);
             if known == rows.len() {
@@ -224,7 +227,7 @@ impl Tables {
             let write = move || {
                 let rows = rows.get(known..).unwrap_or_default();
                 let kind = |name: &str| kinds.get(name).copied();
-                let file = written(span, rows, &mut columns, &kind, &token);
+                let file = write_data_file(span, rows, &mut columns, &kind, &token);
                 file.map(|file| (file, columns))
             };
             let file = self.place.env.block("write a table's file", write).await;
@@ -232,14 +235,18 @@ impl Tables {
             columns = grown;
             self.catalog.put(topic, &file.path, bytes).await?;
             made.push(file);
-            moves.push((name, told.map(str::to_owned), format!("{} {}", held.topic_id, held.next)));
+            offset_updates.push((
+                name,
+                told.map(str::to_owned),
+                format!("{} {}", held.topic_id, held.next),
+            ));
         }
-        Ok(Made { columns, files: made, merged: BTreeSet::new(), moves })
+        Ok(PendingFiles { columns, files: made, merged: BTreeSet::new(), offset_updates })
     }
 
     /// Commits data files, and retries on conflicts. Returns false if the files are outdated: they are
     /// then deleted, unless a version may refer to them.
-    async fn commit(&mut self, topic: &TopicName, made: &Made) -> Result<bool, String> {
+    async fn commit(&mut self, topic: &TopicName, made: &PendingFiles) -> Result<bool, String> {
         let env = self.place.env.clone();
         // The catalog rejects a commit on a stale version, so the first attempt may use the cache.
         let mut cached = self.catalog.cached(topic);
@@ -251,25 +258,26 @@ impl Tables {
             let is_same = |(name, told, _): &(String, Option<String>, String)| {
                 table.property(name) == told.as_deref()
             };
-            if !made.moves.iter().all(is_same) {
+            if !made.offset_updates.iter().all(is_same) {
                 break;
             }
-            let properties = made.moves.iter().map(|(name, _, next)| (name.clone(), next.clone()));
-            let change = Change {
+            let properties =
+                made.offset_updates.iter().map(|(name, _, next)| (name.clone(), next.clone()));
+            let change = TableChange {
                 added: &made.files,
                 merged: &made.merged,
                 columns: &made.columns,
                 properties: properties.collect(),
             };
-            let stamp = Stamp {
+            let stamp = CommitContext {
                 now_ms: env.clock.wall_ms(),
                 random: u128::from_be_bytes(env.random.bytes16()),
                 history_ms: self.history_ms,
             };
             let commit = match table.next(&change, stamp) {
                 Ok(commit) => commit,
-                Err(Refused::Moved) => break,
-                Err(Refused::Failed(reason)) => return Err(reason),
+                Err(CommitError::Conflict) => break,
+                Err(CommitError::Failed(reason)) => return Err(reason),
             };
             match self.catalog.commit(topic, commit).await? {
                 CommitOutcome::Committed => return Ok(true),
@@ -285,8 +293,8 @@ impl Tables {
     async fn merge(&mut self, partition: &TopicPartition) -> Result<(), String> {
         let topic = &partition.topic;
         let Some(table) = self.catalog.cached(topic) else { return Ok(()) };
-        let due = table.due(partition.partition.get(), self.file_bytes_max);
-        let mut spans = due.iter().filter_map(|file| Span::of_path(&file.path));
+        let due = table.compaction_candidates(partition.partition.get(), self.file_bytes_max);
+        let mut spans = due.iter().filter_map(|file| OffsetRange::of_path(&file.path));
         let (Some(first), Some(last)) = (spans.next(), spans.next_back()) else { return Ok(()) };
         let mut parts = Vec::with_capacity(due.len());
         for file in due {
@@ -294,18 +302,23 @@ impl Tables {
             parts.push((file, bytes.ok_or("one of them is missing")?));
         }
         let merged_paths = parts.iter().map(|(file, _)| file.path.clone()).collect();
-        let path = Span { next: last.next, ..first }.path(&self.token());
+        let path = OffsetRange { next: last.next, ..first }.path(&self.token());
         let columns = table.columns();
-        let merge = move || merged(path, &columns, &parts).map(|file| (file, columns));
+        let merge = move || merge_data_files(path, &columns, &parts).map(|file| (file, columns));
         let file = self.place.env.block("merge a table's files", merge).await.flatten();
         let ((file, bytes), columns) = file.ok_or("one of them cannot be read")?;
         self.catalog.put(topic, &file.path, bytes).await?;
-        let made = Made { columns, files: vec![file], merged: merged_paths, moves: Vec::new() };
+        let made = PendingFiles {
+            columns,
+            files: vec![file],
+            merged: merged_paths,
+            offset_updates: Vec::new(),
+        };
         self.commit(topic, &made).await.map(drop)
     }
 }
 
-impl Sink for Tables {
+impl Sink for TableSink {
     fn begin<'a>(
         &'a mut self,
         partition: &'a TopicPartition,
@@ -315,7 +328,7 @@ impl Sink for Tables {
             let topic = self.place.client.topic(&partition.topic, false).await;
             let topic_id = topic.map_err(|error| error.to_string())?.id.to_string();
             let table = match self.catalog.cached(&partition.topic) {
-                // A stale offset is too low at worst, and `make` skips rows that the table has.
+                // A stale offset is too low at worst, and `write_files` skips rows that the table has.
                 Some(table) => table,
                 None => {
                     self.catalog.update_hint(&partition.topic).await?;
@@ -323,7 +336,8 @@ impl Sink for Tables {
                 }
             };
             let next = position(table.property(&self.property(partition)), &topic_id);
-            let held = Held { topic_id, rows: Arc::default(), bytes: 0, next, since: None };
+            let held =
+                PartitionBuffer { topic_id, rows: Arc::default(), bytes: 0, next, since: None };
             self.held.insert(partition.clone(), held);
             Ok(())
         })
@@ -336,13 +350,13 @@ impl Sink for Tables {
         }
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         let now = self.place.env.clock.monotonic();
         if let Some(schema) = &batch.schema
             && self.schema.as_ref().is_none_or(|known| !Arc::ptr_eq(known, schema))
         {
             // Configured types override those of the schema.
-            let mut kinds = keld_tables::kinds(schema);
+            let mut kinds = keld_tables::column_types(schema);
             kinds.extend(self.told.clone());
             (self.kinds, self.schema) = (Arc::new(kinds), Some(Arc::clone(schema)));
         }
@@ -359,7 +373,7 @@ impl Sink for Tables {
                 }
                 held.next = held.next.max(batch.next.get());
                 held.since.get_or_insert(now);
-                Written { is_held: true, ..Written::default() }
+                WriteOutcome { is_buffered: true, ..WriteOutcome::default() }
             });
         Box::pin(std::future::ready(written))
     }
@@ -371,8 +385,8 @@ impl Sink for Tables {
         Box::pin(async move {
             let now = self.place.env.clock.monotonic();
             let is_all = is_last
-                || self.held.values().map(|held| held.bytes).sum::<usize>() >= HELD_BYTES_MAX;
-            let is_due = |held: &Held| {
+                || self.held.values().map(|held| held.bytes).sum::<usize>() >= BUFFER_BYTES_MAX;
+            let is_due = |held: &PartitionBuffer| {
                 held.since.is_some_and(|since| is_all || since + self.interval <= now)
             };
             let due = self.held.iter().filter(|(_, held)| is_due(held));

@@ -10,24 +10,24 @@
 //! | the file is shorter than the position | it was truncated, and is read from the start |
 //! | another file reuses the inode | its first bytes differ, so it is read from the start |
 
-mod files;
-mod followed;
+mod discovery;
+mod tailed_file;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_pipes::lines::{Begins, Piece};
+use keld_pipes::lines::{MultilineStart, TextSegment};
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
 use keld_transport::timer;
 use serde_json::Value;
 
-use self::files::{Glob, Id, look, read};
-use self::followed::Followed;
-use crate::interface::{Endless, Inflow, Source};
-use crate::positions::{Position, Positions, Whose};
+use self::discovery::{FileId, Glob, read, scan};
+use self::tailed_file::TailedFile;
+use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::positions::{Position, PositionScope, Positions};
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
 const KIND: Kind = Kind {
     name: "file",
@@ -62,10 +62,10 @@ const KIND: Kind = Kind {
 };
 
 /// How often to scan for new files.
-const LOOK: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The poll interval while no file has new data.
-const REST: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The key of the position that marks that the pipe has run before.
 const BEGUN: &str = "begun";
@@ -74,7 +74,7 @@ const BEGUN: &str = "begun";
 const EVENTS_MAX: usize = 5000;
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
-    let mut followed = Followed::of_sample(begins(options)?, bytes_max(options));
+    let mut followed = TailedFile::of_sample(begins(options)?, bytes_max(options));
     followed.push(body);
     let mut pieces = Vec::new();
     while let Some(piece) = followed.next_piece() {
@@ -88,12 +88,12 @@ fn bytes_max(options: &Options) -> usize {
     usize::try_from(options.number("event.bytes.max")).unwrap_or(usize::MAX)
 }
 
-fn begins(options: &Options) -> Result<Begins, String> {
+fn begins(options: &Options) -> Result<MultilineStart, String> {
     match options.text("events") {
-        "lines" => Ok(Begins::Each),
-        "traces" => Ok(Begins::Unindented),
+        "lines" => Ok(MultilineStart::Each),
+        "traces" => Ok(MultilineStart::Unindented),
         pattern => match regex::Regex::new(pattern) {
-            Ok(pattern) => Ok(Begins::Matching(pattern)),
+            Ok(pattern) => Ok(MultilineStart::Matching(pattern)),
             Err(_) => {
                 Err(format!("source.events={pattern} is none of lines, traces, and no pattern"))
             }
@@ -101,7 +101,7 @@ fn begins(options: &Options) -> Result<Begins, String> {
     }
 }
 
-fn item(piece: Piece, path: &str, now_ns: i64) -> Item {
+fn item(piece: TextSegment, path: &str, now_ns: i64) -> Item {
     let mut event = Event::of_line(&piece.text, now_ns);
     event.attrs.insert("file".to_owned(), path.into());
     if piece.part > 0 {
@@ -113,17 +113,17 @@ fn item(piece: Piece, path: &str, now_ns: i64) -> Item {
     event.into_item(now_ns.div_euclid(1_000_000))
 }
 
-fn run(flow: Inflow) -> Endless {
+fn run(flow: SourceContext) -> SourceFuture {
     Box::pin(async move {
         let options = &flow.options;
         let globs = options.list("paths").map(Glob::parse).collect::<Result<Vec<_>, _>>()?;
         let globs: Arc<[Glob]> = globs.into();
         let (begins, bytes_max) = (begins(options)?, bytes_max(options));
-        let (mut positions, mut known) = Positions::begin(&flow, Whose::Place).await?;
+        let (mut positions, mut known) = Positions::begin(&flow, PositionScope::Worker).await?;
         let mut is_new = known.remove(BEGUN).is_none();
-        let mut known: BTreeMap<Id, Value> =
-            known.into_iter().filter_map(|(name, at)| Some((Id::parse(&name)?, at))).collect();
-        let mut files: BTreeMap<Id, Followed> = BTreeMap::new();
+        let mut known: BTreeMap<FileId, Value> =
+            known.into_iter().filter_map(|(name, at)| Some((FileId::parse(&name)?, at))).collect();
+        let mut files: BTreeMap<FileId, TailedFile> = BTreeMap::new();
         let env = &flow.place.env;
         let mut look_at = env.clock.monotonic();
         let mut turn = 0;
@@ -131,13 +131,14 @@ fn run(flow: Inflow) -> Endless {
             let now = env.clock.monotonic();
             let mut changes: Vec<Position> = Vec::new();
             if now >= look_at {
-                look_at = now + LOOK;
-                let path = |(id, at): (&Id, &Value)| Some((*id, at["path"].as_str()?.to_owned()));
+                look_at = now + SCAN_INTERVAL;
+                let path =
+                    |(id, at): (&FileId, &Value)| Some((*id, at["path"].as_str()?.to_owned()));
                 let lost = known.iter().filter_map(path).collect();
                 let there = files.iter().map(|(id, file)| (*id, file.path.clone())).collect();
                 let (disk, folders) = (Arc::clone(&env.disk), flow.place.folders.clone());
                 let globs = Arc::clone(&globs);
-                let work = move || look(&*disk, &globs, &folders, there, lost);
+                let work = move || scan(&*disk, &globs, &folders, there, lost);
                 let found = env.block("look for files", work).await;
                 let found = found.ok_or("files cannot be looked for")?;
                 flow.report.is("running", found.problems.first().map_or("", |problem| problem));
@@ -152,7 +153,8 @@ fn run(flow: Inflow) -> Endless {
                     let (id, is_named, at) = (new.id, new.is_named, known.remove(&new.id));
                     let is_from_end = is_new && options.text("from") == "end";
                     let begins = begins.clone();
-                    let mut file = Followed::new(new, begins, bytes_max, at.as_ref(), is_from_end);
+                    let mut file =
+                        TailedFile::new(new, begins, bytes_max, at.as_ref(), is_from_end);
                     file.is_named = is_named;
                     // Store a position even before anything is read.
                     changes.push((id.to_string(), Some(file.position())));
@@ -201,7 +203,7 @@ fn run(flow: Inflow) -> Endless {
                 files.remove(&id);
             }
             if items.is_empty() && changes.is_empty() {
-                timer::sleep(&*env.clock, REST).await;
+                timer::sleep(&*env.clock, POLL_INTERVAL).await;
                 continue;
             }
             positions.write(&flow, items, changes).await?;

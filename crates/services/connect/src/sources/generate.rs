@@ -6,10 +6,10 @@ use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
 use keld_transport::timer;
 use serde_json::{Value, json};
 
-use crate::interface::{Endless, Inflow, Source};
-use crate::positions::{Positions, Whose};
+use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::positions::{PositionScope, Positions};
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: true, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };
 
 const KIND: Kind = Kind {
     name: "generate",
@@ -50,11 +50,11 @@ fn sample(_options: &Options, _body: &[u8], now_ns: i64) -> Result<Vec<Item>, St
     Ok((0..LEVELS.len() as u64).map(|number| item(number, now_ns)).collect())
 }
 
-fn run(flow: Inflow) -> Endless {
+fn run(flow: SourceContext) -> SourceFuture {
     Box::pin(async move {
         let clock = &*flow.place.env.clock;
         let (rate, count) = (flow.options.number("rate"), flow.options.number("count"));
-        let (mut positions, known) = Positions::begin(&flow, Whose::Cluster).await?;
+        let (mut positions, known) = Positions::begin(&flow, PositionScope::Cluster).await?;
         let mut made = known.get("made").and_then(Value::as_u64).unwrap_or_default();
         loop {
             let most = if count == 0 { u64::MAX } else { count - made.min(count) };

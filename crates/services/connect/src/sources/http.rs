@@ -18,11 +18,11 @@ use keld_http::unescaped;
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting, bodies};
 use serde_json::{Map, Value, json};
 
-use crate::interface::{Endless, Inflow, Source};
-use crate::outlet::{Arrival, Tally};
-use crate::web::{self, Gate, answer, field, refusal};
+use crate::http_server::{self, RequestGuard, answer, field, refusal};
+use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::source_writer::{EventCounts, IncomingEvent};
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
 const KIND: Kind = Kind {
     name: "http",
@@ -40,21 +40,21 @@ const KIND: Kind = Kind {
             form: Form::Word(&["true", "false"]),
             about: "whether each becomes an event with ts, level, msg and so on; false keeps JSON as it is",
         },
-        web::TOKEN,
-        web::ORIGINS,
-        web::BODY,
+        http_server::TOKEN,
+        http_server::ORIGINS,
+        http_server::BODY,
     ],
 };
 
-fn run(flow: Inflow) -> Endless {
-    web::serve(flow, take)
+fn run(flow: SourceContext) -> SourceFuture {
+    http_server::serve(flow, take)
 }
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
     Ok(posted(options, bodies::values(body)?, now_ns).into_iter().map(Posted::into_item).collect())
 }
 
-async fn take(gate: Arc<Gate>, request: Request) -> Response {
+async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
     let (headers, body) = match gate.read(request).await {
         Ok(read) => read,
         Err(response) => return response,
@@ -64,14 +64,14 @@ async fn take(gate: Arc<Gate>, request: Request) -> Response {
         Err(reason) => return refusal(StatusCode::BAD_REQUEST, &reason),
     };
     let flow = gate.flow();
-    match flow.outlet.write(posted(&flow.options, values, flow.now_ns())).await {
+    match flow.writer.write(posted(&flow.options, values, flow.now_ns())).await {
         Ok(tally) => answer(StatusCode::OK, &told(&tally)),
-        Err(refused) => web::later(&refused),
+        Err(refused) => http_server::later(&refused),
     }
 }
 
 /// The response body: the request's event counts, summed over all classes.
-fn told(tally: &Tally) -> Value {
+fn told(tally: &EventCounts) -> Value {
     let mut all = keld_pipes::Counts::default();
     tally.values().for_each(|counts| all.add(*counts));
     let counts = all.named().into_iter().filter(|(name, count)| *name == "written" || *count > 0);
@@ -85,7 +85,7 @@ struct Posted {
     now_ns: i64,
 }
 
-impl Arrival for Posted {
+impl IncomingEvent for Posted {
     fn level(&self) -> Option<&str> {
         if self.is_event { Event::level_of(&self.value) } else { Some("") }
     }

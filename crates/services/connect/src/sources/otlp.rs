@@ -8,10 +8,10 @@ use axum::response::{IntoResponse as _, Response};
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting, otlp};
 
 use crate::grpc;
-use crate::interface::{Endless, Inflow, Source};
-use crate::web::{self, Gate, field, refusal};
+use crate::http_server::{self, RequestGuard, field, refusal};
+use crate::interface::{Source, SourceContext, SourceFuture};
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
 const KIND: Kind = Kind {
     name: "otlp",
@@ -23,9 +23,9 @@ const KIND: Kind = Kind {
             form: Form::Text,
             about: "addresses, comma separated, each for both ways; https://host:port for TLS",
         },
-        web::TOKEN,
-        web::ORIGINS,
-        web::BODY,
+        http_server::TOKEN,
+        http_server::ORIGINS,
+        http_server::BODY,
     ],
 };
 
@@ -35,8 +35,8 @@ const PROTOBUF: &str = "application/x-protobuf";
 const PATH: &str = "/v1/logs";
 const CALL: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 
-fn run(flow: Inflow) -> Endless {
-    web::serve(flow, take)
+fn run(flow: SourceContext) -> SourceFuture {
+    http_server::serve(flow, take)
 }
 
 fn items(events: Vec<Event>, now_ns: i64) -> Vec<Item> {
@@ -48,13 +48,13 @@ fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Str
     Ok(items(otlp::of_json(body, now_ns)?, now_ns))
 }
 
-async fn take(gate: Arc<Gate>, request: Request) -> Response {
+async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
     let is_call = grpc::is_call(request.headers());
     let response = taken(&gate, request, is_call).await.unwrap_or_else(|refused| refused);
     if is_call { grpc::answer(&response) } else { response }
 }
 
-async fn taken(gate: &Gate, request: Request, is_call: bool) -> Result<Response, Response> {
+async fn taken(gate: &RequestGuard, request: Request, is_call: bool) -> Result<Response, Response> {
     if request.uri().path() != if is_call { CALL } else { PATH } {
         let text = "only logs are taken, at /v1/logs and by gRPC";
         return Err(refusal(StatusCode::NOT_FOUND, text));
@@ -71,10 +71,13 @@ async fn taken(gate: &Gate, request: Request, is_call: bool) -> Result<Response,
         false => otlp::of_protobuf(&body, now_ns).map_err(|error| error.to_string()),
     };
     let events = events.map_err(|reason| refusal(StatusCode::BAD_REQUEST, &reason))?;
-    flow.outlet.write(items(events, now_ns)).await.map_err(|refused| web::later(&refused))?;
+    flow.writer
+        .write(items(events, now_ns))
+        .await
+        .map_err(|refused| http_server::later(&refused))?;
     // An empty response means that all records were accepted.
     if is_json {
-        return Ok(web::answer(StatusCode::OK, &serde_json::json!({})));
+        return Ok(http_server::answer(StatusCode::OK, &serde_json::json!({})));
     }
     let kind = HeaderValue::from_static(PROTOBUF);
     Ok((StatusCode::OK, [(header::CONTENT_TYPE, kind)]).into_response())

@@ -28,11 +28,11 @@ use self::publications::Publications;
 use self::slot::{OwnerLabel, Slot, SlotSnapshot};
 use self::snapshot::SnapshotReader;
 use self::stream::StreamEnd;
-use crate::interface::{Endless, Inflow, Source};
-use crate::place::AUTHORITIES;
-use crate::postgres::{self, Login, Wire, sqlstate};
+use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::postgres::{self, PgConfig, PgConnection, sqlstate};
+use crate::worker_context::CA_CERTIFICATES;
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: true, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };
 
 const KIND: Kind = Kind {
     name: "postgres",
@@ -41,7 +41,7 @@ const KIND: Kind = Kind {
         postgres::HOST,
         postgres::PORT,
         postgres::TLS,
-        AUTHORITIES,
+        CA_CERTIFICATES,
         postgres::DATABASE,
         Setting {
             name: "user",
@@ -81,15 +81,15 @@ fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, S
     Err("changes of a database have no sample: try the steps on a record of its topic".to_owned())
 }
 
-fn run(flow: Inflow) -> Endless {
+fn run(flow: SourceContext) -> SourceFuture {
     Box::pin(async move { Session::open(&flow).await?.run().await })
 }
 
 /// A running `postgres` source.
 struct Session<'a> {
-    login: Login,
+    login: PgConfig,
     /// The connection for catalog queries and changes of publications.
-    control: Wire,
+    control: PgConnection,
     checkpoint: Checkpoint<'a>,
     slot: Slot,
     publications: Publications,
@@ -98,9 +98,9 @@ struct Session<'a> {
 
 impl<'a> Session<'a> {
     /// Finds the slot, and creates or repairs the publications.
-    async fn open(flow: &'a Inflow) -> Result<Self, String> {
+    async fn open(flow: &'a SourceContext) -> Result<Self, String> {
         let (env, options) = (&flow.place.env, &flow.options);
-        let login = Login::new(&flow.place, options)?;
+        let login = PgConfig::new(&flow.place, options)?;
         let mut checkpoint = Checkpoint::load(flow).await?;
         let cluster = flow.place.client.metadata().cluster_id.clone();
         let owner = OwnerLabel {
@@ -108,13 +108,13 @@ impl<'a> Session<'a> {
             cluster: cluster.ok_or("the cluster has not reported its id")?,
             tables: options.list("tables").map(str::to_owned).collect(),
         };
-        let mut control = Wire::open(env, &login, false).await?;
+        let mut control = PgConnection::open(env, &login, false).await?;
         control.rows(CONTROL_SETTINGS).await?;
         // Nothing is created in a database that cannot be followed.
         if control.value("SHOW wal_level").await? != "logical" {
             return Err("set wal_level=logical in PostgreSQL and restart it".to_owned());
         }
-        let mut replication = Wire::open(env, &login, true).await?;
+        let mut replication = PgConnection::open(env, &login, true).await?;
         let (slot, claim) =
             Slot::resolve(&mut control, &mut replication, &mut checkpoint, &owner).await?;
         drop(replication);

@@ -18,11 +18,11 @@ use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
 use keld_transport::timer;
 use keld_transport::tls::TlsAcceptor;
 
-use crate::interface::{Endless, Inflow, Source};
-use crate::outlet::Refused;
-use crate::web::listener;
+use crate::http_server::listener;
+use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::source_writer::WriteError;
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
 const KIND: Kind = Kind {
     name: "syslog",
@@ -49,7 +49,7 @@ const DATAGRAMS_MAX: usize = 500;
 const WRITES_MAX: usize = 8;
 
 /// The backoff after a failed write or accept.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The TLS handshake timeout.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -69,7 +69,7 @@ fn item(message: &[u8], now_ns: i64) -> Item {
     Event::of_syslog(message, now_ns).into_item(now_ns.div_euclid(1_000_000))
 }
 
-fn run(flow: Inflow) -> Endless {
+fn run(flow: SourceContext) -> SourceFuture {
     Box::pin(async move {
         let (mut at, mut tasks) = (Vec::new(), Vec::new());
         for text in flow.options.list("listen") {
@@ -111,19 +111,22 @@ fn run(flow: Inflow) -> Endless {
 }
 
 /// Writes messages, retrying until that succeeds, because the client will not resend them.
-async fn write(flow: &Inflow, items: Vec<Item>) {
+async fn write(flow: &SourceContext, items: Vec<Item>) {
     // Events that may be shed do not fail the write, so only events that must be kept cause a
     // retry.
-    while let Err(refused) = flow.outlet.write(items.clone()).await {
-        if let Refused::Failed(reason) = &refused {
+    while let Err(refused) = flow.writer.write(items.clone()).await {
+        if let WriteError::Failed(reason) = &refused {
             flow.report.is("failed", reason);
         }
-        timer::sleep(&*flow.place.env.clock, PAUSE).await;
+        timer::sleep(&*flow.place.env.clock, RETRY_BACKOFF).await;
     }
     flow.report.is("running", "");
 }
 
-async fn receive(flow: &Inflow, mut socket: Box<dyn Datagrams>) -> Result<Infallible, String> {
+async fn receive(
+    flow: &SourceContext,
+    mut socket: Box<dyn Datagrams>,
+) -> Result<Infallible, String> {
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     let mut writes = FuturesUnordered::new();
     loop {
@@ -155,7 +158,7 @@ async fn receive(flow: &Inflow, mut socket: Box<dyn Datagrams>) -> Result<Infall
 }
 
 async fn accept(
-    flow: &Inflow,
+    flow: &SourceContext,
     mut listener: Box<dyn keld_env::Listener>,
     tls: Option<Arc<TlsAcceptor>>,
 ) -> Result<Infallible, String> {
@@ -165,7 +168,7 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "a connection of syslog cannot be accepted");
-                timer::sleep(&*flow.place.env.clock, PAUSE).await;
+                timer::sleep(&*flow.place.env.clock, RETRY_BACKOFF).await;
                 continue;
             }
         };
@@ -191,7 +194,7 @@ async fn accept(
     }
 }
 
-async fn read(flow: &Inflow, mut stream: Box<dyn Stream>) -> Result<(), String> {
+async fn read(flow: &SourceContext, mut stream: Box<dyn Stream>) -> Result<(), String> {
     let mut frames = Frames::default();
     let mut buffer = vec![0; READ_BYTES];
     loop {

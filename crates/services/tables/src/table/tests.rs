@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::due::Span;
-use crate::parquet::merged;
-use crate::rows::{Row, written};
+use crate::compaction::OffsetRange;
+use crate::parquet::merge_data_files;
+use crate::rows::{Row, write_data_file};
 
 const PLACE: &str = "/tables/a";
 
@@ -17,8 +17,8 @@ fn load(files: &Files, version: u64) -> Table {
     }
     let mut table = Table::read(PLACE, version, &files[&Table::path_of(version)]).expect("read");
     let list = table.list_path().expect("below").expect("a snapshot").to_owned();
-    for path in table.take_list(&files[&list]).expect("a list") {
-        table.take_manifest(&path, &files[&path]).expect("a manifest");
+    for path in table.load_manifest_list(&files[&list]).expect("a list") {
+        table.load_manifest(&path, &files[&path]).expect("a manifest");
     }
     table
 }
@@ -41,20 +41,21 @@ fn row(offset: i64, value: &str) -> Row {
     }
 }
 
-fn stamp(random: u128) -> Stamp {
+fn stamp(random: u128) -> CommitContext {
     let now_ms = i64::try_from(random).expect("small") * 1000;
-    Stamp { now_ms, random: random << 66, history_ms: 5000 }
+    CommitContext { now_ms, random: random << 66, history_ms: 5000 }
 }
 
 /// Writes rows as one commit.
 fn append(files: &mut Files, table: &Table, rows: &[Row], random: u128) -> Table {
     let mut columns = table.columns();
-    let span = Span { partition: 0, first: rows[0].offset, next: rows[rows.len() - 1].offset + 1 };
-    let (file, bytes) = written(span, rows, &mut columns, &|_| None, "t").expect("a file");
+    let span =
+        OffsetRange { partition: 0, first: rows[0].offset, next: rows[rows.len() - 1].offset + 1 };
+    let (file, bytes) = write_data_file(span, rows, &mut columns, &|_| None, "t").expect("a file");
     files.insert(file.path.clone(), bytes);
     let properties = [("next".to_owned(), span.next.to_string())].into();
     let merged = BTreeSet::new();
-    let change = Change { added: &[file], merged: &merged, columns: &columns, properties };
+    let change = TableChange { added: &[file], merged: &merged, columns: &columns, properties };
     keep(files, table.next(&change, stamp(random)).expect("a commit"))
 }
 
@@ -67,23 +68,26 @@ fn files_are_merged_and_forgotten_and_no_row_is() {
         let random = u128::try_from(number).expect("positive") * 2;
         table = append(&mut files, &table, &rows, random);
         assert_eq!(load(&files, table.version()), table, "what was written is what is read");
-        let due = table.due(0, 1 << 20);
-        if due.is_empty() {
+        let compaction_candidates = table.compaction_candidates(0, 1 << 20);
+        if compaction_candidates.is_empty() {
             continue;
         }
-        let parts: Vec<(File, Vec<u8>)> =
-            due.iter().map(|file| (file.clone(), files[&file.path].clone())).collect();
+        let parts: Vec<(DataFile, Vec<u8>)> = compaction_candidates
+            .iter()
+            .map(|file| (file.clone(), files[&file.path].clone()))
+            .collect();
         let columns = table.columns();
-        let (file, bytes) = merged(format!("data/m{number}"), &columns, &parts).expect("whole");
-        assert_eq!(file.rows, due.iter().map(|file| file.rows).sum::<i64>());
+        let (file, bytes) =
+            merge_data_files(format!("data/m{number}"), &columns, &parts).expect("whole");
+        assert_eq!(file.rows, compaction_candidates.iter().map(|file| file.rows).sum::<i64>());
         files.insert(file.path.clone(), bytes);
-        let merged = due.into_iter().map(|file| file.path).collect();
+        let merged = compaction_candidates.into_iter().map(|file| file.path).collect();
         let properties = BTreeMap::new();
-        let change = Change { added: &[file], merged: &merged, columns: &columns, properties };
+        let change = TableChange { added: &[file], merged: &merged, columns: &columns, properties };
         let commit = table.next(&change, stamp(random + 1)).expect("a commit");
         assert_eq!(table.next(&change, stamp(99)).err(), None, "as long as nobody else has");
         table = keep(&mut files, commit);
-        assert_eq!(table.next(&change, stamp(99)).err(), Some(Refused::Moved));
+        assert_eq!(table.next(&change, stamp(99)).err(), Some(CommitError::Conflict));
     }
     assert_eq!(table.entries().map(|entry| entry.file.rows).sum::<i64>(), 80);
     assert_eq!(table.property("next"), Some("82"));
@@ -99,12 +103,12 @@ fn two_cannot_give_one_number_to_different_columns() {
     let base = append(&mut files, &Table::new(PLACE), &[row(1, "{\"a\":1}")], 1);
     let later = append(&mut files, &base, &[row(2, "{\"b\":true}")], 2);
     let mut columns = base.columns();
-    columns.add("c", crate::Kind::Text).expect("a place");
+    columns.add("c", crate::ColumnType::Text).expect("a place");
     let merged = BTreeSet::new();
     let properties = BTreeMap::new();
-    let change = Change { added: &[], merged: &merged, columns: &columns, properties };
+    let change = TableChange { added: &[], merged: &merged, columns: &columns, properties };
     assert!(base.next(&change, stamp(3)).is_ok());
-    assert_eq!(later.next(&change, stamp(3)).err(), Some(Refused::Moved));
+    assert_eq!(later.next(&change, stamp(3)).err(), Some(CommitError::Conflict));
 }
 
 #[test]
@@ -124,7 +128,7 @@ fn what_is_no_table_of_ours_is_refused_with_the_reason() {
     }
     let mut table = Table::new(PLACE);
     for bytes in [&b""[..], b"Obj\x01", b"Obj\x01\x02\x02a\xff\xff\xff\xff\xff"] {
-        assert!(table.take_list(bytes).is_err());
+        assert!(table.load_manifest_list(bytes).is_err());
     }
 }
 
@@ -132,14 +136,14 @@ fn what_is_no_table_of_ours_is_refused_with_the_reason() {
 fn expiry_keeps_the_files_that_a_rollback_made_live_again() {
     let mut files = Files::new();
     let base = append(&mut files, &Table::new(PLACE), &[row(1, "{}")], 1);
-    let parts: Vec<(File, Vec<u8>)> =
+    let parts: Vec<(DataFile, Vec<u8>)> =
         base.entries().map(|it| (it.file.clone(), files[&it.file.path].clone())).collect();
     let columns = base.columns();
-    let (file, bytes) = merged("data/m".to_owned(), &columns, &parts).expect("merged");
+    let (file, bytes) = merge_data_files("data/m".to_owned(), &columns, &parts).expect("merged");
     files.insert(file.path.clone(), bytes);
     let replaced = [parts[0].0.path.clone()].into();
     let properties = BTreeMap::new();
-    let change = Change { added: &[file], merged: &replaced, columns: &columns, properties };
+    let change = TableChange { added: &[file], merged: &replaced, columns: &columns, properties };
     let compacted = keep(&mut files, base.next(&change, stamp(2)).expect("a commit"));
 
     // Another engine rolls the compaction back.

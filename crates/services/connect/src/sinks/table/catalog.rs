@@ -12,11 +12,11 @@ use std::sync::Arc;
 use keld_tables::{Commit, Table};
 use keld_types::TopicName;
 
-use super::objects::Objects;
+use super::storage::TableStorage;
 
 /// Loads and commits the tables below one location, one table per topic.
 pub(super) struct Catalog {
-    objects: Objects,
+    storage: TableStorage,
     /// The last version read of each table, with the bytes of its metadata file. It saves reading the
     /// manifests again while those bytes are still current.
     cache: BTreeMap<TopicName, (Vec<u8>, Arc<Table>)>,
@@ -39,8 +39,8 @@ fn key(topic: &TopicName, path: &str) -> String {
 }
 
 impl Catalog {
-    pub(super) fn new(objects: Objects) -> Self {
-        Self { objects, cache: BTreeMap::new() }
+    pub(super) fn new(storage: TableStorage) -> Self {
+        Self { storage, cache: BTreeMap::new() }
     }
 
     /// Reads a file of a table, if it exists.
@@ -49,7 +49,7 @@ impl Catalog {
         topic: &TopicName,
         path: &str,
     ) -> Result<Option<Vec<u8>>, String> {
-        self.objects.get(key(topic, path)).await
+        self.storage.get(key(topic, path)).await
     }
 
     pub(super) async fn put(
@@ -58,13 +58,13 @@ impl Catalog {
         path: &str,
         bytes: Vec<u8>,
     ) -> Result<(), String> {
-        self.objects.put(key(topic, path), bytes).await
+        self.storage.put(key(topic, path), bytes).await
     }
 
     /// Deletes files of a table. Failures are only logged, since an orphan file does no harm.
     pub(super) async fn delete(&self, topic: &TopicName, paths: Vec<String>) {
         for path in paths {
-            if let Err(reason) = self.objects.delete(key(topic, &path)).await {
+            if let Err(reason) = self.storage.delete(key(topic, &path)).await {
                 tracing::debug!(reason, "cannot delete a table file");
             }
         }
@@ -80,13 +80,13 @@ impl Catalog {
     }
 
     async fn require(&self, topic: &TopicName, path: &str) -> Result<Vec<u8>, String> {
-        let missing = || format!("{} is missing", self.objects.location(&key(topic, path)));
+        let missing = || format!("{} is missing", self.storage.location(&key(topic, path)));
         self.get(topic, path).await?.ok_or_else(missing)
     }
 
     /// The highest version in storage, or 0 for a table without commits.
     async fn latest_version(&self, topic: &TopicName) -> Result<u64, String> {
-        let names = self.objects.list(key(topic, "metadata"), "v").await?;
+        let names = self.storage.list(key(topic, "metadata"), "v").await?;
         let versions = names.iter().filter_map(|name| {
             let stem = name.strip_prefix('v')?;
             let (number, suffix) = stem.split_once('.')?;
@@ -99,7 +99,7 @@ impl Catalog {
             Some((.., name)) => Err(format!(
                 "{}/{name} is compressed, which is not supported: commit to the table with \
                  write.metadata.compression-codec=none",
-                self.objects.location(&key(topic, "metadata"))
+                self.storage.location(&key(topic, "metadata"))
             )),
         }
     }
@@ -127,7 +127,7 @@ impl Catalog {
     }
 
     async fn load(&mut self, topic: &TopicName, version: u64) -> Result<Arc<Table>, String> {
-        let location = self.objects.location(topic.as_str());
+        let location = self.storage.location(topic.as_str());
         if version == 0 {
             self.evict(topic);
             return match self.hint(topic).await? {
@@ -147,8 +147,8 @@ impl Catalog {
         }
         let mut table = Table::read(&location, version, &bytes)?;
         if let Some(list) = table.list_path()?.map(str::to_owned) {
-            for path in table.take_list(&self.require(topic, &list).await?)? {
-                table.take_manifest(&path, &self.require(topic, &path).await?)?;
+            for path in table.load_manifest_list(&self.require(topic, &list).await?)? {
+                table.load_manifest(&path, &self.require(topic, &path).await?)?;
             }
         }
         let table = Arc::new(table);
@@ -200,7 +200,7 @@ impl Catalog {
         commit: Commit,
     ) -> Result<CommitOutcome, String> {
         let Commit { metadata: (path, bytes), expired, table, .. } = commit;
-        if !self.objects.put_new(key(topic, &path), bytes.clone()).await? {
+        if !self.storage.put_new(key(topic, &path), bytes.clone()).await? {
             // A proxy or NFS may repeat the request, which then conflicts with its own first attempt.
             match self.get(topic, &path).await? {
                 Some(stored) if stored == bytes => {}

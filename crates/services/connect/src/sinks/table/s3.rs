@@ -13,11 +13,11 @@ use keld_pipes::{Options, time};
 use keld_transport::https::{Answer, Endpoint, Request};
 use ring::{digest, hmac};
 
-use crate::place::Place;
 use crate::sinks::http::endpoint;
+use crate::worker_context::Place;
 
 /// The request timeout, which includes the transfer of large bodies.
-const PATIENCE: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The maximum size of an object that is read.
 const ANSWER_BYTES_MAX: usize = 2 << 30;
@@ -165,7 +165,7 @@ impl S3 {
             head: &head,
             body,
             answer_bytes_max: ANSWER_BYTES_MAX,
-            timeout: PATIENCE,
+            timeout: REQUEST_TIMEOUT,
         };
         object.ask(request).await.map_err(|error| told(error.to_string()))
     }

@@ -2,7 +2,7 @@
 
 use keld_pipes::postgres::literal;
 
-use crate::postgres::Wire;
+use crate::postgres::PgConnection;
 
 /// An SQL condition: `UPDATE` and `DELETE` work on the `pg_class` row `c` while it is published.
 ///
@@ -34,7 +34,7 @@ pub(super) struct PublishedTable {
 
 /// The tables of a publication, by name.
 pub(super) async fn tables(
-    control: &mut Wire,
+    control: &mut PgConnection,
     publication: &str,
 ) -> Result<Vec<PublishedTable>, String> {
     let query = format!(
@@ -67,7 +67,7 @@ pub(super) struct Publication {
 }
 
 pub(super) async fn publication(
-    control: &mut Wire,
+    control: &mut PgConnection,
     name: &str,
 ) -> Result<Option<Publication>, String> {
     // `to_jsonb` reads columns that older servers do not have.
@@ -95,7 +95,10 @@ pub(super) async fn publication(
 }
 
 /// The tables that a publication lists by name, quoted for SQL.
-pub(super) async fn members(control: &mut Wire, publication: &str) -> Result<Vec<String>, String> {
+pub(super) async fn members(
+    control: &mut PgConnection,
+    publication: &str,
+) -> Result<Vec<String>, String> {
     let query = format!(
         "SELECT r.prrelid::regclass FROM pg_publication_rel r \
          JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = {}",
@@ -106,7 +109,7 @@ pub(super) async fn members(control: &mut Wire, publication: &str) -> Result<Vec
 
 /// Those of `names`, given as SQL, that a publication covers neither directly nor through partitions.
 pub(super) async fn unpublished(
-    control: &mut Wire,
+    control: &mut PgConnection,
     publication: &str,
     names: &[String],
 ) -> Result<Vec<String>, String> {
@@ -128,7 +131,7 @@ pub(super) async fn unpublished(
 }
 
 /// All unlogged tables of the database.
-pub(super) async fn unlogged(control: &mut Wire) -> Result<Vec<String>, String> {
+pub(super) async fn unlogged(control: &mut PgConnection) -> Result<Vec<String>, String> {
     let query = "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \
                  JOIN pg_namespace n ON n.oid = c.relnamespace \
                  WHERE c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1";

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use keld_pipes::Item;
 use serde_json::{Value, json};
 
-use crate::interface::Inflow;
-use crate::positions::{Positions, Whose};
+use crate::interface::SourceContext;
+use crate::positions::{PositionScope, Positions};
 
 /// The key of the [`WalPosition`].
 const POSITION_KEY: &str = "place";
@@ -35,7 +35,7 @@ pub(super) struct SlotClaim {
 
 /// The state of the source, and the transactional producer that stores it with the records.
 pub(super) struct Checkpoint<'a> {
-    pub(super) flow: &'a Inflow,
+    pub(super) flow: &'a SourceContext,
     positions: Positions,
     /// `None` until the initial snapshot is complete.
     pub(super) position: Option<WalPosition>,
@@ -53,8 +53,8 @@ pub(super) struct Checkpoint<'a> {
 
 impl<'a> Checkpoint<'a> {
     /// Fences the previous instance of the pipe and reads its state.
-    pub(super) async fn load(flow: &'a Inflow) -> Result<Self, String> {
-        let (positions, stored) = Positions::begin(flow, Whose::Cluster).await?;
+    pub(super) async fn load(flow: &'a SourceContext) -> Result<Self, String> {
+        let (positions, stored) = Positions::begin(flow, PositionScope::Cluster).await?;
         let position = stored.get(POSITION_KEY).and_then(|value| {
             let number = |name: &str| value[name].as_u64();
             Some(WalPosition {

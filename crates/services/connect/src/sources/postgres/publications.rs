@@ -20,7 +20,7 @@ use super::catalog::{self, HAS_IDENTITY, Publication, PublishedTable};
 use super::checkpoint::Checkpoint;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
 use super::trigger;
-use crate::postgres::{Wire, sqlstate};
+use crate::postgres::{PgConnection, sqlstate};
 
 /// How often the split checks whether older transactions have ended.
 const TRANSACTION_POLL: Duration = Duration::from_millis(200);
@@ -64,7 +64,7 @@ fn is_race(error: &str) -> bool {
 impl Publications {
     /// Creates the publications of a slot, or takes over those that exist.
     pub(super) async fn open(
-        control: &mut Wire,
+        control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
         slot: &str,
         owner: OwnerLabel,
@@ -133,7 +133,7 @@ impl Publications {
     /// Splits the single publication of an earlier release in two, without losing a change.
     async fn split(
         &self,
-        control: &mut Wire,
+        control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
         inserts: &str,
         old: &Publication,
@@ -199,7 +199,7 @@ impl Publications {
     /// Brings the publications up to date with the tables, and reports what is not captured.
     pub(super) async fn reconcile(
         &self,
-        control: &mut Wire,
+        control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
     ) -> Result<(), String> {
         let mut warnings = Vec::new();
@@ -228,7 +228,7 @@ impl Publications {
     /// Collects warnings about a publication that the pipe does not manage.
     async fn inspect(
         &self,
-        control: &mut Wire,
+        control: &mut PgConnection,
         warnings: &mut Vec<String>,
     ) -> Result<Vec<PublishedTable>, String> {
         let name = &self.full;
@@ -256,7 +256,7 @@ impl Publications {
     /// Adds and removes tables. Each gets its own transaction, so that few locks are held at a time.
     async fn update(
         &self,
-        control: &mut Wire,
+        control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
         inserts: &str,
         warnings: &mut Vec<String>,
@@ -322,7 +322,7 @@ impl Publications {
     /// Adds a table to the full publication and requests its snapshot.
     async fn add(
         &self,
-        control: &mut Wire,
+        control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
         table: &PublishedTable,
     ) -> Result<Result<(), String>, String> {
@@ -364,7 +364,7 @@ fn create_inserts(name: &str, scope: &str, label: &OwnerLabel) -> String {
 
 /// Changes the insert-only publication, and requests a snapshot of the tables that it gains.
 async fn change_scope(
-    control: &mut Wire,
+    control: &mut PgConnection,
     checkpoint: &mut Checkpoint<'_>,
     inserts: &str,
     statements: &str,

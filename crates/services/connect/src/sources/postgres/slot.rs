@@ -13,7 +13,7 @@ use ring::digest;
 use serde_json::{Value, json};
 
 use super::checkpoint::{Checkpoint, SlotClaim};
-use crate::postgres::{Login, Wire};
+use crate::postgres::{PgConfig, PgConnection};
 
 /// PostgreSQL truncates longer identifiers.
 const NAME_BYTES_MAX: usize = 63;
@@ -89,8 +89,8 @@ impl Slot {
     /// Finds the pipe's slot, or a name that is free. Resets the checkpoint if the slot cannot continue
     /// from its position.
     pub(super) async fn resolve(
-        control: &mut Wire,
-        replication: &mut Wire,
+        control: &mut PgConnection,
+        replication: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
         owner: &OwnerLabel,
     ) -> Result<(Self, SlotClaim), String> {
@@ -157,7 +157,7 @@ impl Slot {
     }
 
     /// The label on either publication of a slot.
-    async fn label(control: &mut Wire, name: &str) -> Result<Option<OwnerLabel>, String> {
+    async fn label(control: &mut PgConnection, name: &str) -> Result<Option<OwnerLabel>, String> {
         let comments = format!(
             "SELECT obj_description(oid, 'pg_publication') FROM pg_publication \
              WHERE pubname IN ({}, {})",
@@ -168,7 +168,11 @@ impl Slot {
     }
 
     /// Waits briefly until no connection uses the slot. If one still does, the next command says so.
-    pub(super) async fn await_release(&self, env: &Env, control: &mut Wire) -> Result<(), String> {
+    pub(super) async fn await_release(
+        &self,
+        env: &Env,
+        control: &mut PgConnection,
+    ) -> Result<(), String> {
         let active = format!(
             "SELECT 1 FROM pg_replication_slots WHERE active AND slot_name = {}",
             literal(&self.name)
@@ -181,7 +185,11 @@ impl Slot {
     }
 
     /// Drops the slot if it exists.
-    pub(super) async fn remove(&mut self, env: &Env, control: &mut Wire) -> Result<(), String> {
+    pub(super) async fn remove(
+        &mut self,
+        env: &Env,
+        control: &mut PgConnection,
+    ) -> Result<(), String> {
         if std::mem::take(&mut self.exists) {
             self.await_release(env, control).await?;
             control
@@ -195,7 +203,7 @@ impl Slot {
     pub(super) async fn create(
         &mut self,
         env: &Env,
-        login: &Login,
+        login: &PgConfig,
     ) -> Result<SlotSnapshot, String> {
         let snapshot = SlotSnapshot::export(env, login, &quoted(&self.name)).await?;
         self.exists = true;
@@ -208,19 +216,19 @@ pub(super) struct SlotSnapshot {
     pub(super) name: String,
     pub(super) lsn: u64,
     /// The snapshot can be imported while this connection stays open and idle.
-    _exporter: Wire,
+    _exporter: PgConnection,
 }
 
 impl SlotSnapshot {
     /// Exports a snapshot from a temporary slot, which the server drops when the connection closes.
-    pub(super) async fn temporary(env: &Env, login: &Login) -> Result<Self, String> {
+    pub(super) async fn temporary(env: &Env, login: &PgConfig) -> Result<Self, String> {
         let slot = format!("keld_snapshot_{:016x} TEMPORARY", env.random.next_u64());
         Self::export(env, login, &slot).await
     }
 
     /// Creating a slot waits for the transactions that are open, but blocks none.
-    async fn export(env: &Env, login: &Login, slot: &str) -> Result<Self, String> {
-        let mut exporter = Wire::open(env, login, true).await?;
+    async fn export(env: &Env, login: &PgConfig, slot: &str) -> Result<Self, String> {
+        let mut exporter = PgConnection::open(env, login, true).await?;
         exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
         let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
         let created = exporter.texts(&create).await?.pop();

@@ -16,14 +16,14 @@ use keld_transport::timer;
 use super::checkpoint::Checkpoint;
 use super::publications::Publications;
 use super::{BYTES_MAX, ITEMS_MAX, catalog};
-use crate::postgres::{Login, Row, Wire};
+use crate::postgres::{PgConfig, PgConnection, Row};
 
 /// How often the watchdog looks for sessions that the reader blocks.
 const LOCK_POLL: Duration = Duration::from_millis(250);
 
 /// One snapshot of some tables of a publication.
 pub(super) struct SnapshotReader<'a> {
-    pub(super) login: &'a Login,
+    pub(super) login: &'a PgConfig,
     pub(super) changes: &'a Changes,
     pub(super) publications: &'a Publications,
     /// The name of the exported snapshot.
@@ -38,7 +38,7 @@ impl SnapshotReader<'_> {
         only: Option<&BTreeSet<u32>>,
     ) -> Result<BTreeSet<u32>, String> {
         let env = &checkpoint.flow.place.env;
-        let mut reader = Wire::open(env, self.login, false).await?;
+        let mut reader = PgConnection::open(env, self.login, false).await?;
         let mut tables = catalog::tables(&mut reader, self.publications.scope()).await?;
         tables.retain(|table| table.is_logged && only.is_none_or(|only| only.contains(&table.oid)));
         let mut postponed = BTreeSet::new();
@@ -51,7 +51,7 @@ impl SnapshotReader<'_> {
             };
             let has_yielded = has_yielded.into_inner();
             if has_yielded {
-                reader = Wire::open(env, self.login, false).await?;
+                reader = PgConnection::open(env, self.login, false).await?;
             }
             match read {
                 Ok(true) => continue,
@@ -70,7 +70,7 @@ impl SnapshotReader<'_> {
     async fn read_table(
         &self,
         checkpoint: &mut Checkpoint<'_>,
-        reader: &mut Wire,
+        reader: &mut PgConnection,
         oid: u32,
         name: &str,
     ) -> Result<bool, String> {
@@ -116,7 +116,7 @@ impl SnapshotReader<'_> {
     async fn write_rows(
         &self,
         checkpoint: &mut Checkpoint<'_>,
-        reader: &mut Wire,
+        reader: &mut PgConnection,
         mut table: Table,
         keys: &[String],
     ) -> Result<(), String> {
@@ -150,13 +150,13 @@ impl SnapshotReader<'_> {
 /// Terminates the pipe's own backend `pid` once another session waits for one of its locks.
 async fn watchdog(
     env: &Env,
-    login: &Login,
+    login: &PgConfig,
     pid: &str,
     has_yielded: &AtomicBool,
 ) -> Result<Infallible, String> {
     // Most tables are read before a connection is needed.
     timer::sleep(&*env.clock, LOCK_POLL).await;
-    let mut wire = Wire::open(env, login, false).await?;
+    let mut wire = PgConnection::open(env, login, false).await?;
     let blocked =
         format!("SELECT 1 FROM pg_locks WHERE NOT granted AND {pid} = ANY (pg_blocking_pids(pid))");
     while wire.rows(&blocked).await?.is_empty() {

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use keld_env::Monotonic;
-use keld_pipes::postgres::{Told, quoted};
+use keld_pipes::postgres::{DecodedMessage, quoted};
 use keld_transport::timer;
 
 use super::checkpoint::WalPosition;
 use super::{BYTES_MAX, ITEMS_MAX, Session};
-use crate::postgres::Wire;
+use crate::postgres::PgConnection;
 
 /// The shortest and longest interval between two ticks. Each tick reconciles the publications and confirms
 /// the LSN. The server must get that unasked: it keeps all WAL after the confirmed LSN, also that of other
@@ -40,10 +40,10 @@ fn inserted_table(change: &[u8]) -> Option<u32> {
 }
 
 impl Session<'_> {
-    async fn start_replication(&mut self, lsn: u64) -> Result<Wire, String> {
+    async fn start_replication(&mut self, lsn: u64) -> Result<PgConnection, String> {
         let env = &self.checkpoint.flow.place.env;
         self.slot.await_release(env, &mut self.control).await?;
-        let mut wire = Wire::open(env, &self.login, true).await?;
+        let mut wire = PgConnection::open(env, &self.login, true).await?;
         let start = format!(
             "START_REPLICATION SLOT {} LOGICAL {:X}/{:X} (proto_version '1', publication_names {})",
             quoted(&self.slot.name),
@@ -81,8 +81,8 @@ impl Session<'_> {
                     let change = message.get(25..).unwrap_or_default();
                     let decoded = self.changes.take(change, lsn_of(&message), now_ms);
                     match decoded.ok_or("cannot decode a change from PostgreSQL")? {
-                        Told::Begin(commit) if commit >= end_lsn => is_at_end = true,
-                        Told::Begin(commit) => {
+                        DecodedMessage::Begin(commit) if commit >= end_lsn => is_at_end = true,
+                        DecodedMessage::Begin(commit) => {
                             (in_transaction, received) = (true, 0);
                             written = match commit {
                                 commit if commit < position.end => u64::MAX,
@@ -93,7 +93,7 @@ impl Session<'_> {
                                 (position.at, position.changes) = (commit, 0);
                             }
                         }
-                        Told::Change(new) => {
+                        DecodedMessage::Change(new) => {
                             received += 1;
                             // The pending snapshot has the row, unless an uncaptured `DELETE` removed it.
                             let pending = &self.checkpoint.pending;
@@ -105,17 +105,17 @@ impl Session<'_> {
                                 (position.changes, is_dirty) = (received, true);
                             }
                         }
-                        Told::End(lsn) => {
+                        DecodedMessage::End(lsn) => {
                             (in_transaction, has_resumed) = (false, true);
                             if lsn > position.end {
                                 position = WalPosition { end: lsn, ..WalPosition::default() };
                             }
                         }
-                        Told::WithoutKey(oid) => {
+                        DecodedMessage::WithoutKey(oid) => {
                             let keys = self.control.keys_of(&oid.to_string()).await?;
                             self.changes.set_keys(oid, &keys);
                         }
-                        Told::Nothing => {}
+                        DecodedMessage::Nothing => {}
                     }
                 }
                 // Keepalive: the LSN up to which all was sent, time, whether a reply is due.

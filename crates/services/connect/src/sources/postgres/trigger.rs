@@ -11,7 +11,7 @@ use keld_pipes::postgres::{literal, quoted};
 
 use super::catalog::HAS_IDENTITY;
 use super::slot::companion_name;
-use crate::postgres::Wire;
+use crate::postgres::PgConnection;
 
 /// Commands that can create a table, or drop a key directly or with `CASCADE`.
 const TAGS: &str = "'CREATE TABLE', 'ALTER TABLE', 'ALTER TYPE', 'DROP INDEX', 'DROP TYPE', \
@@ -21,7 +21,7 @@ const TAGS: &str = "'CREATE TABLE', 'ALTER TABLE', 'ALTER TYPE', 'DROP INDEX', '
 
 /// Creates the trigger unless it exists, enabled or not. The inner error says why it cannot be created.
 pub(super) async fn install(
-    control: &mut Wire,
+    control: &mut PgConnection,
     full: &str,
     inserts: &str,
 ) -> Result<Result<(), String>, String> {

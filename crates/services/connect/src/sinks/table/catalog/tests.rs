@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use keld_env::os::OsRuntime;
-use keld_tables::{Change, Row, Span, Stamp, written};
+use keld_tables::{CommitContext, OffsetRange, Row, TableChange, write_data_file};
 
 use super::*;
 
@@ -19,20 +19,24 @@ where
 {
     let root = tempfile::tempdir().expect("a directory");
     let runtime = OsRuntime::start(1, 1).expect("a runtime");
-    let writer = || Catalog::new(Objects::Folder { env: runtime.env(), root: root.path().into() });
+    let writer =
+        || Catalog::new(TableStorage::Directory { env: runtime.env(), root: root.path().into() });
     runtime.block_on(test(writer(), writer(), root.path().join("t"))).expect("the test passes");
 }
 
 /// Prepares a commit of one row at `second`, with a history of one second.
 fn prepare(table: &Table, second: i64) -> Commit {
     let mut columns = table.columns();
-    let span = Span { partition: 0, first: second, next: second + 1 };
+    let span = OffsetRange { partition: 0, first: second, next: second + 1 };
     let rows = [Row { offset: second, time_ms: 0, key: None, value: Some("{}".into()) }];
-    let (file, _) = written(span, &rows, &mut columns, &|_| None, "x").expect("a file");
+    let (file, _) = write_data_file(span, &rows, &mut columns, &|_| None, "x").expect("a file");
     let properties = [(format!("row.{second}"), String::new())].into();
-    let change = Change { added: &[file], merged: &BTreeSet::new(), columns: &columns, properties };
+    let change =
+        TableChange { added: &[file], merged: &BTreeSet::new(), columns: &columns, properties };
     let random = u128::from(second.unsigned_abs()) << 66;
-    table.next(&change, Stamp { now_ms: second * 1000, random, history_ms: 1000 }).expect("valid")
+    table
+        .next(&change, CommitContext { now_ms: second * 1000, random, history_ms: 1000 })
+        .expect("valid")
 }
 
 async fn append(writer: &mut Catalog, seconds: std::ops::RangeInclusive<i64>) {

@@ -9,14 +9,14 @@ use keld_schemas::json::Json;
 
 /// A schema with its Schema Registry id.
 #[derive(Clone, Debug)]
-pub struct Registered {
+pub struct RegisteredSchema {
     /// The schema id, which consumers use to fetch the schema.
     pub id: i32,
     /// The parsed schema.
     pub schema: Arc<Schema>,
 }
 
-impl Registered {
+impl RegisteredSchema {
     /// Serializes a JSON value. Fails if it does not match the schema.
     pub(crate) fn write(&self, text: &str) -> Result<Bytes, String> {
         let value = Json::parse(text).map_err(|error| format!("the value is no JSON: {error}"))?;

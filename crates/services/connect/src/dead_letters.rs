@@ -11,7 +11,7 @@ const VALUE_BYTES_MAX: usize = 512 * 1024;
 
 /// The dead-letter record for an item that failed at `stage`. It has the item as transformed so
 /// far.
-pub(crate) fn letter(pipe: &Pipe, item: &Item, stage: &str, reason: &str) -> ProducerRecord {
+pub(crate) fn dead_letter(pipe: &Pipe, item: &Item, stage: &str, reason: &str) -> ProducerRecord {
     let mut headers: Vec<Header> = item
         .headers
         .iter()

@@ -11,30 +11,30 @@ use keld_transport::timer;
 use keld_types::TopicName;
 use tokio_util::sync::CancellationToken;
 
-use crate::interface::{Endless, Inflow, Outflow, Source};
-use crate::job::{Job, LEAVE_MAX, join};
-use crate::kinds::{sink, source};
-use crate::leash::Leash;
+use crate::connector_types::{sink, source};
+use crate::interface::{SinkContext, Source, SourceContext, SourceFuture};
+use crate::job::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::lookups::Lookups;
-use crate::outlet::Outlet;
-use crate::place::Place;
-use crate::sinking::drain;
+use crate::sink_runner::drain;
+use crate::source_writer::SourceWriter;
+use crate::task_scope::TaskScope;
+use crate::worker_context::Place;
 
 /// The poll timeout of the group membership of a single-node source.
-const TURN: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs and restarts a pipe until it is cancelled.
-pub(crate) async fn keep(job: Job) {
+pub(crate) async fn supervise(job: PipeContext) {
     let clock = Arc::clone(&job.place.env.clock);
     let mut restarts = Restarts::default();
     while !job.end.is_cancelled() {
         let began = clock.monotonic();
-        let leash = Leash::default();
-        let place = Place { env: leash.env(&job.place.env), ..job.place.clone() };
-        let job = Job { place, ..job.clone() };
+        let scope = TaskScope::default();
+        let place = Place { env: scope.env(&job.place.env), ..job.place.clone() };
+        let job = PipeContext { place, ..job.clone() };
         job.report.is("running", "");
         let ended = AssertUnwindSafe(once(&job)).catch_unwind().await;
-        drop(leash);
+        drop(scope);
         let reason = match ended {
             Ok(None) => return,
             Ok(Some(reason)) => reason,
@@ -56,7 +56,7 @@ pub(crate) async fn keep(job: Job) {
 }
 
 /// Runs a pipe once. Returns the error if it failed, or `None` if it was cancelled.
-async fn once(job: &Job) -> Option<String> {
+async fn once(job: &PipeContext) -> Option<String> {
     let lookups = Arc::new(Lookups::new(&job.pipe));
     tokio::select! {
         biased;
@@ -65,17 +65,17 @@ async fn once(job: &Job) -> Option<String> {
     }
 }
 
-async fn carry(job: &Job, lookups: &Arc<Lookups>) -> Option<String> {
+async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
     match &job.pipe.way {
         Way::In { kind, options, .. } => {
             let Some(source) = source(kind) else {
                 return Some(format!("there is no {}", kind.name));
             };
-            let outlet = Arc::new(Outlet::new(job, lookups));
-            let Job { place, pipe, report, .. } = job.clone();
-            let flow = Inflow { place, pipe, options: options.clone(), outlet, report };
-            if source.is_alone {
-                return in_turn(source, flow, &job.end).await;
+            let writer = Arc::new(SourceWriter::new(job, lookups));
+            let PipeContext { place, pipe, report, .. } = job.clone();
+            let flow = SourceContext { place, pipe, options: options.clone(), writer, report };
+            if source.is_single_node {
+                return run_as_leader(source, flow, &job.end).await;
             }
             tokio::select! {
                 biased;
@@ -86,7 +86,7 @@ async fn carry(job: &Job, lookups: &Arc<Lookups>) -> Option<String> {
         Way::Out { from, kind, options } => {
             let Some(sink) = sink(kind) else { return Some(format!("there is no {}", kind.name)) };
             let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
-            let flow = Outflow { place, pipe, options: options.clone() };
+            let flow = SinkContext { place, pipe, options: options.clone() };
             let opened = async {
                 lookups.ready().await;
                 (sink.open)(flow).await
@@ -105,14 +105,18 @@ async fn carry(job: &Job, lookups: &Arc<Lookups>) -> Option<String> {
 
 /// Runs a single-node source while this node is the leader. The leader is the group member that is
 /// assigned the only partition of `__keld_pipes`.
-async fn in_turn(source: Source, flow: Inflow, end: &CancellationToken) -> Option<String> {
+async fn run_as_leader(
+    source: Source,
+    flow: SourceContext,
+    end: &CancellationToken,
+) -> Option<String> {
     let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
     let mut consumer = match join(&flow.place.client, &flow.pipe, topics, config) {
         Ok(consumer) => consumer,
         Err(error) => return Some(error.to_string()),
     };
     flow.report.is("waiting", "another node runs it");
-    let mut running: Option<Endless> = None;
+    let mut running: Option<SourceFuture> = None;
     let ended = loop {
         let run = async {
             match &mut running {
@@ -124,7 +128,7 @@ async fn in_turn(source: Source, flow: Inflow, end: &CancellationToken) -> Optio
             biased;
             () = end.cancelled() => break None,
             Err(reason) = run => break Some(reason),
-            polled = consumer.poll(TURN) => {
+            polled = consumer.poll(POLL_TIMEOUT) => {
                 if let Err(error) = polled {
                     break Some(error.to_string());
                 }
@@ -145,6 +149,6 @@ async fn in_turn(source: Source, flow: Inflow, end: &CancellationToken) -> Optio
     };
     drop(running);
     // Leave the group, so that failover need not wait for the session timeout.
-    consumer.close(LEAVE_MAX).await.ok();
+    consumer.close(LEAVE_TIMEOUT).await.ok();
     ended
 }

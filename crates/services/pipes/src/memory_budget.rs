@@ -10,7 +10,7 @@ use crate::class::{Class, Overload, Priority};
 
 /// The result of trying to reserve memory for an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Entry {
+pub enum Admission {
     /// The memory is reserved.
     In,
     /// The event must wait until memory is released.
@@ -23,7 +23,7 @@ pub enum Entry {
 
 /// The sampling decision for an event, made before it reserves memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sifted {
+pub enum SamplingDecision {
     /// The event is kept.
     Kept,
     /// The event is dropped by sampling.
@@ -37,7 +37,7 @@ const SAMPLE: u64 = 10;
 
 /// Accounts for the memory of a pipe's in-flight and waiting events.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub struct MemoryBudget {
     bytes_max: u64,
     taken: u64,
     waiting: u64,
@@ -45,7 +45,7 @@ pub struct Room {
     seen: u64,
 }
 
-impl Room {
+impl MemoryBudget {
     /// A budget of `bytes_max` bytes.
     pub fn new(bytes_max: u64) -> Self {
         Self { bytes_max, taken: 0, waiting: 0, seen: 0 }
@@ -62,36 +62,40 @@ impl Room {
 
     /// Decides whether to process an event. Call it once per event. `is_slow` means that the CPU is
     /// saturated.
-    pub fn sift(&mut self, class: &Class, is_slow: bool) -> Sifted {
+    pub fn sample_or_shed(&mut self, class: &Class, is_slow: bool) -> SamplingDecision {
         match class.overload {
-            Overload::Shed if is_slow => Sifted::Shed,
+            Overload::Shed if is_slow => SamplingDecision::Shed,
             Overload::Sample if is_slow || self.taken > self.most(class) / 2 => {
                 self.seen += 1;
-                if self.seen % SAMPLE == 1 { Sifted::Kept } else { Sifted::Sampled }
+                if self.seen % SAMPLE == 1 {
+                    SamplingDecision::Kept
+                } else {
+                    SamplingDecision::Sampled
+                }
             }
-            Overload::Wait | Overload::Sample | Overload::Shed => Sifted::Kept,
+            Overload::Wait | Overload::Sample | Overload::Shed => SamplingDecision::Kept,
         }
     }
 
     /// Tries to reserve `bytes` for an event of `class`.
-    pub fn enter(&mut self, class: &Class, bytes: u64) -> Entry {
+    pub fn try_reserve(&mut self, class: &Class, bytes: u64) -> Admission {
         // An empty budget admits an event of any size.
         let fits = self.taken == 0 || self.taken + bytes <= self.most(class);
         match class.overload {
             _ if fits => {
                 self.taken += bytes;
-                Entry::In
+                Admission::In
             }
             Overload::Wait if self.waiting + bytes > self.bytes_max && self.waiting > 0 => {
-                Entry::Busy
+                Admission::Busy
             }
-            Overload::Wait => Entry::Wait,
-            Overload::Sample | Overload::Shed => Entry::Shed,
+            Overload::Wait => Admission::Wait,
+            Overload::Sample | Overload::Shed => Admission::Shed,
         }
     }
 
     /// Releases a reservation.
-    pub fn leave(&mut self, bytes: u64) {
+    pub fn release(&mut self, bytes: u64) {
         self.taken = self.taken.saturating_sub(bytes);
     }
 
@@ -114,59 +118,61 @@ mod tests {
     #[test]
     fn chatter_leaves_room_for_what_matters() {
         let classes = Classes::default();
-        let mut room = Room::new(1000);
-        let enter = |room: &mut Room, class: &str| room.enter(classes.get(class), 10);
+        let mut room = MemoryBudget::new(1000);
+        let try_reserve =
+            |room: &mut MemoryBudget, class: &str| room.try_reserve(classes.get(class), 10);
         let mut told = [0; 2];
         for _ in 0..1000 {
-            match enter(&mut room, "debug") {
-                Entry::In => told[0] += 1,
-                Entry::Shed => told[1] += 1,
+            match try_reserve(&mut room, "debug") {
+                Admission::In => told[0] += 1,
+                Admission::Shed => told[1] += 1,
                 other => panic!("{other:?}"),
             }
         }
         assert_eq!(told, [50, 950], "half of the room, and the rest is counted");
-        while enter(&mut room, "normal") == Entry::In {}
-        assert_eq!(enter(&mut room, "normal"), Entry::Wait);
+        while try_reserve(&mut room, "normal") == Admission::In {}
+        assert_eq!(try_reserve(&mut room, "normal"), Admission::Wait);
         for _ in 0..25 {
-            assert_eq!(enter(&mut room, "critical"), Entry::In);
+            assert_eq!(try_reserve(&mut room, "critical"), Admission::In);
         }
-        assert_eq!(enter(&mut room, "critical"), Entry::Wait);
+        assert_eq!(try_reserve(&mut room, "critical"), Admission::Wait);
         room.wait(995);
-        assert_eq!(enter(&mut room, "critical"), Entry::Busy);
+        assert_eq!(try_reserve(&mut room, "critical"), Admission::Busy);
         room.waited(995);
-        room.leave(10);
-        assert_eq!(enter(&mut room, "critical"), Entry::In);
+        room.release(10);
+        assert_eq!(try_reserve(&mut room, "critical"), Admission::In);
     }
 
     #[test]
     fn chatter_leaves_time_for_what_matters() {
         let classes = Classes::default();
-        let mut room = Room::new(1 << 20);
+        let mut room = MemoryBudget::new(1 << 20);
         let mut count = |class: &str| {
-            let entries = (0..100).map(|_| room.sift(classes.get(class), true));
-            entries.filter(|entry| *entry == Sifted::Kept).count()
+            let entries = (0..100).map(|_| room.sample_or_shed(classes.get(class), true));
+            entries.filter(|entry| *entry == SamplingDecision::Kept).count()
         };
         assert_eq!([count("debug"), count("normal"), count("critical")], [10, 100, 100]);
         let mut shed = classes.get("debug").clone();
         shed.overload = Overload::Shed;
-        assert_eq!(room.sift(&shed, true), Sifted::Shed);
-        assert_eq!(room.sift(&shed, false), Sifted::Kept);
+        assert_eq!(room.sample_or_shed(&shed, true), SamplingDecision::Shed);
+        assert_eq!(room.sample_or_shed(&shed, false), SamplingDecision::Kept);
         let debug = classes.get("debug");
-        let kept =
-            |room: &mut Room| (0..100).filter(|_| room.sift(debug, false) == Sifted::Kept).count();
-        room.enter(debug, 1 << 18);
+        let kept = |room: &mut MemoryBudget| {
+            (0..100).filter(|_| room.sample_or_shed(debug, false) == SamplingDecision::Kept).count()
+        };
+        room.try_reserve(debug, 1 << 18);
         assert_eq!(kept(&mut room), 100);
-        room.enter(debug, 1);
+        room.try_reserve(debug, 1);
         assert_eq!(kept(&mut room), 10, "more than half of its room is taken");
     }
 
     #[test]
     fn the_largest_event_gets_in_alone() {
         let classes = Classes::default();
-        let mut room = Room::new(100);
-        assert_eq!(room.enter(classes.get("normal"), 5000), Entry::In);
-        assert_eq!(room.enter(classes.get("normal"), 1), Entry::Wait);
-        room.leave(5000);
-        assert_eq!(room.enter(classes.get("normal"), 1), Entry::In);
+        let mut room = MemoryBudget::new(100);
+        assert_eq!(room.try_reserve(classes.get("normal"), 5000), Admission::In);
+        assert_eq!(room.try_reserve(classes.get("normal"), 1), Admission::Wait);
+        room.release(5000);
+        assert_eq!(room.try_reserve(classes.get("normal"), 1), Admission::In);
     }
 }

@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The status of one pipe on this node.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct StatusReporter {
     clock: Arc<dyn Clock>,
     status: Mutex<Status>,
     /// Shown as the reason while the pipe is running.
@@ -25,7 +25,7 @@ pub(crate) struct Report {
     news: Arc<Notify>,
 }
 
-impl Report {
+impl StatusReporter {
     pub(crate) fn new(clock: &Arc<dyn Clock>, news: &Arc<Notify>) -> Arc<Self> {
         let status = Status { since_ms: clock.wall_ms(), ..Status::default() };
         let (clock, news) = (Arc::clone(clock), Arc::clone(news));
@@ -87,7 +87,7 @@ impl Report {
 
 /// Publishes the statuses of this node's pipes.
 #[derive(Debug)]
-pub(crate) struct Teller {
+pub(crate) struct StatusPublisher {
     client: Client,
     producer: Producer,
     /// The worker's name.
@@ -95,7 +95,7 @@ pub(crate) struct Teller {
     told: BTreeMap<String, Status>,
 }
 
-impl Teller {
+impl StatusPublisher {
     pub(crate) fn new(client: &Client, place: &str) -> Result<Self, ClientError> {
         let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
         let producer = Producer::new(client, config)?;
@@ -108,7 +108,7 @@ impl Teller {
     }
 
     /// Publishes changed statuses, and tombstones for pipes that no longer run here.
-    pub(crate) async fn tell(&mut self, reports: &BTreeMap<String, Arc<Report>>) {
+    pub(crate) async fn publish(&mut self, reports: &BTreeMap<String, Arc<StatusReporter>>) {
         let mut records = Vec::new();
         for (pipe, report) in reports {
             let status = report.status();

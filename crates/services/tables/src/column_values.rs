@@ -4,15 +4,15 @@
 use keld_pipes::time;
 use serde_json::Value;
 
-use crate::column::Kind;
+use crate::column::ColumnType;
 
 /// String bounds are truncated to this many characters.
 const BOUND_CHARS_MAX: usize = 16;
 
 /// The values of one column of a data file.
 #[derive(Clone, Debug)]
-pub(crate) struct Cells {
-    kind: Kind,
+pub(crate) struct ColumnValues {
+    kind: ColumnType,
     /// For each row, whether its value is non-null.
     pub(crate) present: Vec<bool>,
     /// The encoded non-null values. Booleans still take one byte each.
@@ -28,8 +28,8 @@ enum Bound {
     Text(String),
 }
 
-impl Cells {
-    pub(crate) fn new(kind: Kind) -> Self {
+impl ColumnValues {
+    pub(crate) fn new(kind: ColumnType) -> Self {
         Self { kind, present: Vec::new(), values: Vec::new(), bounds: None }
     }
 
@@ -58,7 +58,7 @@ impl Cells {
         }
     }
 
-    /// Appends an integer. For [`Kind::Time`] it is in microseconds since the epoch.
+    /// Appends an integer. For [`ColumnType::Time`] it is in microseconds since the epoch.
     pub(crate) fn put_long(&mut self, value: i64) {
         self.put(&value.to_le_bytes(), Some(Bound::Long(value)));
     }
@@ -82,23 +82,23 @@ impl Cells {
     pub(crate) fn put_json(&mut self, value: &Value) -> bool {
         match (self.kind, value) {
             (_, Value::Null) => self.present.push(false),
-            (Kind::Boolean, Value::Bool(value)) => self.put(&[u8::from(*value)], None),
-            (Kind::Long, value) => match value.as_i64() {
+            (ColumnType::Boolean, Value::Bool(value)) => self.put(&[u8::from(*value)], None),
+            (ColumnType::Long, value) => match value.as_i64() {
                 Some(value) => self.put_long(value),
                 None => return false,
             },
-            (Kind::Double, Value::Number(number)) => {
+            (ColumnType::Double, Value::Number(number)) => {
                 // Every JSON number converts to `f64`.
                 let value = number.as_f64().unwrap_or_default();
                 self.put(&value.to_le_bytes(), Some(Bound::Double(value)));
             }
-            (Kind::Time, value) => match microseconds(value) {
+            (ColumnType::Time, value) => match microseconds(value) {
                 Some(value) => self.put_long(value),
                 None => return false,
             },
-            (Kind::Text, Value::String(text)) => self.put_text(text),
-            (Kind::Text, other) => self.put_text(&other.to_string()),
-            (Kind::Boolean | Kind::Double, _) => return false,
+            (ColumnType::Text, Value::String(text)) => self.put_text(text),
+            (ColumnType::Text, other) => self.put_text(&other.to_string()),
+            (ColumnType::Boolean | ColumnType::Double, _) => return false,
         }
         true
     }
@@ -106,7 +106,7 @@ impl Cells {
     /// The values in `PLAIN` encoding.
     pub(crate) fn plain(&self) -> Vec<u8> {
         match self.kind {
-            Kind::Boolean => bits(self.values.iter().map(|value| *value == 1)),
+            ColumnType::Boolean => bits(self.values.iter().map(|value| *value == 1)),
             _ => self.values.clone(),
         }
     }
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn what_fits_is_taken_and_bounds_hold_what_was() {
-        let mut cells = Cells::new(Kind::Long);
+        let mut cells = ColumnValues::new(ColumnType::Long);
         assert!(cells.put_json(&json!(7)) && cells.put_json(&json!(null)));
         assert!(!cells.put_json(&json!(1.5)) && !cells.put_json(&json!("7")));
         cells.skip_to(4);
@@ -193,7 +193,7 @@ mod tests {
         let bound = |value: i64| Some(value.to_le_bytes().to_vec());
         assert_eq!((cells.bounds(), cells.nulls()), ((bound(-3), bound(7)), 3));
 
-        let mut cells = Cells::new(Kind::Text);
+        let mut cells = ColumnValues::new(ColumnType::Text);
         for value in [json!("b"), json!({ "a": 1 }), json!("a".repeat(40)), json!("ż".repeat(17))]
         {
             assert!(cells.put_json(&value));
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(least, Some("a".repeat(16).into_bytes()));
         assert_eq!(most, Some(format!("{}\u{17d}", "ż".repeat(15)).into_bytes()));
 
-        let mut cells = Cells::new(Kind::Time);
+        let mut cells = ColumnValues::new(ColumnType::Time);
         assert!(cells.put_json(&json!("2025-06-24T12:00:00Z")));
         assert!(cells.put_json(&json!(1_750_766_400_000_i64)));
         assert!(!cells.put_json(&json!("soon")));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use keld_config::{InvalidText, Text};
 use keld_env::{Disk, File, FileKind, OpenMode};
 
-use crate::place::Folders;
+use crate::worker_context::Folders;
 
 /// The maximum number of bytes read from one file per round.
 const READ_BYTES: usize = 256 * 1024;
@@ -25,18 +25,18 @@ const FILES_MAX: usize = 1000;
 
 /// The identity of a file, which survives a rename.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Id {
+pub(super) struct FileId {
     device: u64,
     inode: u64,
 }
 
-impl fmt::Display for Id {
+impl fmt::Display for FileId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.device, self.inode)
     }
 }
 
-impl Id {
+impl FileId {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (device, inode) = text.split_once('-')?;
         Some(Self { device: device.parse().ok()?, inode: inode.parse().ok()? })
@@ -115,8 +115,8 @@ fn matches(pattern: &str, name: &str) -> bool {
 
 /// A newly discovered file.
 #[derive(Clone, Debug)]
-pub(super) struct New {
-    pub(super) id: Id,
+pub(super) struct NewFile {
+    pub(super) id: FileId,
     pub(super) path: String,
     pub(super) file: Arc<dyn File>,
     pub(super) length: u64,
@@ -127,33 +127,33 @@ pub(super) struct New {
 
 /// The result of scanning for files.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct ScanResult {
     /// The current paths of files that are already being tailed.
-    pub(super) paths: BTreeMap<Id, String>,
-    pub(super) new: Vec<New>,
+    pub(super) paths: BTreeMap<FileId, String>,
+    pub(super) new: Vec<NewFile>,
     pub(super) problems: Vec<String>,
 }
 
 /// Scans for a pipe's files. `known` are being tailed. `lost` are the last paths of files from the
 /// previous run, whose directories are searched in case they were renamed.
-pub(super) fn look(
+pub(super) fn scan(
     disk: &dyn Disk,
     globs: &[Glob],
     folders: &Folders,
-    known: BTreeMap<Id, String>,
-    lost: Vec<(Id, String)>,
-) -> Found {
-    let mut found = Found::default();
+    known: BTreeMap<FileId, String>,
+    lost: Vec<(FileId, String)>,
+) -> ScanResult {
+    let mut found = ScanResult::default();
     let named = globs.iter().flat_map(|glob| glob.find(disk)).map(|path| (path, true));
     let beside = lost.iter().filter_map(|(id, path)| {
         let folder = Path::new(path).parent()?;
         let mut entries = disk.list(folder).ok()?.into_iter().map(|entry| folder.join(entry.name));
-        entries.find(|path| rustix::fs::stat(path).is_ok_and(|stat| Id::of(stat) == *id))
+        entries.find(|path| rustix::fs::stat(path).is_ok_and(|stat| FileId::of(stat) == *id))
     });
     for (path, is_named) in named.chain(beside.map(|path| (path, false))) {
         let shown = path.display().to_string();
         let Ok(stat) = rustix::fs::stat(&path) else { continue };
-        let id = Id::of(stat);
+        let id = FileId::of(stat);
         if known.contains_key(&id) {
             found.paths.entry(id).or_insert(shown);
             continue;
@@ -169,7 +169,7 @@ pub(super) fn look(
         }
         match open(disk, &path, folders) {
             Ok(Some((file, length, head))) => {
-                found.new.push(New { id, path: shown, file, length, head, is_named });
+                found.new.push(NewFile { id, path: shown, file, length, head, is_named });
             }
             Ok(None) => {}
             Err(problem) => found.problems.push(problem),
@@ -182,7 +182,7 @@ pub(super) fn look(
 type Opened = (Arc<dyn File>, u64, Vec<u8>);
 
 /// An open file and the position from which to read.
-pub(super) type Wanted = (Arc<dyn File>, u64);
+pub(super) type ReadRequest = (Arc<dyn File>, u64);
 
 /// Opens a text file. Returns `None` for anything else.
 fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened>, String> {
@@ -204,31 +204,31 @@ fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened
 
 /// The result of reading a file: new bytes, a truncation, or an error.
 #[derive(Debug)]
-pub(super) enum Bytes {
+pub(super) enum ReadResult {
     More(Vec<u8>),
-    Cut,
+    Truncated,
     Failed(io::Error),
 }
 
 /// Reads each file from its position until `ROUND_BYTES` is reached. The other files wait for the
 /// next round.
-pub(super) fn read(wanted: Vec<(Id, Wanted)>) -> Vec<(Id, Bytes)> {
+pub(super) fn read(wanted: Vec<(FileId, ReadRequest)>) -> Vec<(FileId, ReadResult)> {
     let mut taken = 0;
     let read = |file: &dyn File, position: u64| {
         let length = file.len()?;
         if length < position {
-            return Ok(Bytes::Cut);
+            return Ok(ReadResult::Truncated);
         }
         let left = usize::try_from(length - position).unwrap_or(usize::MAX);
         let mut buffer = vec![0; left.min(READ_BYTES)];
         let filled = file.read_at(&mut buffer, position)?;
         buffer.truncate(filled);
-        Ok(Bytes::More(buffer))
+        Ok(ReadResult::More(buffer))
     };
     let each = wanted.into_iter().map_while(|(id, (file, position))| {
         let bytes = (taken < ROUND_BYTES).then(|| read(&*file, position))?;
-        let bytes = bytes.unwrap_or_else(Bytes::Failed);
-        taken += if let Bytes::More(bytes) = &bytes { bytes.len() } else { 0 };
+        let bytes = bytes.unwrap_or_else(ReadResult::Failed);
+        taken += if let ReadResult::More(bytes) = &bytes { bytes.len() } else { 0 };
         Some((id, bytes))
     });
     each.collect()
@@ -278,7 +278,7 @@ mod tests {
         }
         let glob = Glob::parse(&format!("{}/*/*.log", root.path().display())).expect("valid");
         let folders = Folders::Below(vec![root.path().join("b")]);
-        let found = look(&OsDisk, &[glob], &folders, BTreeMap::new(), Vec::new());
+        let found = scan(&OsDisk, &[glob], &folders, BTreeMap::new(), Vec::new());
         let names: Vec<&str> = found.new.iter().map(|new| &*new.path).collect();
         assert_eq!(names, [root.path().join("b/x.log").to_str().expect("text")]);
         assert!(found.problems[0].contains("keld.pipes.folders"), "{:?}", found.problems);

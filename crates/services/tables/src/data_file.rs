@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 /// A Parquet file of a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct File {
+pub struct DataFile {
     /// The path, relative to the table.
     pub path: String,
     /// The number of rows.
@@ -12,12 +12,12 @@ pub struct File {
     /// The file size in bytes.
     pub bytes: i64,
     /// Statistics of each column, in file order.
-    pub columns: Vec<Stats>,
+    pub columns: Vec<ColumnStats>,
 }
 
 /// Statistics of one column in a data file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Stats {
+pub struct ColumnStats {
     /// The Iceberg field id.
     pub id: i32,
     /// The size of the column's pages in bytes.
@@ -39,10 +39,10 @@ fn bytes(value: &Value) -> Option<Vec<u8>> {
     value.as_str()?.chars().map(|letter| u8::try_from(letter).ok()).collect()
 }
 
-impl File {
+impl DataFile {
     /// The `data_file` record of a manifest entry.
     pub(crate) fn to_json(&self, location: &str) -> Value {
-        let map = |value: &dyn Fn(&Stats) -> Option<Value>| -> Value {
+        let map = |value: &dyn Fn(&ColumnStats) -> Option<Value>| -> Value {
             let pairs = self.columns.iter().filter_map(|column| {
                 value(column).map(|value| json!({ "key": column.id, "value": value }))
             });
@@ -71,7 +71,7 @@ impl File {
         let path = value["file_path"].as_str()?.strip_prefix(location)?.strip_prefix('/')?;
         let column = |pair: &Value| {
             let id = i32::try_from(pair["key"].as_i64()?).ok()?;
-            Some(Stats {
+            Some(ColumnStats {
                 id,
                 bytes: pair["value"].as_i64()?,
                 nulls: of("null_value_counts", id)?.as_i64()?,

@@ -10,23 +10,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use keld_client::{Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
-use keld_pipes::{Class, Classes, Counts, Entry, Item, Overload, Pipe, Room, Sifted, Way};
+use keld_pipes::{
+    Admission, Class, Classes, Counts, Item, MemoryBudget, Overload, Pipe, SamplingDecision, Way,
+};
 use keld_record::Header;
 use keld_transport::timer;
 use keld_types::{RequiredAcks, TopicName};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::job::Job;
-use crate::letters::letter;
+use crate::dead_letters::dead_letter;
+use crate::fair_queue::FairQueue;
+use crate::job::PipeContext;
 use crate::lookups::Lookups;
-use crate::report::Report;
+use crate::status::StatusReporter;
 use crate::topics::Topics;
-use crate::turns::Turns;
 
 /// The timeout for reserving memory, and again for delivery. Clients typically give up after a
 /// minute.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The estimated memory overhead per record in bytes.
 const RECORD_BYTES: u64 = 200;
@@ -40,13 +42,13 @@ pub(crate) const TURN_EVENTS: usize = 64;
 
 /// An event as received by a source. Conversion to an [`Item`] is expensive, and is skipped for
 /// events that are sampled out or shed.
-pub(crate) trait Arrival {
+pub(crate) trait IncomingEvent {
     /// The event's log level, if it is known without conversion.
     fn level(&self) -> Option<&str>;
     fn into_item(self) -> Item;
 }
 
-impl Arrival for Item {
+impl IncomingEvent for Item {
     fn level(&self) -> Option<&str> {
         self.class.is_none().then_some(&self.level)
     }
@@ -57,18 +59,18 @@ impl Arrival for Item {
 }
 
 /// Event counts by class.
-pub(crate) type Tally = BTreeMap<String, Counts>;
+pub(crate) type EventCounts = BTreeMap<String, Counts>;
 
 /// The reason why a write failed. Some of its events may have been written.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Refused {
+pub(crate) enum WriteError {
     /// The memory budget is exhausted. The client should retry later.
     Busy,
     /// The events cannot be written, for the given reason.
     Failed(String),
 }
 
-impl Refused {
+impl WriteError {
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::Busy => {
@@ -80,7 +82,7 @@ impl Refused {
     }
 }
 
-impl From<ClientError> for Refused {
+impl From<ClientError> for WriteError {
     fn from(error: ClientError) -> Self {
         Self::Failed(error.to_string())
     }
@@ -88,69 +90,69 @@ impl From<ClientError> for Refused {
 
 /// Transforms a source's events and produces them to topics.
 #[derive(Debug)]
-pub(crate) struct Outlet {
+pub(crate) struct SourceWriter {
     client: Client,
     pipe: Arc<Pipe>,
     /// The pipe's `class` setting, or empty.
     class: String,
     classes: watch::Receiver<Arc<Classes>>,
     lookups: Arc<Lookups>,
-    made: Mutex<Made>,
-    room: Mutex<Room>,
+    class_state: Mutex<ClassState>,
+    budget: Mutex<MemoryBudget>,
     /// Notified when memory is returned to the budget.
-    left: Notify,
-    turns: Turns,
-    report: Arc<Report>,
+    memory_released: Notify,
+    turns: FairQueue,
+    report: Arc<StatusReporter>,
     /// Cancelled when the pipe stops. Later writes fail.
     end: CancellationToken,
 }
 
 /// The producers and known topics for one version of the class configuration.
 #[derive(Debug)]
-struct Made {
+struct ClassState {
     classes: Arc<Classes>,
     topics: Arc<Topics>,
     producers: BTreeMap<String, Producer>,
 }
 
 /// A transformed record that is ready to be produced.
-pub(crate) struct Ready {
+pub(crate) struct PreparedRecord {
     /// The name of the record's class, or empty for a dead-letter record.
     pub(crate) class: String,
     pub(crate) record: ProducerRecord,
 }
 
 /// An in-flight record and its memory reservation.
-struct Sent<'a> {
+struct InFlightRecord<'a> {
     class: String,
     overload: Overload,
     delivery: Delivery,
-    _place: Place<'a>,
+    _lease: MemoryLease<'a>,
 }
 
-struct Place<'a> {
-    outlet: &'a Outlet,
+struct MemoryLease<'a> {
+    writer: &'a SourceWriter,
     bytes: u64,
 }
 
-impl Drop for Place<'_> {
+impl Drop for MemoryLease<'_> {
     fn drop(&mut self) {
-        self.outlet.room().leave(self.bytes);
-        self.outlet.left.notify_waiters();
+        self.writer.budget().release(self.bytes);
+        self.writer.memory_released.notify_waiters();
     }
 }
 
-impl Outlet {
+impl SourceWriter {
     /// A writer for a pipe that has a source.
-    pub(crate) fn new(job: &Job, lookups: &Arc<Lookups>) -> Self {
-        let Job { place, pipe, classes, report, end } = job.clone();
+    pub(crate) fn new(job: &PipeContext, lookups: &Arc<Lookups>) -> Self {
+        let PipeContext { place, pipe, classes, report, end } = job.clone();
         let client = place.client;
         let (class, memory_bytes) = match &pipe.way {
             Way::In { class, memory_bytes, .. } => (class.clone(), *memory_bytes),
             // Sink pipes do not use this writer.
             Way::Out { .. } => (String::new(), 0),
         };
-        let made = Made {
+        let class_state = ClassState {
             classes: Arc::clone(&classes.borrow()),
             topics: Arc::new(Topics::new(&client)),
             producers: BTreeMap::new(),
@@ -161,21 +163,22 @@ impl Outlet {
             class,
             classes,
             lookups: Arc::clone(lookups),
-            made: Mutex::new(made),
-            room: Mutex::new(Room::new(memory_bytes)),
-            left: Notify::new(),
-            turns: Turns::new(),
+            class_state: Mutex::new(class_state),
+            budget: Mutex::new(MemoryBudget::new(memory_bytes)),
+            memory_released: Notify::new(),
+            turns: FairQueue::new(),
             report,
             end: end.child_token(),
         }
     }
 
     /// Waits, with a timeout, until the lookup data is loaded.
-    pub(crate) async fn ready(&self) -> Result<(), Refused> {
+    pub(crate) async fn ready(&self) -> Result<(), WriteError> {
         let clock = &*self.client.env().clock;
-        let ready = timer::until(clock, clock.monotonic() + PATIENCE, self.lookups.ready()).await;
+        let ready =
+            timer::until(clock, clock.monotonic() + WRITE_TIMEOUT, self.lookups.ready()).await;
         let reason = "what `enrich` or `convert` need is still being read";
-        ready.map_err(|timer::Elapsed| Refused::Failed(reason.to_owned()))
+        ready.map_err(|timer::Elapsed| WriteError::Failed(reason.to_owned()))
     }
 
     /// Yields to other senders before a long piece of work.
@@ -183,32 +186,32 @@ impl Outlet {
         self.turns.next(self.client.env().clock.monotonic()).await;
     }
 
-    fn room(&self) -> MutexGuard<'_, Room> {
-        self.room.lock().unwrap_or_else(PoisonError::into_inner)
+    fn budget(&self) -> MutexGuard<'_, MemoryBudget> {
+        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the per-class state, and resets it if the class configuration has changed.
-    fn made(&self) -> MutexGuard<'_, Made> {
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+    fn class_state(&self) -> MutexGuard<'_, ClassState> {
+        let mut class_state = self.class_state.lock().unwrap_or_else(PoisonError::into_inner);
         let classes = self.classes.borrow();
-        if !Arc::ptr_eq(&classes, &made.classes) {
-            *made = Made {
+        if !Arc::ptr_eq(&classes, &class_state.classes) {
+            *class_state = ClassState {
                 classes: Arc::clone(&classes),
                 topics: Arc::new(Topics::new(&self.client)),
                 producers: BTreeMap::new(),
             };
         }
-        made
+        class_state
     }
 
     /// The current event classes.
     pub(crate) fn classes(&self) -> Arc<Classes> {
-        Arc::clone(&self.made().classes)
+        Arc::clone(&self.class_state().classes)
     }
 
     fn producer(&self, class: &Class) -> Result<Producer, ClientError> {
-        let mut made = self.made();
-        if let Some(producer) = made.producers.get(&class.name) {
+        let mut class_state = self.class_state();
+        if let Some(producer) = class_state.producers.get(&class.name) {
             return Ok(producer.clone());
         }
         let config = ProducerConfig {
@@ -218,8 +221,8 @@ impl Outlet {
             // volume.
             linger: Duration::from_millis(if class.overload == Overload::Wait { 0 } else { 5 }),
             batch_bytes: BATCH_BYTES,
-            block_max: PATIENCE,
-            delivery_timeout: PATIENCE,
+            block_max: WRITE_TIMEOUT,
+            delivery_timeout: WRITE_TIMEOUT,
             create_topics: false,
             ..ProducerConfig::default()
         };
@@ -227,7 +230,7 @@ impl Outlet {
         let mut own = self.client.config().clone();
         own.client_id = format!("{}-{}", own.client_id, class.name);
         let producer = Producer::new(&Client::lazy(self.client.env().clone(), own), config)?;
-        made.producers.insert(class.name.clone(), producer.clone());
+        class_state.producers.insert(class.name.clone(), producer.clone());
         Ok(producer)
     }
 
@@ -237,8 +240,8 @@ impl Outlet {
         &self,
         classes: &Classes,
         mut item: Item,
-        tally: &mut Tally,
-    ) -> Result<Option<Ready>, Refused> {
+        tally: &mut EventCounts,
+    ) -> Result<Option<PreparedRecord>, WriteError> {
         self.lookups.ready().await;
         let carried = self.lookups.carry(&mut item);
         let class = self.pipe.class_of(classes, &item);
@@ -250,9 +253,9 @@ impl Outlet {
             }
             Err((stage, reason)) => {
                 tally.entry(class.name.clone()).or_default().errors += 1;
-                let record = letter(&self.pipe, &item, &stage, &reason);
+                let record = dead_letter(&self.pipe, &item, &stage, &reason);
                 self.ensure(record.topic.as_str(), classes, None).await?;
-                return Ok(Some(Ready { class: String::new(), record }));
+                return Ok(Some(PreparedRecord { class: String::new(), record }));
             }
         }
         let (topic, is_of_class) = self.pipe.topic_of(class, &item);
@@ -267,7 +270,7 @@ impl Outlet {
             value,
             headers: headers.collect(),
         };
-        Ok(Some(Ready { class: class.name.clone(), record }))
+        Ok(Some(PreparedRecord { class: class.name.clone(), record }))
     }
 
     /// Creates a topic if it is missing. `class` is given if the topic is dedicated to that class.
@@ -276,24 +279,27 @@ impl Outlet {
         topic: &str,
         classes: &Classes,
         class: Option<&Class>,
-    ) -> Result<(), Refused> {
-        let topics = Arc::clone(&self.made().topics);
+    ) -> Result<(), WriteError> {
+        let topics = Arc::clone(&self.class_state().topics);
         if topics.has(topic) {
             return Ok(());
         }
-        let made = match class {
+        let class_state = match class {
             Some(class) => topics.ensure(topic, class, true).await,
             None if !self.class.is_empty() => {
                 topics.ensure(topic, classes.get(&self.class), false).await
             }
             None => topics.ensure(topic, &classes.strictest(), false).await,
         };
-        Ok(made?)
+        Ok(class_state?)
     }
 
     /// Writes events, and waits until each is acknowledged as its class requires.
-    pub(crate) async fn write(&self, items: Vec<impl Arrival>) -> Result<Tally, Refused> {
-        let mut tally = Tally::new();
+    pub(crate) async fn write(
+        &self,
+        items: Vec<impl IncomingEvent>,
+    ) -> Result<EventCounts, WriteError> {
+        let mut tally = EventCounts::new();
         let written = self.write_counted(items, &mut tally).await;
         self.report.count(tally.clone());
         written.map(|()| tally)
@@ -301,16 +307,16 @@ impl Outlet {
 
     async fn write_counted(
         &self,
-        items: Vec<impl Arrival>,
-        tally: &mut Tally,
-    ) -> Result<(), Refused> {
+        items: Vec<impl IncomingEvent>,
+        tally: &mut EventCounts,
+    ) -> Result<(), WriteError> {
         if self.end.is_cancelled() {
-            return Err(Refused::Failed("the pipe is paused, or gone".to_owned()));
+            return Err(WriteError::Failed("the pipe is paused, or gone".to_owned()));
         }
         let classes = self.classes();
         let mut sent = Vec::new();
         let clock = &*self.client.env().clock;
-        let (mut is_slow, mut worked) = (self.turns.are_short(clock.monotonic()), 0);
+        let (mut is_slow, mut worked) = (self.turns.is_overloaded(clock.monotonic()), 0);
         for item in items {
             let early = item.level().and_then(|it| self.pipe.class_before_steps(&classes, it));
             if early.is_some_and(|class| !self.keeps(class, is_slow, tally)) {
@@ -319,15 +325,17 @@ impl Outlet {
             worked += 1;
             if worked % TURN_EVENTS == 0 {
                 self.turn().await;
-                is_slow = self.turns.are_short(clock.monotonic());
+                is_slow = self.turns.is_overloaded(clock.monotonic());
             }
             let item = item.into_item();
-            let Some(Ready { class, record }) = self.prepare(&classes, item, tally).await? else {
+            let Some(PreparedRecord { class, record }) =
+                self.prepare(&classes, item, tally).await?
+            else {
                 continue;
             };
-            let is_letter = class.is_empty();
+            let is_dead_letter = class.is_empty();
             let strictest;
-            let class = if is_letter {
+            let class = if is_dead_letter {
                 // A dead-letter record is the only trace of its event, so it gets the strictest
                 // guarantees.
                 strictest = classes.strictest();
@@ -341,17 +349,17 @@ impl Outlet {
             let size = record.key.as_ref().map_or(0, |key| key.len())
                 + record.value.as_ref().map_or(0, |value| value.len());
             let Some(place) =
-                self.enter(class, size as u64 + RECORD_BYTES, &mut sent, tally).await?
+                self.try_reserve(class, size as u64 + RECORD_BYTES, &mut sent, tally).await?
             else {
                 continue;
             };
             let producer = self.producer(class)?;
             match producer.send(record).await {
-                Ok(delivery) => sent.push(Sent {
-                    class: if is_letter { String::new() } else { class.name.clone() },
+                Ok(delivery) => sent.push(InFlightRecord {
+                    class: if is_dead_letter { String::new() } else { class.name.clone() },
                     overload: class.overload,
                     delivery,
-                    _place: place,
+                    _lease: place,
                 }),
                 Err(_) if class.overload != Overload::Wait => {
                     tally.entry(class.name.clone()).or_default().shed += 1;
@@ -366,53 +374,59 @@ impl Outlet {
     }
 
     /// Applies sampling and load shedding. Returns false, and counts the event, if it is dropped.
-    fn keeps(&self, class: &Class, is_slow: bool, tally: &mut Tally) -> bool {
-        match self.room().sift(class, is_slow) {
-            Sifted::Kept => return true,
-            Sifted::Sampled => tally.entry(class.name.clone()).or_default().sampled += 1,
-            Sifted::Shed => tally.entry(class.name.clone()).or_default().shed += 1,
+    fn keeps(&self, class: &Class, is_slow: bool, tally: &mut EventCounts) -> bool {
+        match self.budget().sample_or_shed(class, is_slow) {
+            SamplingDecision::Kept => return true,
+            SamplingDecision::Sampled => tally.entry(class.name.clone()).or_default().sampled += 1,
+            SamplingDecision::Shed => tally.entry(class.name.clone()).or_default().shed += 1,
         }
         false
     }
 
     /// Reserves memory for an event. Returns `None` if the event is shed.
-    async fn enter<'a>(
+    async fn try_reserve<'a>(
         &'a self,
         class: &Class,
         bytes: u64,
-        sent: &mut Vec<Sent<'a>>,
-        tally: &mut Tally,
-    ) -> Result<Option<Place<'a>>, Refused> {
+        sent: &mut Vec<InFlightRecord<'a>>,
+        tally: &mut EventCounts,
+    ) -> Result<Option<MemoryLease<'a>>, WriteError> {
         let clock = &*self.client.env().clock;
-        let deadline = clock.monotonic() + PATIENCE;
+        let deadline = clock.monotonic() + WRITE_TIMEOUT;
         loop {
-            let mut left = pin!(self.left.notified());
+            let mut memory_released = pin!(self.memory_released.notified());
             // Register before checking the budget, so that no release is missed.
-            left.as_mut().enable();
-            let entry = self.room().enter(class, bytes);
+            memory_released.as_mut().enable();
+            let entry = self.budget().try_reserve(class, bytes);
             match entry {
-                Entry::In => return Ok(Some(Place { outlet: self, bytes })),
-                Entry::Shed => {
+                Admission::In => return Ok(Some(MemoryLease { writer: self, bytes })),
+                Admission::Shed => {
                     tally.entry(class.name.clone()).or_default().shed += 1;
                     return Ok(None);
                 }
-                Entry::Wait | Entry::Busy if !sent.is_empty() => self.settle(sent, tally).await?,
-                Entry::Busy => return Err(Refused::Busy),
-                Entry::Wait => {
-                    self.room().wait(bytes);
-                    let waiting = Waiting { outlet: self, bytes };
-                    let waited = timer::until(clock, deadline, left).await;
+                Admission::Wait | Admission::Busy if !sent.is_empty() => {
+                    self.settle(sent, tally).await?
+                }
+                Admission::Busy => return Err(WriteError::Busy),
+                Admission::Wait => {
+                    self.budget().wait(bytes);
+                    let waiting = Waiting { writer: self, bytes };
+                    let waited = timer::until(clock, deadline, memory_released).await;
                     drop(waiting);
-                    waited.map_err(|timer::Elapsed| Refused::Busy)?;
+                    waited.map_err(|timer::Elapsed| WriteError::Busy)?;
                 }
             }
         }
     }
 
     /// Awaits the in-flight records. A failed record counts as shed if its class allows that.
-    async fn settle(&self, sent: &mut Vec<Sent<'_>>, tally: &mut Tally) -> Result<(), Refused> {
+    async fn settle(
+        &self,
+        sent: &mut Vec<InFlightRecord<'_>>,
+        tally: &mut EventCounts,
+    ) -> Result<(), WriteError> {
         let mut failure = None;
-        for Sent { class, overload, delivery, _place } in sent.drain(..) {
+        for InFlightRecord { class, overload, delivery, _lease } in sent.drain(..) {
             let written = delivery.await;
             if class.is_empty() {
                 failure = failure.or(written.err());
@@ -431,12 +445,12 @@ impl Outlet {
 
 /// Removes a waiting event from the budget's accounting when dropped.
 struct Waiting<'a> {
-    outlet: &'a Outlet,
+    writer: &'a SourceWriter,
     bytes: u64,
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.outlet.room().waited(self.bytes);
+        self.writer.budget().waited(self.bytes);
     }
 }

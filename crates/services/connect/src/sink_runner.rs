@@ -16,12 +16,12 @@ use keld_pipes::{Item, Payload, Restarts};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 
+use crate::dead_letters::dead_letter;
 use crate::decoding::decode;
-use crate::interface::{Batch, Sink, Written};
-use crate::job::{Job, LEAVE_MAX, join};
-use crate::letters::letter;
+use crate::interface::{Batch, Sink, WriteOutcome};
+use crate::job::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::lookups::Lookups;
-use crate::outlet::Tally;
+use crate::source_writer::EventCounts;
 use crate::topics::Topics;
 
 /// The consumer's poll timeout.
@@ -30,19 +30,19 @@ const POLL: Duration = Duration::from_secs(1);
 /// The maximum number of records per poll.
 const RECORDS_MAX: usize = 1000;
 
-struct Drain<'a> {
-    job: &'a Job,
+struct SinkRunner<'a> {
+    job: &'a PipeContext,
     lookups: &'a Lookups,
     consumer: Consumer,
     sink: Box<dyn Sink>,
     topics: Topics,
-    letters: Option<Producer>,
+    dead_letters: Option<Producer>,
     schemas: Schemas,
 }
 
 /// Runs a sink. Returns the error if it failed, or `None` if it was cancelled.
 pub(crate) async fn drain(
-    job: &Job,
+    job: &PipeContext,
     lookups: &Lookups,
     from: &[String],
     sink: Box<dyn Sink>,
@@ -63,7 +63,8 @@ pub(crate) async fn drain(
     };
     let topics = Topics::new(&job.place.client);
     let schemas = Schemas::new(&job.place.client);
-    let mut drain = Drain { job, lookups, consumer, sink, topics, letters: None, schemas };
+    let mut drain =
+        SinkRunner { job, lookups, consumer, sink, topics, dead_letters: None, schemas };
     let ended = tokio::select! {
         biased;
         () = job.end.cancelled() => None,
@@ -73,16 +74,17 @@ pub(crate) async fn drain(
         // Records that are not flushed in time are redelivered to the next owner.
         let clock = &*job.place.env.clock;
         let settled = drain.sink.settle(true);
-        if let Ok(Ok(safe)) = timer::until(clock, clock.monotonic() + LEAVE_MAX, settled).await {
+        if let Ok(Ok(safe)) = timer::until(clock, clock.monotonic() + LEAVE_TIMEOUT, settled).await
+        {
             drain.commit(safe, "").await;
         }
     }
     // Leave the group, so that failover need not wait for the session timeout.
-    drain.consumer.close(LEAVE_MAX).await.ok();
+    drain.consumer.close(LEAVE_TIMEOUT).await.ok();
     ended
 }
 
-impl Drain<'_> {
+impl SinkRunner<'_> {
     async fn run(&mut self) -> Result<Infallible, String> {
         loop {
             let records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
@@ -154,15 +156,15 @@ impl Drain<'_> {
     /// Transforms and writes a batch, retrying indefinitely. Returns false if the group rebalanced
     /// meanwhile.
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
-        let mut tally = Tally::new();
+        let mut tally = EventCounts::new();
         let counts = tally.entry(batch.partition.topic.to_string()).or_default();
-        let mut letters = Vec::new();
+        let mut dead_letters = Vec::new();
         let mut items = Vec::with_capacity(batch.items.len());
         for mut item in std::mem::take(&mut batch.items) {
             match decode(&mut self.schemas, &mut item).await? {
                 Ok(schema) => batch.schema = schema.or(batch.schema),
                 Err(reason) => {
-                    letters.push(letter(&self.job.pipe, &item, "schema", &reason));
+                    dead_letters.push(dead_letter(&self.job.pipe, &item, "schema", &reason));
                     continue;
                 }
             }
@@ -170,13 +172,13 @@ impl Drain<'_> {
                 Ok(true) => items.push(item),
                 Ok(false) => counts.filtered += 1,
                 Err((stage, reason)) => {
-                    letters.push(letter(&self.job.pipe, &item, &stage, &reason));
+                    dead_letters.push(dead_letter(&self.job.pipe, &item, &stage, &reason));
                 }
             }
         }
         batch.items = items;
         let mut restarts = Restarts::default();
-        let Written { note, refused, is_held } = loop {
+        let WriteOutcome { note, refused, is_buffered } = loop {
             match self.sink.write(&batch).await {
                 Ok(written) => break written,
                 Err(reason) => {
@@ -189,15 +191,15 @@ impl Drain<'_> {
         self.job.report.is("running", "");
         for (place, reason) in &refused {
             if let Some(item) = batch.items.get(*place) {
-                letters.push(letter(&self.job.pipe, item, "sink", reason));
+                dead_letters.push(dead_letter(&self.job.pipe, item, "sink", reason));
             }
         }
         counts.written += (batch.items.len() - refused.len()) as u64;
-        counts.errors += letters.len() as u64;
-        if !letters.is_empty() {
-            self.post(letters).await.map_err(|error| error.to_string())?;
+        counts.errors += dead_letters.len() as u64;
+        if !dead_letters.is_empty() {
+            self.post(dead_letters).await.map_err(|error| error.to_string())?;
         }
-        if !is_held {
+        if !is_buffered {
             self.commit(vec![(batch.partition, batch.next)], &note).await;
         }
         self.job.report.count(tally);
@@ -242,21 +244,24 @@ impl Drain<'_> {
         Ok(true)
     }
 
-    async fn post(&mut self, letters: Vec<keld_client::ProducerRecord>) -> Result<(), ClientError> {
+    async fn post(
+        &mut self,
+        dead_letters: Vec<keld_client::ProducerRecord>,
+    ) -> Result<(), ClientError> {
         let classes = Arc::clone(&self.job.classes.borrow());
         if !self.topics.has(&self.job.pipe.errors) {
             self.topics.ensure(&self.job.pipe.errors, &classes.strictest(), false).await?;
         }
-        let producer = match &self.letters {
+        let producer = match &self.dead_letters {
             Some(producer) => producer.clone(),
             None => {
                 let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
-                self.letters.insert(Producer::new(&self.job.place.client, config)?).clone()
+                self.dead_letters.insert(Producer::new(&self.job.place.client, config)?).clone()
             }
         };
-        let mut sent = Vec::with_capacity(letters.len());
-        for letter in letters {
-            sent.push(producer.send(letter).await?);
+        let mut sent = Vec::with_capacity(dead_letters.len());
+        for dead_letter in dead_letters {
+            sent.push(producer.send(dead_letter).await?);
         }
         for delivery in sent {
             delivery.await?;

@@ -22,10 +22,10 @@ use regex::Regex;
 use serde_json::{Map, Value};
 
 use crate::condition::{Condition, InvalidCondition};
-use crate::instead::instead;
+use crate::did_you_mean::did_you_mean;
 use crate::item::{Item, Payload};
-use crate::latest::Latest;
-use crate::path::Path;
+use crate::json_path::JsonPath;
+use crate::lookup_tables::Latest;
 
 /// A parsed transform of a pipe.
 #[derive(Clone, Debug)]
@@ -38,12 +38,12 @@ pub struct Step {
 #[derive(Clone, Debug)]
 enum Action {
     Filter(Condition),
-    Rename { from: Path, to: Path },
-    Project(Vec<Path>),
-    Remove(Vec<Path>),
-    Mask { path: Path, keep: usize, pattern: Option<Regex> },
-    Key(Path),
-    Enrich { topic: String, key: Path, place: Path, is_needed: bool },
+    Rename { from: JsonPath, to: JsonPath },
+    Project(Vec<JsonPath>),
+    Remove(Vec<JsonPath>),
+    Mask { path: JsonPath, keep: usize, pattern: Option<Regex> },
+    Key(JsonPath),
+    Enrich { topic: String, key: JsonPath, place: JsonPath, is_needed: bool },
     Route { topic: String, when: Option<Condition> },
     Class { name: String, when: Option<Condition> },
     Convert { subject: String },
@@ -75,15 +75,15 @@ impl Step {
             "filter" if rest.is_empty() => return Err(wrong("filter .level != trace")),
             "filter" => Action::Filter(condition(rest)?),
             "rename" => {
-                let mut paths: Vec<Path> = paths("rename .attrs.uid .attrs.user")?;
+                let mut paths: Vec<JsonPath> = paths("rename .attrs.uid .attrs.user")?;
                 match (paths.pop(), paths.pop(), paths.pop()) {
                     (Some(to), Some(from), None) => Action::Rename { from, to },
                     _ => return Err(wrong("rename .attrs.uid .attrs.user")),
                 }
             }
             "project" => {
-                let paths: Vec<Path> = paths("project .ts .msg .attrs.user")?;
-                if paths.iter().any(Path::has_items) {
+                let paths: Vec<JsonPath> = paths("project .ts .msg .attrs.user")?;
+                if paths.iter().any(JsonPath::has_items) {
                     return Err(format!("`{text}`: only members can stay, not items of lists"));
                 }
                 Action::Project(paths)
@@ -91,7 +91,7 @@ impl Step {
             "remove" => Action::Remove(paths("remove .attrs.password")?),
             "mask" => mask(rest, &wrong("mask .attrs.card keep 4"))?,
             "enrich" => enrich(rest, &wrong("enrich customers by .attrs.user as .customer"))?,
-            "key" => match <[Path; 1]>::try_from(paths("key .attrs.user")?) {
+            "key" => match <[JsonPath; 1]>::try_from(paths("key .attrs.user")?) {
                 Ok([path]) => Action::Key(path),
                 Err(_) => return Err(wrong("key .attrs.user")),
             },
@@ -116,7 +116,12 @@ impl Step {
                     _ => Action::Class { name, when },
                 }
             }
-            _ => return Err(format!("there is no step `{word}`: {}", instead("", word, &ACTIONS))),
+            _ => {
+                return Err(format!(
+                    "there is no step `{word}`: {}",
+                    did_you_mean("", word, &ACTIONS)
+                ));
+            }
         };
         Ok(Self { text: text.to_owned(), action })
     }
@@ -130,7 +135,7 @@ impl Step {
     }
 
     /// The lookup topic, if this is an `enrich` transform.
-    pub fn looked_up(&self) -> Option<&str> {
+    pub fn lookup_topic(&self) -> Option<&str> {
         match &self.action {
             Action::Enrich { topic, .. } => Some(topic),
             _ => None,
@@ -239,11 +244,11 @@ impl Step {
     }
 }
 
-fn path(word: &str, wrong: &str) -> Result<Path, String> {
+fn path(word: &str, wrong: &str) -> Result<JsonPath, String> {
     if !word.starts_with('.') {
         return Err(wrong.to_owned());
     }
-    Path::parse(word.trim_end_matches(','))
+    JsonPath::parse(word.trim_end_matches(','))
 }
 
 /// Parses `TOPIC by .key as .field [or fail]`.

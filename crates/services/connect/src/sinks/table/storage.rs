@@ -9,24 +9,24 @@ use keld_env::{Disk, Env, OpenMode};
 use keld_pipes::Options;
 
 use super::s3::S3;
-use crate::place::Place;
+use crate::worker_context::Place;
 
 /// The maximum size of a file that is read.
 const BYTES_MAX: u64 = 2 << 30;
 
 /// The storage below `sink.location`. All paths are relative to that location.
-pub(super) enum Objects {
-    Folder { env: Env, root: PathBuf },
-    Store(Box<S3>),
+pub(super) enum TableStorage {
+    Directory { env: Env, root: PathBuf },
+    S3(Box<S3>),
 }
 
-impl Objects {
+impl TableStorage {
     /// Opens the storage that `sink.location` names.
     pub(super) async fn new(place: &Place, options: &Options) -> Result<Self, String> {
         let location = options.text("location").trim_end_matches('/');
         if location.starts_with("s3://") {
             let store = S3::new(place, location, options).await?;
-            return Ok(Self::Store(Box::new(store)));
+            return Ok(Self::S3(Box::new(store)));
         }
         let root = PathBuf::from(location);
         if !root.is_absolute() || location.contains("://") {
@@ -34,14 +34,14 @@ impl Objects {
             return Err(format!("sink.location={location}: {text}"));
         }
         place.folders.check(&root)?;
-        Ok(Self::Folder { env: place.env.clone(), root })
+        Ok(Self::Directory { env: place.env.clone(), root })
     }
 
     /// The absolute location of `path`, as query engines address it.
     pub(super) fn location(&self, path: &str) -> String {
         match self {
-            Self::Folder { root, .. } => format!("{}/{path}", root.display()),
-            Self::Store(store) => store.location(path),
+            Self::Directory { root, .. } => format!("{}/{path}", root.display()),
+            Self::S3(store) => store.location(path),
         }
     }
 
@@ -61,8 +61,8 @@ impl Objects {
     /// Reads a file, or returns `None` if it does not exist.
     pub(super) async fn get(&self, path: String) -> Result<Option<Vec<u8>>, String> {
         let (env, root) = match self {
-            Self::Folder { env, root } => (env, root),
-            Self::Store(store) => return store.get(&path).await,
+            Self::Directory { env, root } => (env, root),
+            Self::S3(store) => return store.get(&path).await,
         };
         let read = |disk: &dyn Disk, path: &Path| match disk.read_file(path, BYTES_MAX) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -79,8 +79,8 @@ impl Objects {
         prefix: &str,
     ) -> Result<Vec<String>, String> {
         let (env, root) = match self {
-            Self::Folder { env, root } => (env, root),
-            Self::Store(store) => return store.list(&directory, prefix).await,
+            Self::Directory { env, root } => (env, root),
+            Self::S3(store) => return store.list(&directory, prefix).await,
         };
         let list = |disk: &dyn Disk, path: &Path| match disk.list(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -102,8 +102,8 @@ impl Objects {
 
     async fn write(&self, path: String, bytes: Vec<u8>, is_new: bool) -> Result<bool, String> {
         let (env, root) = match self {
-            Self::Folder { env, root } => (env, root),
-            Self::Store(store) => return store.put(&path, &bytes, is_new).await,
+            Self::Directory { env, root } => (env, root),
+            Self::S3(store) => return store.put(&path, &bytes, is_new).await,
         };
         let token = env.random.next_u64();
         let write = move |disk: &dyn Disk, path: &Path| {
@@ -133,8 +133,8 @@ impl Objects {
     /// Deletes a file if it exists.
     pub(super) async fn delete(&self, path: String) -> Result<(), String> {
         let (env, root) = match self {
-            Self::Folder { env, root } => (env, root),
-            Self::Store(store) => return store.delete(&path).await,
+            Self::Directory { env, root } => (env, root),
+            Self::S3(store) => return store.delete(&path).await,
         };
         let delete = |disk: &dyn Disk, path: &Path| match disk.remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),

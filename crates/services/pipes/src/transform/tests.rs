@@ -4,7 +4,7 @@ use keld_schemas::{Format, Schema};
 use serde_json::json;
 
 use super::*;
-use crate::registered::Registered;
+use crate::registered_schema::RegisteredSchema;
 
 fn item() -> Item {
     let value = json!({
@@ -100,7 +100,7 @@ fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
     let text = r#"{"type":"record","name":"A","fields":[{"name":"n","type":"long"}]}"#;
     let schema = Schema::parse_stored(Format::Avro, text, &[]).expect("valid");
     let mut latest = customers();
-    latest.schema = Some(Registered { id: 258, schema: schema.into() });
+    latest.schema = Some(RegisteredSchema { id: 258, schema: schema.into() });
     let step = Step::parse("convert a-value").expect("valid");
     let converted = |mut item: Item| (step.apply(&mut item, &latest), item);
     assert_eq!(converted(item_of("{\"n\":3}")), (Ok(true), item_of("\0\0\0\x01\x02\x06")));

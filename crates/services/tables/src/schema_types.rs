@@ -6,10 +6,10 @@ use keld_schemas::Schema;
 use keld_schemas::avro::{AvroSchema, Kind as Avro, TypeId};
 use keld_schemas::json::Json;
 
-use crate::column::Kind;
+use crate::column::ColumnType;
 
 /// The column types of the top-level fields that `schema` declares.
-pub fn kinds(schema: &Schema) -> BTreeMap<String, Kind> {
+pub fn column_types(schema: &Schema) -> BTreeMap<String, ColumnType> {
     match schema {
         Schema::Avro(schema) => of_avro(schema),
         Schema::Json(schema) => of_json(&schema.canonical()),
@@ -18,43 +18,43 @@ pub fn kinds(schema: &Schema) -> BTreeMap<String, Kind> {
     }
 }
 
-fn of_avro(schema: &AvroSchema) -> BTreeMap<String, Kind> {
+fn of_avro(schema: &AvroSchema) -> BTreeMap<String, ColumnType> {
     let Avro::Record(_, record) = &schema.get(schema.root()).kind else { return BTreeMap::new() };
     let fields = record.fields.iter();
     fields.filter_map(|field| Some((field.name.clone(), avro_kind(schema, field.of)?))).collect()
 }
 
-fn avro_kind(schema: &AvroSchema, of: TypeId) -> Option<Kind> {
+fn avro_kind(schema: &AvroSchema, of: TypeId) -> Option<ColumnType> {
     let found = schema.get(of);
     let logical = found.properties.get("logicalType").and_then(Json::as_str).unwrap_or_default();
     match &found.kind {
         Avro::Null => None,
-        Avro::Boolean => Some(Kind::Boolean),
-        Avro::Long if logical.starts_with("timestamp-") => Some(Kind::Time),
-        Avro::Int | Avro::Long => Some(Kind::Long),
-        Avro::Float | Avro::Double => Some(Kind::Double),
+        Avro::Boolean => Some(ColumnType::Boolean),
+        Avro::Long if logical.starts_with("timestamp-") => Some(ColumnType::Time),
+        Avro::Int | Avro::Long => Some(ColumnType::Long),
+        Avro::Float | Avro::Double => Some(ColumnType::Double),
         Avro::Union(branches) => {
             let is_null = |id: &&TypeId| matches!(schema.get(**id).kind, Avro::Null);
             let mut others = branches.iter().filter(|id| !is_null(id));
             match (others.next(), others.next()) {
                 (Some(only), None) => avro_kind(schema, *only),
-                _ => Some(Kind::Text),
+                _ => Some(ColumnType::Text),
             }
         }
-        _ => Some(Kind::Text),
+        _ => Some(ColumnType::Text),
     }
 }
 
-fn of_json(text: &str) -> BTreeMap<String, Kind> {
+fn of_json(text: &str) -> BTreeMap<String, ColumnType> {
     let Ok(schema) = Json::parse(text) else { return BTreeMap::new() };
     let kind = |of: &Json| {
         let text = |name: &str| of.get(name).and_then(Json::as_str).unwrap_or_default();
         match text("type") {
-            "boolean" => Some(Kind::Boolean),
-            "integer" => Some(Kind::Long),
-            "number" => Some(Kind::Double),
-            "string" if text("format") == "date-time" => Some(Kind::Time),
-            "string" => Some(Kind::Text),
+            "boolean" => Some(ColumnType::Boolean),
+            "integer" => Some(ColumnType::Long),
+            "number" => Some(ColumnType::Double),
+            "string" if text("format") == "date-time" => Some(ColumnType::Time),
+            "string" => Some(ColumnType::Text),
             _ => None,
         }
     };
@@ -76,12 +76,16 @@ mod tests {
             {"name":"tags","type":{"type":"array","items":"string"}}]}"#;
         let json = r#"{"type":"object","properties":{"total":{"type":"number"},"n":{"type":"integer"},
             "at":{"type":"string","format":"date-time"},"tags":{"type":"string"}}}"#;
-        let expected =
-            [("at", Kind::Time), ("n", Kind::Long), ("tags", Kind::Text), ("total", Kind::Double)];
+        let expected = [
+            ("at", ColumnType::Time),
+            ("n", ColumnType::Long),
+            ("tags", ColumnType::Text),
+            ("total", ColumnType::Double),
+        ];
         let expected = expected.map(|(name, kind)| (name.to_owned(), kind));
         for (format, text) in [(Format::Avro, avro), (Format::Json, json)] {
             let schema = Schema::parse(format, text, &[]).expect("a schema");
-            assert_eq!(kinds(&schema), expected.clone().into(), "{format}");
+            assert_eq!(column_types(&schema), expected.clone().into(), "{format}");
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Names of data files, and the choice of small files to compact.
 
-use crate::file::File;
+use crate::data_file::DataFile;
 
 /// The partition and offset range of the records in a data file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Span {
+pub struct OffsetRange {
     /// The partition index.
     pub partition: i32,
     /// The first offset.
@@ -18,9 +18,9 @@ const FILES_MIN: usize = 8;
 
 /// Size tiers, as divisors of the maximum file size. Files are compacted with others of the same
 /// tier.
-const SMALL: [i64; 4] = [4096, 512, 64, 8];
+const SIZE_TIERS: [i64; 4] = [4096, 512, 64, 8];
 
-impl Span {
+impl OffsetRange {
     /// The path of the data file, relative to the table.
     pub fn path(self, token: &str) -> String {
         let Self { partition, first, next } = self;
@@ -39,23 +39,23 @@ impl Span {
 
 /// The newest files of a partition that should be compacted, oldest first. Empty if there are too
 /// few.
-pub(crate) fn due<'a>(
-    files: impl Iterator<Item = &'a File>,
+pub(crate) fn compaction_candidates<'a>(
+    files: impl Iterator<Item = &'a DataFile>,
     partition: i32,
     bytes_max: i64,
-) -> Vec<&'a File> {
-    let mut own: Vec<(Span, &File)> = files
-        .filter_map(|file| Some((Span::of_path(&file.path)?, file)))
+) -> Vec<&'a DataFile> {
+    let mut own: Vec<(OffsetRange, &DataFile)> = files
+        .filter_map(|file| Some((OffsetRange::of_path(&file.path)?, file)))
         .filter(|(span, _)| span.partition == partition)
         .collect();
     own.sort_unstable_by_key(|(span, _)| std::cmp::Reverse(*span));
-    for part in SMALL {
+    for part in SIZE_TIERS {
         let mut sum = 0;
         let small = own.iter().map(|(_, file)| *file).take_while(|file| {
             sum += file.bytes;
             file.bytes < bytes_max / part && sum <= bytes_max
         });
-        let mut small: Vec<&File> = small.collect();
+        let mut small: Vec<&DataFile> = small.collect();
         if small.len() >= FILES_MIN {
             small.reverse();
             return small;
@@ -71,21 +71,24 @@ mod tests {
     #[test]
     fn small_files_are_merged_with_their_like_and_large_ones_stay() {
         let file = |first: i64, bytes: i64| {
-            let span = Span { partition: 3, first, next: first + 1 };
-            assert_eq!(Span::of_path(&span.path("a-b")), Some(span));
-            File { path: span.path("a"), rows: 1, bytes, columns: Vec::new() }
+            let span = OffsetRange { partition: 3, first, next: first + 1 };
+            assert_eq!(OffsetRange::of_path(&span.path("a-b")), Some(span));
+            DataFile { path: span.path("a"), rows: 1, bytes, columns: Vec::new() }
         };
-        let due = |sizes: &[i64]| {
-            let files: Vec<File> =
+        let compaction_candidates = |sizes: &[i64]| {
+            let files: Vec<DataFile> =
                 sizes.iter().enumerate().map(|(at, size)| file(at as i64, *size)).collect();
-            due(files.iter(), 3, 4096).iter().map(|file| file.bytes).collect::<Vec<_>>()
+            compaction_candidates(files.iter(), 3, 4096)
+                .iter()
+                .map(|file| file.bytes)
+                .collect::<Vec<_>>()
         };
-        assert!(due(&[7; 7]).is_empty());
-        assert_eq!(due(&[7; 9]), [7; 9]);
-        assert_eq!(due(&[600, 7, 7, 7, 7, 7, 7, 7, 7]), [7; 8]);
-        assert!(due(&[600, 7, 7, 7, 7]).is_empty());
-        assert_eq!(due(&[500; 8]), [500; 8]);
-        assert!(due(&[600; 20]).is_empty());
-        assert_eq!(Span::of_path("data/00000-0-4c2.parquet"), None);
+        assert!(compaction_candidates(&[7; 7]).is_empty());
+        assert_eq!(compaction_candidates(&[7; 9]), [7; 9]);
+        assert_eq!(compaction_candidates(&[600, 7, 7, 7, 7, 7, 7, 7, 7]), [7; 8]);
+        assert!(compaction_candidates(&[600, 7, 7, 7, 7]).is_empty());
+        assert_eq!(compaction_candidates(&[500; 8]), [500; 8]);
+        assert!(compaction_candidates(&[600; 20]).is_empty());
+        assert_eq!(OffsetRange::of_path("data/00000-0-4c2.parquet"), None);
     }
 }

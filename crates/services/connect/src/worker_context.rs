@@ -23,7 +23,7 @@ pub struct Place {
 }
 
 /// The setting for the CA certificates of outbound TLS connections.
-pub(crate) const AUTHORITIES: Setting = Setting {
+pub(crate) const CA_CERTIFICATES: Setting = Setting {
     name: "tls.authorities",
     default: Some(""),
     form: Form::Text,
@@ -32,9 +32,9 @@ pub(crate) const AUTHORITIES: Setting = Setting {
 
 impl Place {
     /// The TLS configuration for a pipe's outbound connections.
-    pub(crate) fn outward_tls(&self, options: &Options) -> Result<SslOptions, String> {
+    pub(crate) fn outbound_tls(&self, options: &Options) -> Result<SslOptions, String> {
         let mut truststore = StoreOptions::default();
-        let file = options.text(AUTHORITIES.name);
+        let file = options.text(CA_CERTIFICATES.name);
         if !file.is_empty() {
             self.folders.check(Path::new(file))?;
             truststore.location = Some(file.into());

@@ -13,7 +13,7 @@ use crate::topics::create;
 const REPLICAS: usize = 3;
 
 /// The backoff after a conflicting write, or while a new topic's metadata propagates.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The maximum number of attempts for a change that conflicts with other writers.
 const ATTEMPTS_MAX: u32 = 100;
@@ -96,7 +96,7 @@ impl Store {
                 }
                 Err(error) => return Err(error.into()),
             }
-            timer::sleep(&*self.client.env().clock, PAUSE).await;
+            timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
         }
         let text = "too many others change pipes at the same time: try again".to_owned();
         Err(Refused::Invalid(text))

@@ -7,18 +7,18 @@ use serde_json::{Map, Value};
 
 /// A path into a JSON value. The empty path selects the whole value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Path(Vec<Step>);
+pub(crate) struct JsonPath(Vec<Segment>);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Step {
+enum Segment {
     Field(String),
     Item(usize),
 }
 
 /// The maximum number of segments, which bounds how many dotted names are tried.
-const STEPS_MAX: usize = 16;
+const SEGMENTS_MAX: usize = 16;
 
-impl Path {
+impl JsonPath {
     /// Parses a path.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut steps = Vec::new();
@@ -27,7 +27,7 @@ impl Path {
             let wrong = || format!("`{text}` is no path: write .name and [0]");
             if let Some(item) = rest.strip_prefix('[') {
                 let (index, after) = item.split_once(']').ok_or_else(wrong)?;
-                steps.push(Step::Item(index.parse().map_err(|_| wrong())?));
+                steps.push(Segment::Item(index.parse().map_err(|_| wrong())?));
                 rest = after;
             } else {
                 let field = rest.strip_prefix('.').ok_or_else(wrong)?;
@@ -36,12 +36,12 @@ impl Path {
                 if name.is_empty() {
                     return Err(wrong());
                 }
-                steps.push(Step::Field(name.to_owned()));
+                steps.push(Segment::Field(name.to_owned()));
                 rest = after;
             }
         }
-        if steps.len() > STEPS_MAX {
-            return Err(format!("`{text}` has more than {STEPS_MAX} steps"));
+        if steps.len() > SEGMENTS_MAX {
+            return Err(format!("`{text}` has more than {SEGMENTS_MAX} steps"));
         }
         Ok(Self(steps))
     }
@@ -56,8 +56,8 @@ impl Path {
         let mut steps = located(value, &self.0)?;
         let last = steps.pop()?;
         match (last, follow(value, &steps)?) {
-            (Step::Field(name), Value::Object(members)) => members.shift_remove(&name),
-            (Step::Item(index), Value::Array(items)) if index < items.len() => {
+            (Segment::Field(name), Value::Object(members)) => members.shift_remove(&name),
+            (Segment::Item(index), Value::Array(items)) if index < items.len() => {
                 Some(items.remove(index))
             }
             _ => None,
@@ -73,7 +73,7 @@ impl Path {
 
     /// Whether the path has an array index.
     pub(crate) fn has_items(&self) -> bool {
-        self.0.iter().any(|step| matches!(step, Step::Item(_)))
+        self.0.iter().any(|step| matches!(step, Segment::Item(_)))
     }
 
     /// The mutable value at this path.
@@ -88,18 +88,20 @@ impl Path {
         let mut place = value;
         for step in &self.0 {
             let in_the_way = |kind: &str| format!("{} is in the way: {kind}", shown(step));
-            if place.is_null() && matches!(step, Step::Field(_)) {
+            if place.is_null() && matches!(step, Segment::Field(_)) {
                 *place = Map::new().into();
             }
             place = match (step, place) {
-                (Step::Field(name), Value::Object(members)) => {
+                (Segment::Field(name), Value::Object(members)) => {
                     members.entry(name.clone()).or_insert(Value::Null)
                 }
-                (Step::Item(index), Value::Array(items)) => {
+                (Segment::Item(index), Value::Array(items)) => {
                     items.get_mut(*index).ok_or_else(|| in_the_way("the list is shorter"))?
                 }
-                (Step::Field(_), _) => return Err(in_the_way("what it would be in is no object")),
-                (Step::Item(_), _) => return Err(in_the_way("what it would be in is no list")),
+                (Segment::Field(_), _) => {
+                    return Err(in_the_way("what it would be in is no object"));
+                }
+                (Segment::Item(_), _) => return Err(in_the_way("what it would be in is no list")),
             };
         }
         *place = new;
@@ -107,20 +109,20 @@ impl Path {
     }
 }
 
-fn shown(step: &Step) -> String {
+fn shown(step: &Segment) -> String {
     match step {
-        Step::Field(name) => format!(".{name}"),
-        Step::Item(index) => format!("[{index}]"),
+        Segment::Field(name) => format!(".{name}"),
+        Segment::Item(index) => format!("[{index}]"),
     }
 }
 
 /// The candidate field names for the leading segments (`a`, `a.b`, and so on), each with the
 /// remaining segments.
-fn members(steps: &[Step]) -> impl Iterator<Item = (String, &[Step])> {
+fn members(steps: &[Segment]) -> impl Iterator<Item = (String, &[Segment])> {
     let mut name = String::new();
     let fields = steps.iter().enumerate().map_while(|(at, step)| match step {
-        Step::Field(field) => Some((at, field)),
-        Step::Item(_) => None,
+        Segment::Field(field) => Some((at, field)),
+        Segment::Item(_) => None,
     });
     fields.map(move |(at, field)| {
         if at > 0 {
@@ -131,11 +133,11 @@ fn members(steps: &[Step]) -> impl Iterator<Item = (String, &[Step])> {
     })
 }
 
-fn find<'a>(value: &'a Value, steps: &[Step]) -> Option<&'a Value> {
+fn find<'a>(value: &'a Value, steps: &[Segment]) -> Option<&'a Value> {
     match steps.split_first() {
         None => Some(value),
-        Some((Step::Item(index), rest)) => find(value.get(index)?, rest),
-        Some((Step::Field(name), rest)) => {
+        Some((Segment::Item(index), rest)) => find(value.get(index)?, rest),
+        Some((Segment::Field(name), rest)) => {
             let object = value.as_object()?;
             let direct = object.get(name).and_then(|inner| find(inner, rest));
             direct.or_else(|| {
@@ -146,27 +148,27 @@ fn find<'a>(value: &'a Value, steps: &[Step]) -> Option<&'a Value> {
 }
 
 /// Resolves dotted field names against `value`, and returns the exact segments.
-fn located(value: &Value, steps: &[Step]) -> Option<Vec<Step>> {
-    let before = |step: Step, mut rest: Vec<Step>| {
+fn located(value: &Value, steps: &[Segment]) -> Option<Vec<Segment>> {
+    let before = |step: Segment, mut rest: Vec<Segment>| {
         rest.insert(0, step);
         rest
     };
     match steps.split_first() {
         None => Some(Vec::new()),
-        Some((Step::Item(index), rest)) => {
-            located(value.get(index)?, rest).map(|rest| before(Step::Item(*index), rest))
+        Some((Segment::Item(index), rest)) => {
+            located(value.get(index)?, rest).map(|rest| before(Segment::Item(*index), rest))
         }
-        Some((Step::Field(_), _)) => members(steps).find_map(|(name, rest)| {
+        Some((Segment::Field(_), _)) => members(steps).find_map(|(name, rest)| {
             let rest = located(value.get(&name)?, rest)?;
-            Some(before(Step::Field(name), rest))
+            Some(before(Segment::Field(name), rest))
         }),
     }
 }
 
-fn follow<'a>(value: &'a mut Value, steps: &[Step]) -> Option<&'a mut Value> {
+fn follow<'a>(value: &'a mut Value, steps: &[Segment]) -> Option<&'a mut Value> {
     steps.iter().try_fold(value, |value, step| match step {
-        Step::Field(name) => value.get_mut(name),
-        Step::Item(index) => value.get_mut(index),
+        Segment::Field(name) => value.get_mut(name),
+        Segment::Item(index) => value.get_mut(index),
     })
 }
 
@@ -176,8 +178,8 @@ mod tests {
 
     use super::*;
 
-    fn path(text: &str) -> Path {
-        Path::parse(text).expect(text)
+    fn path(text: &str) -> JsonPath {
+        JsonPath::parse(text).expect(text)
     }
 
     #[test]
@@ -202,6 +204,6 @@ mod tests {
         assert!(refused.contains(".b is in the way"), "{refused}");
         assert!(path(".b[0]").put(&mut value, json!(2)).is_err());
         assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
-        assert!(Path::parse(&".a".repeat(17)).is_err());
+        assert!(JsonPath::parse(&".a".repeat(17)).is_err());
     }
 }

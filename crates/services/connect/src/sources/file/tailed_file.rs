@@ -4,27 +4,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_env::{File, Monotonic};
-use keld_pipes::lines::{Begins, Cutter, Encoding, Joiner, Piece};
+use keld_pipes::lines::{Encoding, LineFramer, MultilineAggregator, MultilineStart, TextSegment};
 use serde_json::{Value, json};
 
-use super::files::{self, Bytes, New};
+use super::discovery::{self, NewFile, ReadResult};
 
 /// The idle time after which a multiline event is flushed, and also the unterminated last line of a
 /// rotated file.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a renamed or deleted file is still polled, since its writer may still have it open.
-const FAREWELL: Duration = Duration::from_secs(10);
+const ROTATION_GRACE: Duration = Duration::from_secs(10);
 
 /// A file that the `file` source is tailing.
 #[derive(Debug)]
-pub(super) struct Followed {
+pub(super) struct TailedFile {
     pub(super) path: String,
     file: Option<Arc<dyn File>>,
     encoding: Encoding,
-    cutter: Cutter,
-    joiner: Joiner,
-    begins: Begins,
+    framer: LineFramer,
+    aggregator: MultilineAggregator,
+    begins: MultilineStart,
     bytes_max: usize,
     /// The position after the last emitted event.
     pub(super) end: u64,
@@ -39,16 +39,17 @@ pub(super) struct Followed {
 }
 
 /// The FNV-1a hash of `bytes`.
-fn sum(bytes: &[u8]) -> u64 {
-    let step = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+fn checksum(bytes: &[u8]) -> u64 {
+    let step =
+        |checksum: u64, byte: &u8| (checksum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
-impl Followed {
+impl TailedFile {
     /// Starts tailing a file. It resumes at `position` if the fingerprint matches.
     pub(super) fn new(
-        new: New,
-        begins: Begins,
+        new: NewFile,
+        begins: MultilineStart,
         bytes_max: usize,
         position: Option<&Value>,
         is_from_end: bool,
@@ -56,7 +57,7 @@ impl Followed {
         let (encoding, mark) = Encoding::of_head(&new.head);
         let known = position.and_then(|position| {
             let length = usize::try_from(position["head"].as_u64()?).ok()?;
-            let is_same = sum(new.head.get(..length)?) == position["sum"].as_u64()?;
+            let is_same = checksum(new.head.get(..length)?) == position["sum"].as_u64()?;
             position["end"].as_u64().filter(|end| is_same && *end <= new.length)
         });
         let end = match known {
@@ -75,13 +76,13 @@ impl Followed {
     }
 
     /// An instance without a file, for sample input.
-    pub(super) fn of_sample(begins: Begins, bytes_max: usize) -> Self {
+    pub(super) fn of_sample(begins: MultilineStart, bytes_max: usize) -> Self {
         Self {
             path: String::new(),
             file: None,
-            encoding: Encoding::Narrow,
-            cutter: Cutter::new(0, Encoding::Narrow, bytes_max),
-            joiner: Joiner::new(begins.clone(), bytes_max),
+            encoding: Encoding::Utf8,
+            framer: LineFramer::new(0, Encoding::Utf8, bytes_max),
+            aggregator: MultilineAggregator::new(begins.clone(), bytes_max),
             begins,
             bytes_max,
             end: 0,
@@ -94,30 +95,30 @@ impl Followed {
 
     /// The position to store, with the file's path and fingerprint.
     pub(super) fn position(&self) -> Value {
-        json!({ "path": self.path, "end": self.end, "head": self.head.len(), "sum": sum(&self.head) })
+        json!({ "path": self.path, "end": self.end, "head": self.head.len(), "sum": checksum(&self.head) })
     }
 
     /// The file and the position to read next, or `None` while reading is paused.
     pub(super) fn wanted(&self) -> Option<(Arc<dyn File>, u64)> {
         let file = self.file.clone().filter(|_| !self.is_behind)?;
-        Some((file, self.cutter.position()))
+        Some((file, self.framer.position()))
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
-        self.cutter.push(bytes);
+        self.framer.push(bytes);
     }
 
     /// Applies the result of a read.
-    pub(super) fn take(&mut self, bytes: Bytes, now: Monotonic) {
+    pub(super) fn take(&mut self, bytes: ReadResult, now: Monotonic) {
         match bytes {
-            Bytes::More(bytes) if bytes.is_empty() => {}
-            Bytes::More(bytes) => {
+            ReadResult::More(bytes) if bytes.is_empty() => {}
+            ReadResult::More(bytes) => {
                 self.grew = now;
                 self.push(&bytes);
-                if self.head.len() < files::HEAD_BYTES
+                if self.head.len() < discovery::HEAD_BYTES
                     && let Some(file) = &self.file
                 {
-                    self.head = files::head(&**file).unwrap_or_default();
+                    self.head = discovery::head(&**file).unwrap_or_default();
                     let (encoding, mark) = Encoding::of_head(&self.head);
                     // The file was too short to detect its encoding when it was opened.
                     if self.end < mark as u64 || encoding != self.encoding && self.end <= 3 {
@@ -125,14 +126,14 @@ impl Followed {
                     }
                 }
             }
-            Bytes::Cut => {
+            ReadResult::Truncated => {
                 tracing::info!(path = self.path, "a file was emptied, and is read from its start");
-                let head = self.file.as_ref().and_then(|file| files::head(&**file).ok());
+                let head = self.file.as_ref().and_then(|file| discovery::head(&**file).ok());
                 self.head = head.unwrap_or_default();
                 let (encoding, mark) = Encoding::of_head(&self.head);
                 self.begin_again(encoding, mark as u64);
             }
-            Bytes::Failed(error) => {
+            ReadResult::Failed(error) => {
                 tracing::debug!(path = self.path, %error, "a file cannot be read")
             }
         }
@@ -140,16 +141,16 @@ impl Followed {
 
     fn begin_again(&mut self, encoding: Encoding, position: u64) {
         self.encoding = encoding;
-        self.cutter = Cutter::new(position, encoding, self.bytes_max);
-        self.joiner = Joiner::new(self.begins.clone(), self.bytes_max);
+        self.framer = LineFramer::new(position, encoding, self.bytes_max);
+        self.aggregator = MultilineAggregator::new(self.begins.clone(), self.bytes_max);
         self.end = position;
     }
 
     /// The next complete event.
-    pub(super) fn next_piece(&mut self) -> Option<Piece> {
+    pub(super) fn next_piece(&mut self) -> Option<TextSegment> {
         loop {
-            let piece = self.cutter.next_piece()?;
-            if let Some(whole) = self.joiner.push(piece) {
+            let piece = self.framer.next_piece()?;
+            if let Some(whole) = self.aggregator.push(piece) {
                 self.end = whole.end;
                 return Some(whole);
             }
@@ -157,29 +158,29 @@ impl Followed {
     }
 
     /// Flushes a buffered event once the file has been idle for long enough.
-    pub(super) fn overdue(&mut self, now: Monotonic) -> Option<Piece> {
-        if now.saturating_sub(self.grew) < PATIENCE {
+    pub(super) fn overdue(&mut self, now: Monotonic) -> Option<TextSegment> {
+        if now.saturating_sub(self.grew) < FLUSH_TIMEOUT {
             return None;
         }
         let piece = self
-            .joiner
+            .aggregator
             .take()
-            .or_else(|| (!self.is_named).then(|| self.cutter.rest()).flatten())?;
+            .or_else(|| (!self.is_named).then(|| self.framer.rest()).flatten())?;
         self.end = piece.end;
         Some(piece)
     }
 
     /// Flushes all buffered text, complete or not.
-    pub(super) fn rest(&mut self) -> impl Iterator<Item = Piece> + use<> {
-        let last = self.cutter.rest();
-        let whole = last.and_then(|last| self.joiner.push(last));
-        whole.into_iter().chain(self.joiner.take())
+    pub(super) fn rest(&mut self) -> impl Iterator<Item = TextSegment> + use<> {
+        let last = self.framer.rest();
+        let whole = last.and_then(|last| self.aggregator.push(last));
+        whole.into_iter().chain(self.aggregator.take())
     }
 
     /// Whether the file is rotated away, fully read and idle.
     pub(super) fn is_done(&self, now: Monotonic) -> bool {
-        let is_read = self.end == self.cutter.position();
-        let is_silent = now.saturating_sub(self.grew) > FAREWELL;
+        let is_read = self.end == self.framer.position();
+        let is_silent = now.saturating_sub(self.grew) > ROTATION_GRACE;
         !self.is_named && is_read && is_silent
     }
 }

@@ -8,28 +8,28 @@ use tokio_util::sync::CancellationToken;
 
 /// Cancels all tasks spawned through its environment when it is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Leash(CancellationToken);
+pub(crate) struct TaskScope(CancellationToken);
 
 #[derive(Debug)]
-struct Leashed {
+struct ScopedSpawn {
     spawn: Arc<dyn Spawn>,
     end: CancellationToken,
 }
 
-impl Leash {
+impl TaskScope {
     pub(crate) fn env(&self, env: &Env) -> Env {
-        let spawn = Leashed { spawn: Arc::clone(&env.spawn), end: self.0.clone() };
+        let spawn = ScopedSpawn { spawn: Arc::clone(&env.spawn), end: self.0.clone() };
         Env { spawn: Arc::new(spawn), ..env.clone() }
     }
 }
 
-impl Drop for Leash {
+impl Drop for TaskScope {
     fn drop(&mut self) {
         self.0.cancel();
     }
 }
 
-impl Leashed {
+impl ScopedSpawn {
     fn bound(&self, task: BoxFuture<()>) -> BoxFuture<()> {
         let end = self.end.clone();
         Box::pin(async move {
@@ -42,7 +42,7 @@ impl Leashed {
     }
 }
 
-impl Spawn for Leashed {
+impl Spawn for ScopedSpawn {
     fn workers(&self) -> usize {
         self.spawn.workers()
     }

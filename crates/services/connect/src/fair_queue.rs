@@ -14,33 +14,33 @@ const BURST_MAX: Duration = Duration::from_millis(100);
 
 /// A FIFO queue in which bulk senders wait for their time slice.
 #[derive(Debug)]
-pub(crate) struct Turns {
+pub(crate) struct FairQueue {
     one: Semaphore,
-    line: Mutex<Line>,
+    line: Mutex<QueueState>,
 }
 
 #[derive(Debug, Default)]
-struct Line {
+struct QueueState {
     length: usize,
     /// When the queue was last empty.
     since: Monotonic,
 }
 
 /// Leaves the queue when dropped.
-struct Standing<'a>(&'a Turns);
+struct QueueEntry<'a>(&'a FairQueue);
 
-impl Drop for Standing<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         self.0.line().length -= 1;
     }
 }
 
-impl Turns {
+impl FairQueue {
     pub(crate) fn new() -> Self {
         Self { one: Semaphore::new(1), line: Mutex::default() }
     }
 
-    fn line(&self) -> MutexGuard<'_, Line> {
+    fn line(&self) -> MutexGuard<'_, QueueState> {
         self.line.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -52,7 +52,7 @@ impl Turns {
                 line.since = now;
             }
             line.length += 1;
-            Standing(self)
+            QueueEntry(self)
         };
         // The semaphore is never closed.
         let _turn = self.one.acquire().await;
@@ -60,7 +60,7 @@ impl Turns {
     }
 
     /// Whether events arrive faster than the CPU can process them.
-    pub(crate) fn are_short(&self, now: Monotonic) -> bool {
+    pub(crate) fn is_overloaded(&self, now: Monotonic) -> bool {
         let line = self.line();
         line.length > 0 && now.saturating_sub(line.since) > BURST_MAX
     }
@@ -74,17 +74,17 @@ mod tests {
 
     #[test]
     fn one_goes_on_at_a_time_and_only_a_line_that_lasts_is_overload() {
-        let (turns, at) = (Turns::new(), Duration::from_millis);
+        let (turns, at) = (FairQueue::new(), Duration::from_millis);
         let mut line = [0, 60, 70].map(|ms| Box::pin(turns.next(at(ms))));
         let mut goes_on = |place: usize| line[place].as_mut().now_or_never().is_some();
         assert_eq!([0, 1, 2].map(&mut goes_on), [false; 3]);
         assert_eq!([0, 1, 2].map(&mut goes_on), [true, false, false]);
         assert_eq!([1, 2].map(&mut goes_on), [true, false]);
-        assert_eq!([100, 101].map(|ms| turns.are_short(at(ms))), [false, true]);
+        assert_eq!([100, 101].map(|ms| turns.is_overloaded(at(ms))), [false, true]);
         drop(line);
-        assert!(!turns.are_short(at(101)));
+        assert!(!turns.is_overloaded(at(101)));
         let mut later = Box::pin(turns.next(at(200)));
         assert!(later.as_mut().now_or_never().is_none());
-        assert!(!turns.are_short(at(300)));
+        assert!(!turns.is_overloaded(at(300)));
     }
 }

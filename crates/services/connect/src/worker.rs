@@ -14,21 +14,21 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::job::Job;
-use crate::kinds::KINDS;
-use crate::place::Place;
-use crate::report::{Report, Teller};
-use crate::run::keep;
-use crate::store::Store;
+use crate::config_store::Store;
+use crate::connector_types::KINDS;
+use crate::job::PipeContext;
+use crate::status::{StatusPublisher, StatusReporter};
+use crate::supervisor::supervise;
+use crate::worker_context::Place;
 
 /// The long-poll timeout for configuration changes.
-const WAIT: Duration = Duration::from_secs(5);
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The backoff when `__keld_pipes` is missing or cannot be read.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long pipes have to leave their groups when the node stops.
-const STOP_MAX: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to the pipes that run in this process.
 #[derive(Clone, Debug, Default)]
@@ -36,16 +36,16 @@ pub struct Running {
     end: CancellationToken,
     tasks: TaskTracker,
     /// The statuses of standalone pipes, which are not stored in the cluster.
-    own: BTreeMap<String, Arc<Report>>,
+    own: BTreeMap<String, Arc<StatusReporter>>,
     /// The statuses of the cluster's pipes.
-    reports: watch::Sender<BTreeMap<String, Arc<Report>>>,
+    reports: watch::Sender<BTreeMap<String, Arc<StatusReporter>>>,
 }
 
 /// A running pipe and the configuration with which it was started.
 #[derive(Debug)]
-struct One {
+struct RunningPipe {
     declared: Declared,
-    report: Arc<Report>,
+    report: Arc<StatusReporter>,
     end: CancellationToken,
 }
 
@@ -55,7 +55,8 @@ impl Running {
         self.end.cancel();
         self.tasks.close();
         let clock = &*place.env.clock;
-        let stopped = timer::until(clock, clock.monotonic() + STOP_MAX, self.tasks.wait()).await;
+        let stopped =
+            timer::until(clock, clock.monotonic() + STOP_TIMEOUT, self.tasks.wait()).await;
         if stopped.is_err() {
             tracing::warn!("not all pipes have ended: others take them over when they are missed");
         }
@@ -63,7 +64,7 @@ impl Running {
 
     /// The statuses of the standalone pipes.
     pub fn state(&self, place: &Place) -> State {
-        let status = |(pipe, report): (&String, &Arc<Report>)| {
+        let status = |(pipe, report): (&String, &Arc<StatusReporter>)| {
             ((pipe.clone(), place.name.clone()), report.status())
         };
         State { statuses: self.own.iter().map(status).collect(), ..State::default() }
@@ -125,16 +126,16 @@ pub fn start_own(place: &Place, pipes: Vec<Pipe>, classes: Classes) -> Running {
     let (_, classes) = watch::channel(Arc::new(classes));
     let news = Arc::new(Notify::new());
     for (worker, pipe) in pipes.into_iter().enumerate() {
-        let report = Report::new(&place.env.clock, &news);
+        let report = StatusReporter::new(&place.env.clock, &news);
         running.own.insert(pipe.name.clone(), Arc::clone(&report));
-        let job = Job {
+        let job = PipeContext {
             place: place.clone(),
             pipe: Arc::new(pipe),
             classes: classes.clone(),
             report,
             end: running.end.child_token(),
         };
-        running.spawn(place, worker, keep(job));
+        running.spawn(place, worker, supervise(job));
     }
     running
 }
@@ -145,20 +146,24 @@ async fn follow(place: Place, running: Running) {
     let (classes_are, classes) = watch::channel(Arc::new(Classes::default()));
     let news = Arc::new(Notify::new());
     let told = running.reports.subscribe();
-    running.spawn(&place, 0, telling(place.clone(), told, Arc::clone(&news), running.end.clone()));
-    let mut pipes: BTreeMap<String, One> = BTreeMap::new();
+    running.spawn(
+        &place,
+        0,
+        publish_statuses(place.clone(), told, Arc::clone(&news), running.end.clone()),
+    );
+    let mut pipes: BTreeMap<String, RunningPipe> = BTreeMap::new();
     let mut started = 0;
     loop {
         let read = tokio::select! {
             () = running.end.cancelled() => return,
-            read = store.catch_up(WAIT) => read,
+            read = store.catch_up(POLL_TIMEOUT) => read,
         };
         match read {
             Ok(true) => {}
-            Ok(false) => timer::sleep(&*clock, PAUSE).await,
+            Ok(false) => timer::sleep(&*clock, RETRY_BACKOFF).await,
             Err(error) => {
                 tracing::debug!(%error, "the pipes of the cluster cannot be read");
-                timer::sleep(&*clock, PAUSE).await;
+                timer::sleep(&*clock, RETRY_BACKOFF).await;
                 continue;
             }
         }
@@ -180,20 +185,20 @@ async fn follow(place: Place, running: Running) {
             if pipes.contains_key(name) {
                 continue;
             }
-            let report = Report::new(&clock, &news);
+            let report = StatusReporter::new(&clock, &news);
             let end = running.end.child_token();
             match Pipe::parse(name, &declared.settings, KINDS) {
                 Ok(pipe) => {
                     started += 1;
                     let (place, classes) = (place.clone(), classes.clone());
                     let (report, end) = (Arc::clone(&report), end.clone());
-                    let job = Job { pipe: Arc::new(pipe), place, classes, report, end };
-                    running.spawn(&job.place.clone(), started, keep(job));
+                    let job = PipeContext { pipe: Arc::new(pipe), place, classes, report, end };
+                    running.spawn(&job.place.clone(), started, supervise(job));
                 }
                 // The pipe was created by a newer release.
                 Err(reason) => report.is("failed", &reason),
             }
-            pipes.insert(name.clone(), One { declared: declared.clone(), report, end });
+            pipes.insert(name.clone(), RunningPipe { declared: declared.clone(), report, end });
             is_changed = true;
         }
         if is_changed {
@@ -214,14 +219,14 @@ fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a Declared
     pipes.filter(|(_, declared)| !declared.is_paused && is_for(declared)).collect()
 }
 
-async fn telling(
+async fn publish_statuses(
     place: Place,
-    reports: watch::Receiver<BTreeMap<String, Arc<Report>>>,
+    reports: watch::Receiver<BTreeMap<String, Arc<StatusReporter>>>,
     news: Arc<Notify>,
     end: CancellationToken,
 ) {
-    let mut teller = match Teller::new(&place.client, &place.name) {
-        Ok(teller) => teller,
+    let mut publisher = match StatusPublisher::new(&place.client, &place.name) {
+        Ok(publisher) => publisher,
         Err(error) => {
             tracing::error!(%error, "nobody can be told how pipes do");
             return;
@@ -230,9 +235,9 @@ async fn telling(
     loop {
         tokio::select! {
             () = end.cancelled() => return,
-            () = teller.wait(&news) => {}
+            () = publisher.wait(&news) => {}
         }
         let reports = reports.borrow().clone();
-        teller.tell(&reports).await;
+        publisher.publish(&reports).await;
     }
 }

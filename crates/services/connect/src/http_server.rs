@@ -19,8 +19,8 @@ use keld_pipes::{Form, Options, Setting};
 use keld_transport::timer;
 use tokio::sync::Semaphore;
 
-use crate::interface::{Endless, Inflow};
-use crate::outlet::Refused;
+use crate::interface::{SourceContext, SourceFuture};
+use crate::source_writer::WriteError;
 
 /// The first of the settings that all HTTP-based sources share.
 pub(crate) const TOKEN: Setting = Setting {
@@ -49,23 +49,23 @@ const BODIES_MAX: usize = 64;
 const TURN_BYTES: usize = 16 << 10;
 
 /// The timeout for receiving a request body.
-const BODY_PATIENCE: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Authenticates requests to a source and limits their bodies.
 #[derive(Debug)]
-pub(crate) struct Gate {
-    flow: Inflow,
+pub(crate) struct RequestGuard {
+    flow: SourceContext,
     bytes_max: usize,
     bodies: Semaphore,
 }
 
-impl Gate {
-    fn new(flow: Inflow) -> Arc<Self> {
+impl RequestGuard {
+    fn new(flow: SourceContext) -> Arc<Self> {
         let bytes_max = usize::try_from(flow.options.number(BODY.name)).unwrap_or(usize::MAX);
         Arc::new(Self { flow, bytes_max, bodies: Semaphore::new(BODIES_MAX) })
     }
 
-    pub(crate) fn flow(&self) -> &Inflow {
+    pub(crate) fn flow(&self) -> &SourceContext {
         &self.flow
     }
 
@@ -101,12 +101,12 @@ impl Gate {
             return Err(refusal(StatusCode::UNAUTHORIZED, "the token is missing, or another one"));
         }
         // Wait before the body is buffered.
-        self.flow.outlet.ready().await.map_err(|refused| later(&refused))?;
+        self.flow.writer.ready().await.map_err(|refused| later(&refused))?;
         // The semaphore is never closed.
         let reading = self.bodies.acquire().await;
         let clock = &*self.flow.place.env.clock;
         let read = whole_body(body, self.bytes_max);
-        let read = timer::until(clock, clock.monotonic() + BODY_PATIENCE, read).await;
+        let read = timer::until(clock, clock.monotonic() + BODY_TIMEOUT, read).await;
         drop(reading);
         let late = |_| refusal(StatusCode::REQUEST_TIMEOUT, "the body took too long to come");
         let body = read.map_err(late)?.ok_or_else(|| too_long(self.bytes_max))?;
@@ -120,7 +120,7 @@ impl Gate {
             }
         };
         if body.len() > TURN_BYTES {
-            self.flow.outlet.turn().await;
+            self.flow.writer.turn().await;
         }
         Ok((head.headers, body))
     }
@@ -139,25 +139,25 @@ impl Gate {
 }
 
 /// The status and message with which a request body is rejected.
-pub(crate) struct Unfit(pub(crate) StatusCode, pub(crate) String);
+pub(crate) struct BodyError(pub(crate) StatusCode, pub(crate) String);
 
-impl From<Unfit> for Response {
-    fn from(Unfit(status, reason): Unfit) -> Self {
+impl From<BodyError> for Response {
+    fn from(BodyError(status, reason): BodyError) -> Self {
         refusal(status, &reason)
     }
 }
 
-fn too_long(bytes_max: usize) -> Unfit {
+fn too_long(bytes_max: usize) -> BodyError {
     let text = format!("the body has not come whole, or is over {bytes_max} bytes");
-    Unfit(StatusCode::PAYLOAD_TOO_LARGE, text)
+    BodyError(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
 /// Decompresses gzip data of at most `bytes_max` bytes.
-pub(crate) fn unpacked(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, Unfit> {
+pub(crate) fn unpacked(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, BodyError> {
     let mut unpacked = Vec::new();
     let most = bytes_max as u64 + 1;
     let read = MultiGzDecoder::new(packed).take(most).read_to_end(&mut unpacked);
-    let wrong = |_| Unfit(StatusCode::BAD_REQUEST, "the body is no gzip".to_owned());
+    let wrong = |_| BodyError(StatusCode::BAD_REQUEST, "the body is no gzip".to_owned());
     read.map_err(wrong)?;
     if unpacked.len() > bytes_max { Err(too_long(bytes_max)) } else { Ok(unpacked) }
 }
@@ -190,19 +190,19 @@ pub(crate) fn refusal(status: StatusCode, reason: &str) -> Response {
 }
 
 /// A 503 response that asks the client to retry.
-pub(crate) fn later(refused: &Refused) -> Response {
+pub(crate) fn later(refused: &WriteError) -> Response {
     let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &refused.reason());
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }
 
 /// Runs a source that passes every request to `take`.
-pub(crate) fn serve<F, A>(flow: Inflow, take: F) -> Endless
+pub(crate) fn serve<F, A>(flow: SourceContext, take: F) -> SourceFuture
 where
-    F: Fn(Arc<Gate>, Request) -> A + Clone + Send + Sync + 'static,
+    F: Fn(Arc<RequestGuard>, Request) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Response> + Send,
 {
-    let gate = Gate::new(flow);
+    let gate = RequestGuard::new(flow);
     let routes = routes(&gate, take);
     Box::pin(async move {
         listen(gate.flow(), routes).await?;
@@ -211,9 +211,9 @@ where
 }
 
 /// A router that passes every request to `take` and adds CORS headers.
-fn routes<F, A>(gate: &Arc<Gate>, take: F) -> Router
+fn routes<F, A>(gate: &Arc<RequestGuard>, take: F) -> Router
 where
-    F: Fn(Arc<Gate>, Request) -> A + Clone + Send + Sync + 'static,
+    F: Fn(Arc<RequestGuard>, Request) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Response> + Send,
 {
     let gate = Arc::clone(gate);
@@ -228,7 +228,7 @@ where
 }
 
 /// Listens on the addresses in `source.listen` until the source stops.
-async fn listen(flow: &Inflow, routes: Router) -> Result<(), String> {
+async fn listen(flow: &SourceContext, routes: Router) -> Result<(), String> {
     let mut listeners = Vec::new();
     for text in flow.options.list("listen") {
         let listener = listener(text, "https", flow.place.https.as_ref())?;

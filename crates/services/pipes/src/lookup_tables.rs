@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::postgres::UNCHANGED;
-use crate::registered::Registered;
+use crate::registered_schema::RegisteredSchema;
 
 /// The estimated memory overhead per record in bytes.
 const RECORD_BYTES: u64 = 100;
@@ -15,7 +15,7 @@ const RECORD_BYTES: u64 = 100;
 #[derive(Clone, Debug)]
 pub struct Latest {
     /// The schema with which `convert` serializes values.
-    pub schema: Option<Registered>,
+    pub schema: Option<RegisteredSchema>,
     topics: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
     bytes: u64,
     bytes_max: u64,
