@@ -1,7 +1,7 @@
-//! Calls by gRPC, which are requests of HTTP/2: a message each way, and in the end a status.
+//! Unary gRPC calls over HTTP/2: one message in each direction, then a status in the trailers.
 //!
 //! ```text
-//! u8 whether it is packed | u32 length | message
+//! u8 compressed flag | u32 length | message
 //! ```
 
 use axum::body::Body;
@@ -9,26 +9,26 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use http_body_util::{BodyExt as _, Full};
 
-use crate::web::{Reason, Unfit, field, unpacked};
+use crate::http_server::{BodyError, Reason, field, unpacked};
 
-/// A message with nothing in it.
+/// An empty gRPC message.
 const NOTHING: [u8; 5] = [0; 5];
 
-/// The status of a call that has done what it should.
+/// The gRPC status `OK`.
 const DONE: u16 = 0;
 
-/// Whether a request is a call.
+/// Whether a request has a gRPC content type.
 pub(crate) fn is_call(headers: &HeaderMap) -> bool {
     field(headers, header::CONTENT_TYPE).starts_with("application/grpc")
 }
 
-/// The one message of a call.
+/// Extracts and decompresses the single message of a unary call.
 pub(crate) fn message(
     headers: &HeaderMap,
     body: &[u8],
     bytes_max: usize,
-) -> Result<Vec<u8>, Unfit> {
-    let unfit = |status, reason: &str| Unfit(status, reason.to_owned());
+) -> Result<Vec<u8>, BodyError> {
+    let unfit = |status, reason: &str| BodyError(status, reason.to_owned());
     let wrong = || unfit(StatusCode::BAD_REQUEST, "the call has not one whole message");
     let ([is_packed, length @ ..], message) = body.split_first_chunk::<5>().ok_or_else(wrong)?;
     if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
@@ -44,8 +44,8 @@ pub(crate) fn message(
     }
 }
 
-/// The status that says the same as an answer by HTTP. Exporters of OpenTelemetry send again what was
-/// answered by 4 and 14.
+/// Maps an HTTP status to a gRPC status. OpenTelemetry exporters retry after 4
+/// (`DEADLINE_EXCEEDED`) and 14 (`UNAVAILABLE`).
 fn status(answer: StatusCode) -> u16 {
     match answer.as_u16() {
         200 => DONE,
@@ -60,7 +60,7 @@ fn status(answer: StatusCode) -> u16 {
     }
 }
 
-/// Answers a call as a request by HTTP would have been answered.
+/// Converts an HTTP response to the equivalent gRPC response.
 pub(crate) fn answer(response: &Response) -> Response {
     let status = status(response.status());
     let mut trailers = HeaderMap::new();
@@ -86,8 +86,8 @@ pub(crate) fn answer(response: &Response) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outlet::Refused;
-    use crate::web::{later, refusal};
+    use crate::http_server::{later, refusal};
+    use crate::source_writer::WriteError;
     use futures_util::FutureExt as _;
 
     #[test]
@@ -99,7 +99,7 @@ mod tests {
             let text = |name: &str| trailers[name].to_str().expect("text").to_owned();
             (text("grpc-status"), text("grpc-message"))
         };
-        assert_eq!(told(&later(&Refused::Busy)).0, "14");
+        assert_eq!(told(&later(&WriteError::Busy)).0, "14");
         let refused = refusal(StatusCode::BAD_REQUEST, "100 % żółw");
         let reason = "100 %25 %C5%BC%C3%B3%C5%82w".to_owned();
         assert_eq!(told(&refused), ("3".to_owned(), reason));

@@ -1,4 +1,4 @@
-//! A pipe that is to run, and the group by which nodes share it.
+//! The context of a running pipe, and the consumer group through which nodes share it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,29 +9,29 @@ use keld_types::{GroupId, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::place::Place;
-use crate::report::Report;
+use crate::status::StatusReporter;
+use crate::worker_context::Place;
 
-/// How long a node may be silent before another one takes its pipes over.
-const SILENCE_MAX: Duration = Duration::from_secs(6);
+/// The group session timeout, after which another node takes over.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How often a node says that it is there.
+/// The group heartbeat interval.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// How long leaving a group may take.
-pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(2);
+/// The timeout for leaving the group.
+pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a pipe needs to run.
+/// The configuration, status and cancellation token of one pipe on this node.
 #[derive(Clone, Debug)]
-pub(crate) struct Job {
+pub(crate) struct PipeContext {
     pub(crate) place: Place,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) classes: watch::Receiver<Arc<Classes>>,
-    pub(crate) report: Arc<Report>,
+    pub(crate) report: Arc<StatusReporter>,
     pub(crate) end: CancellationToken,
 }
 
-/// Joins the group by which nodes share a pipe. Positions are committed by whoever reads.
+/// Joins the pipe's consumer group, `keld-pipe-NAME`. The caller commits offsets.
 pub(crate) fn join(
     client: &Client,
     pipe: &Pipe,
@@ -41,7 +41,7 @@ pub(crate) fn join(
     let config = ConsumerConfig {
         group: Some(GroupId::new(format!("keld-pipe-{}", pipe.name))),
         auto_commit: false,
-        session_timeout: SILENCE_MAX,
+        session_timeout: SESSION_TIMEOUT,
         heartbeat_interval: HEARTBEAT,
         create_topics: false,
         ..config

@@ -1,5 +1,6 @@
-//! How far sources have read, kept in a topic: written in one transaction with what was read, so that
-//! readers of committed records see everything once.
+//! Stores source positions in a topic, in the same transaction as the source's records.
+//!
+//! Consumers with `read_committed` therefore see each record exactly once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,56 +16,56 @@ use keld_transport::timer;
 use keld_types::{PartitionIndex, TopicName, TopicPartition, TransactionalId};
 use serde_json::Value;
 
-use crate::interface::Inflow;
-use crate::outlet::{BATCH_BYTES, TURN_EVENTS, Tally};
-use crate::store::make_topic;
+use crate::config_store::make_topic;
+use crate::interface::SourceContext;
+use crate::source_writer::{BATCH_BYTES, EventCounts, TURN_EVENTS};
 
-/// One partition, compacted.
+/// The compacted single-partition topic of source positions.
 const TOPIC: &str = "__keld_pipe_positions";
 
-/// The pause while somebody else's transaction is open.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The backoff while another pipe's transaction is open.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// How long the last transaction may take to end.
+/// The timeout for closing the transactional producer.
 const CLOSE_MAX: Duration = Duration::from_secs(30);
 
-/// How often the end of a transaction is asked for again.
+/// The maximum number of attempts for a commit that gets no response.
 const ENDINGS_MAX: u32 = 5;
 
-/// Writes what a source has read, with how far it is.
+/// Writes a source's records and positions transactionally.
 #[derive(Debug)]
 pub(crate) struct Positions {
-    /// There until this is dropped.
+    /// `None` only during `drop`.
     producer: Option<TransactionalProducer>,
-    /// Its tasks outlive the pipe.
+    /// An environment whose tasks outlive the pipe.
     env: Env,
-    /// Before each key of this pipe and place.
+    /// The key prefix of this pipe and worker.
     prefix: String,
 }
 
-/// Who reads the source.
+/// Whether source positions are per worker or shared by the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Whose {
-    /// Each place its own.
-    Place,
-    /// One place at a time, for all.
+pub(crate) enum PositionScope {
+    /// Each worker has its own positions.
+    Worker,
+    /// One worker at a time runs the source, and all share its positions.
     Cluster,
 }
 
-/// A part of a source by its name, and how far it is; nothing when it is gone.
+/// The name of a source partition, such as a file, and its position. `None` deletes the position.
 pub(crate) type Position = (String, Option<Value>);
 
 impl Positions {
-    /// Takes over from whoever ran the pipe before, and gives how far that was.
+    /// Fences the previous instance of the pipe, and returns its committed positions.
     pub(crate) async fn begin(
-        flow: &Inflow,
-        whose: Whose,
+        flow: &SourceContext,
+        scope: PositionScope,
     ) -> Result<(Self, BTreeMap<String, Value>), String> {
         let client = &flow.place.client;
         make_topic(client, TOPIC).await.map_err(|error| error.to_string())?;
-        let place = match whose {
-            Whose::Place => &flow.place.name,
-            Whose::Cluster => "*",
+        let place = match scope {
+            PositionScope::Worker => &flow.place.name,
+            PositionScope::Cluster => "*",
         };
         let prefix = format!("{}/{place}/", flow.pipe.name);
         let id = TransactionalId::new(format!("keld-pipe-{}-{place}", flow.pipe.name));
@@ -80,22 +81,22 @@ impl Positions {
         Ok((Self { producer: Some(producer), env: client.env().clone(), prefix }, known))
     }
 
-    /// Writes items and positions, all or nothing. After an error the source has to begin again where it
-    /// was.
+    /// Writes items and positions atomically. After an error the source must restart from its
+    /// committed positions.
     pub(crate) async fn write(
         &mut self,
-        flow: &Inflow,
+        flow: &SourceContext,
         items: Vec<Item>,
         positions: Vec<Position>,
     ) -> Result<(), String> {
-        let classes = flow.outlet.classes();
-        let mut tally = Tally::new();
+        let classes = flow.writer.classes();
+        let mut tally = EventCounts::new();
         self.producer().begin().map_err(|error| error.to_string())?;
         for (number, item) in (1..).zip(items) {
             if number % TURN_EVENTS == 0 {
-                flow.outlet.turn().await;
+                flow.writer.turn().await;
             }
-            let ready = flow.outlet.prepare(&classes, item, &mut tally).await;
+            let ready = flow.writer.prepare(&classes, item, &mut tally).await;
             if let Some(ready) = ready.map_err(|refused| refused.reason())? {
                 if !ready.class.is_empty() {
                     tally.entry(ready.class).or_default().written += 1;
@@ -123,7 +124,7 @@ impl Positions {
         self.producer.as_mut().expect("it is taken when this is dropped")
     }
 
-    /// The commit waits until it is written.
+    /// Does not await delivery, which the commit does.
     async fn send(&mut self, record: ProducerRecord) -> Result<(), String> {
         self.producer().send(record).await.map(drop).map_err(|error| error.to_string())
     }
@@ -141,16 +142,17 @@ impl Positions {
 }
 
 impl Drop for Positions {
-    /// A transaction that a paused pipe leaves open would hold up readers, and the start of other pipes.
+    /// Closes the producer. An open transaction would block `read_committed` consumers and the
+    /// start of other pipes.
     fn drop(&mut self) {
         let Some(producer) = self.producer.take() else { return };
-        // Where that fails the coordinator ends it, after a minute.
+        // If this fails, the coordinator aborts the transaction after a minute.
         let close = async move { drop(producer.close(CLOSE_MAX).await) };
         self.env.spawn.spawn("end a pipe's transaction", Box::pin(close));
     }
 }
 
-/// The positions under a prefix, as they were committed last.
+/// Reads the committed positions whose keys start with `prefix`.
 async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, ClientError> {
     let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
     let log = SharedLog::new(client, partition.clone());
@@ -178,8 +180,8 @@ async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, 
             }
         }
         if read.next == next {
-            // What follows belongs to a transaction of another pipe, which ends soon.
-            timer::sleep(&*client.env().clock, PAUSE).await;
+            // Wait for another pipe's open transaction to end.
+            timer::sleep(&*client.env().clock, RETRY_BACKOFF).await;
         }
         next = read.next;
     }

@@ -1,7 +1,7 @@
-//! PostgreSQL's protocol (version 3), as far as pipes need it.
+//! A minimal client for PostgreSQL's wire protocol (version 3), including logical replication.
 //!
-//! Messages have a letter, an i32 length that counts itself, and their content; the first one of a client
-//! has no letter.
+//! A message has a type byte, an i32 length that includes itself, and a body. The client's first
+//! message has no type byte.
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -15,17 +15,18 @@ use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientExchange, ClientLogin};
 use keld_transport::tls::TlsConnector;
 
-use crate::place::Place;
+use crate::worker_context::Place;
 
 const VERSION: u32 = 3 << 16;
 const TLS_REQUEST: u32 = 80_877_103;
 
-/// The longest message: a row cannot be longer than a gigabyte, and one this long fits into no record.
+/// The maximum message size. PostgreSQL allows rows of a gigabyte, but larger rows would not fit
+/// into a record.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// Settings of whatever speaks to a database.
+/// The first of the connection settings that the `postgres` source and sink share.
 pub(crate) const HOST: Setting =
     Setting { name: "host", default: Some("127.0.0.1"), form: Form::Text, about: "the server" };
 pub(crate) const PORT: Setting = Setting {
@@ -49,9 +50,9 @@ pub(crate) const PASSWORD: Setting = Setting {
     about: "the user's password",
 };
 
-/// How to get in.
+/// The address, TLS configuration and credentials of a PostgreSQL server.
 #[derive(Clone)]
-pub(crate) struct Login {
+pub(crate) struct PgConfig {
     address: Address,
     tls: Option<SslOptions>,
     database: String,
@@ -59,13 +60,13 @@ pub(crate) struct Login {
     password: String,
 }
 
-impl Login {
-    /// Says what is wrong with the settings.
+impl PgConfig {
+    /// Reads the connection settings of a source or sink.
     pub(crate) fn new(place: &Place, options: &Options) -> Result<Self, String> {
         let port = u16::try_from(options.number("port")).unwrap_or_default();
         Ok(Self {
             address: Address { host: options.text("host").to_owned(), port },
-            tls: options.is("tls").then(|| place.outward_tls(options)).transpose()?,
+            tls: options.is("tls").then(|| place.outbound_tls(options)).transpose()?,
             database: options.text("database").to_owned(),
             user: options.text("user").to_owned(),
             password: options.text("password").to_owned(),
@@ -73,34 +74,39 @@ impl Login {
     }
 }
 
-/// A connection.
-pub(crate) struct Wire {
+/// A connection to PostgreSQL.
+pub(crate) struct PgConnection {
     stream: Box<dyn Stream>,
     received: BytesMut,
 }
 
-/// A part of an answer.
+/// One element of a streamed query result.
 pub(crate) enum Row {
-    /// Names and types.
+    /// The column names and types.
     Columns(Vec<(String, Type)>),
     Values(Vec<Option<String>>),
     End,
 }
 
-/// A message with its length.
+/// Frames a protocol message.
 fn message(kind: Option<u8>, content: &[u8]) -> Vec<u8> {
     let length = u32::try_from(content.len() + 4).unwrap_or(u32::MAX);
     kind.into_iter().chain(length.to_be_bytes()).chain(content.iter().copied()).collect()
 }
 
-/// Whether a complaint is about values, which no second attempt makes better.
-pub(crate) fn is_of_values(complaint: &str) -> bool {
-    let code = complaint.rsplit_once('(').map_or("", |(_, code)| code);
+/// The SQLSTATE code at the end of a server error.
+pub(crate) fn sqlstate(error: &str) -> &str {
+    error.rsplit_once('(').map_or("", |(_, code)| code.trim_end_matches(')'))
+}
+
+/// Whether a server error is a data exception or constraint violation, which a retry cannot fix.
+pub(crate) fn is_data_error(server_error: &str) -> bool {
+    let code = sqlstate(server_error);
     code.starts_with("22") || code.starts_with("23")
 }
 
-/// What the server complains of: fields of a letter and a text each.
-fn complaint(content: &[u8]) -> String {
+/// Formats an `ErrorResponse`, whose fields each have a type byte and a string.
+fn server_error(content: &[u8]) -> String {
     let fields = content.split(|byte| *byte == 0);
     let text = |wanted: u8| {
         let mut fields = fields.clone();
@@ -118,9 +124,9 @@ fn cut() -> String {
     "PostgreSQL's answer cannot be read".to_owned()
 }
 
-impl Wire {
-    /// Connects and logs in; `is_stream` for a connection that gives changes.
-    pub(crate) async fn open(env: &Env, login: &Login, is_stream: bool) -> Result<Self, String> {
+impl PgConnection {
+    /// Connects and authenticates. `is_stream` opens a logical replication connection.
+    pub(crate) async fn open(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
         let told = |error: std::io::Error| error.to_string();
         let stream = env.network.connect(login.address.clone()).await.map_err(told)?;
         let mut wire = Self { stream, received: BytesMut::new() };
@@ -158,7 +164,7 @@ impl Wire {
         Ok(wire)
     }
 
-    async fn log_in(&mut self, login: &Login, nonce: &str) -> Result<(), String> {
+    async fn log_in(&mut self, login: &PgConfig, nonce: &str) -> Result<(), String> {
         let mut exchange = None;
         loop {
             let (kind, content) = self.next().await?;
@@ -211,26 +217,26 @@ impl Wire {
         })
     }
 
-    /// The length of the next message, if that is known.
+    /// The length of the next message, once its header has arrived.
     fn length(&self) -> Option<usize> {
         let length = self.received.get(1..5)?.try_into().ok()?;
         Some(usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX).saturating_add(1))
     }
 
-    /// Whether another message is here already.
+    /// Whether a complete message is buffered.
     pub(crate) fn has_more(&self) -> bool {
         self.length().is_some_and(|length| self.received.len() >= length)
     }
 
-    /// The next message; complaints are errors.
+    /// The next message. An `ErrorResponse` becomes an error.
     async fn next(&mut self) -> Result<(u8, Bytes), String> {
         match self.receive().await? {
-            (b'E', content) => Err(complaint(&content)),
+            (b'E', content) => Err(server_error(&content)),
             message => Ok(message),
         }
     }
 
-    /// The next message. May be given up and asked for again.
+    /// The next message of any type. Cancel-safe.
     async fn receive(&mut self) -> Result<(u8, Bytes), String> {
         while !self.has_more() {
             if self.length().is_some_and(|length| length > MESSAGE_BYTES_MAX) {
@@ -249,7 +255,7 @@ impl Wire {
         Ok((kind, content))
     }
 
-    /// Asks by SQL; the answer comes by [`Self::next_row`].
+    /// Sends a query. Read its result with [`Self::next_row`].
     pub(crate) async fn ask(&mut self, sql: &str) -> Result<(), String> {
         self.send(&message(Some(b'Q'), format!("{sql}\0").as_bytes())).await
     }
@@ -266,38 +272,59 @@ impl Wire {
         }
     }
 
-    /// Asks, and gives all rows of a short answer.
+    /// Runs a query and collects all rows in memory.
     pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>, String> {
         self.ask(sql).await?;
-        let mut rows = Vec::new();
+        let (mut rows, mut error) = (Vec::new(), None);
         loop {
-            match self.next_row().await? {
-                Row::Columns(_) => {}
-                Row::Values(row) => rows.push(row),
-                Row::End => return Ok(rows),
+            // A fatal error is followed by the end of the connection instead of `ReadyForQuery`.
+            match self.receive().await.map_err(|lost| error.take().unwrap_or(lost))? {
+                (b'D', mut content) => rows.push(values(&mut content).ok_or_else(cut)?),
+                (b'E', content) => error = Some(server_error(&content)),
+                (b'Z', _) => return error.map_or(Ok(rows), Err),
+                _ => {}
             }
         }
     }
 
-    /// Does something that the server may complain of, which the inner error is: the connection goes on.
+    /// Runs a query with `N` columns. `NULL` becomes an empty string.
+    pub(crate) async fn texts<const N: usize>(
+        &mut self,
+        sql: &str,
+    ) -> Result<Vec<[String; N]>, String> {
+        let row = |row: Vec<Option<String>>| {
+            let texts: Vec<String> = row.into_iter().map(Option::unwrap_or_default).collect();
+            texts.try_into().map_err(|_row| cut())
+        };
+        self.rows(sql).await?.into_iter().map(row).collect()
+    }
+
+    /// Runs a query for one value, which is empty if there is no row.
+    pub(crate) async fn value(&mut self, sql: &str) -> Result<String, String> {
+        Ok(self.texts(sql).await?.pop().map(|[value]| value).unwrap_or_default())
+    }
+
+    /// Runs statements. The inner error is a server error, after which the connection is still
+    /// usable.
     pub(crate) async fn attempt(&mut self, sql: &str) -> Result<Result<(), String>, String> {
         self.ask(sql).await?;
         let mut done = Ok(());
         loop {
             match self.receive().await? {
-                (b'E', content) => done = Err(complaint(&content)),
+                (b'E', content) => done = Err(server_error(&content)),
                 (b'Z', _) => return Ok(done),
                 _ => {}
             }
         }
     }
 
-    /// The columns of a table's primary key.
+    /// The primary key columns of the named table.
     pub(crate) async fn keys(&mut self, table: &str) -> Result<Vec<String>, String> {
         self.keys_of(&literal(&quoted(table))).await
     }
 
-    /// The same by what SQL takes for a relation, such as its number.
+    /// The primary key columns of a relation, given as SQL that casts to `regclass`, such as an
+    /// OID.
     pub(crate) async fn keys_of(&mut self, relation: &str) -> Result<Vec<String>, String> {
         let keys = format!(
             "SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND \
@@ -306,7 +333,8 @@ impl Wire {
         Ok(self.rows(&keys).await?.into_iter().flatten().flatten().collect())
     }
 
-    /// Has the server send what [`Self::next_copied`] gives from then on.
+    /// Runs a replication command that starts `CopyBoth` mode. Read the stream with
+    /// [`Self::next_copied`].
     pub(crate) async fn begin_copy(&mut self, command: &str) -> Result<(), String> {
         self.ask(command).await?;
         while self.next().await?.0 != b'W' {}
@@ -323,16 +351,22 @@ impl Wire {
         }
     }
 
-    /// Says up to where changes are written: the server may forget them.
-    pub(crate) async fn confirm(&mut self, place: u64, now_ms: i64) -> Result<(), String> {
+    /// Confirms that changes up to the LSN `place` are written, so the server may remove their WAL.
+    pub(crate) async fn confirm(
+        &mut self,
+        place: u64,
+        now_ms: i64,
+        wants_reply: bool,
+    ) -> Result<(), String> {
         let place = place.to_be_bytes();
         let time = (now_ms.saturating_mul(1000) - EPOCH_US).to_be_bytes();
-        let status = [&b"r"[..], &place, &place, &place, &time, &[0]].concat();
+        let status = [&b"r"[..], &place, &place, &place, &time, &[u8::from(wants_reply)]].concat();
         self.send(&message(Some(b'd'), &status)).await
     }
 }
 
-/// Each: name, i32 table, i16 place, i32 type, i16 size, i32 modifier, i16 format.
+/// Parses a `RowDescription`. Each column has a name, i32 table, i16 number, i32 type, i16 size,
+/// i32 modifier and i16 format.
 fn columns(content: &mut Bytes) -> Option<Vec<(String, Type)>> {
     let count = content.try_get_u16().ok()?;
     let column = |_| {
@@ -351,7 +385,7 @@ fn columns(content: &mut Bytes) -> Option<Vec<(String, Type)>> {
     (0..count).map(column).collect()
 }
 
-/// Each: i32 length, −1 for null, and the text.
+/// Parses a `DataRow`. Each value has an i32 length, −1 for null, and text.
 fn values(content: &mut Bytes) -> Option<Vec<Option<String>>> {
     let count = content.try_get_u16().ok()?;
     let value = |_| {

@@ -1,51 +1,51 @@
-//! Pipes without the world: what happened, in one form; how much it matters; what is done to it on its
-//! way; and the files that say so.
+//! The I/O-free core of pipes, Keld's built-in connectors: event parsing, classes, transforms and
+//! configuration.
 //!
 //! ```text
 //! bytes --(bodies, lines, syslog, otlp)--> Event --> Item --(Step)--> class, topic
-//! a file --> Pipe, Classes --> records of the topic of pipes --> State
+//! configuration --> Pipe, Classes --> records in __keld_pipes --> State
 //! ```
 //!
-//! Who reads and writes the bytes is elsewhere. The conditions of steps are those of `keld consume
-//! --where`, which has them from here, as have brokers that look through their logs for it.
+//! `keld-connect` does the I/O. `keld consume --where` and the broker's filtered fetch use the same
+//! conditions as transforms.
 
+mod backoff;
+mod batch_filter;
 pub mod bodies;
 mod class;
 mod condition;
+mod did_you_mean;
 mod event;
-mod instead;
 mod item;
-mod latest;
+mod json_path;
 mod level;
-mod line;
 pub mod lines;
+mod log_line;
+mod lookup_tables;
+mod memory_budget;
 pub mod otlp;
-mod path;
 mod pipe;
 pub mod postgres;
-mod registered;
-mod restart;
-mod room;
+mod registered_schema;
 mod search;
-mod sieve;
 mod state;
-mod step;
 pub mod syslog;
 pub mod time;
+mod transform;
 pub mod upsert;
 
+pub use backoff::Restarts;
+pub use batch_filter::Sieve;
 pub use class::{Class, Classes, Overload, Priority};
-pub use condition::{Condition, Content, InvalidCondition, Parts, Patterns};
+pub use condition::{Condition, Content, InvalidCondition, Patterns, RecordView};
 pub use event::Event;
 pub use item::{Item, Payload};
-pub use latest::Latest;
 pub use level::Level;
-pub use line::Line;
+pub use log_line::Line;
+pub use lookup_tables::Latest;
+pub use memory_budget::{Admission, MemoryBudget, SamplingDecision};
 pub use pipe::{CLASS, Form, HIDDEN, Kind, Kinds, Options, Pipe, Setting, Way};
-pub use registered::Registered;
-pub use restart::Restarts;
-pub use room::{Entry, Room, Sifted};
-pub use search::{Glance, Search};
-pub use sieve::Sieve;
+pub use registered_schema::RegisteredSchema;
+pub use search::{BatchScan, Search};
 pub use state::{Change, Counts, Declared, Record, Refused, State, Status, TOPIC};
-pub use step::Step;
+pub use transform::Step;

@@ -1,8 +1,8 @@
-//! Records as rows of a table of PostgreSQL: the SQL that makes the table so.
+//! Generates the SQL that upserts records into a PostgreSQL table.
 //!
-//! A value is a row by the names of its members, or Debezium's envelope around one; a tombstone deletes.
-//! What happens to a key within a batch comes to one row in the end, as one statement may touch it once.
-//! The database itself reads values from JSON by the types of its columns.
+//! A value is a JSON object whose fields are columns, or a Debezium envelope around one. A
+//! tombstone deletes the row. All changes of a key within a batch are folded into one, because a
+//! statement may affect a row only once. PostgreSQL converts the JSON values to the column types.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,67 +12,67 @@ use serde_json::{Map, Value};
 use crate::item::{Item, Payload};
 use crate::postgres::{Type, UNCHANGED, identifier, literal, quoted};
 
-/// A table that gets rows.
+/// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Target {
-    /// Its name, with its schema or without.
+pub struct TargetTable {
+    /// The table name, optionally with its schema.
     pub name: String,
-    /// Its columns, with their types.
+    /// The column names and types.
     pub columns: Vec<(String, Type)>,
-    /// Those of its primary key.
+    /// The primary key columns.
     pub keys: Vec<String>,
 }
 
-/// Why items cannot become rows.
+/// The reason why a batch cannot be converted to SQL.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Misfit {
-    /// One of them never will, by its place.
+pub enum UpsertError {
+    /// The item at this index in the batch is permanently invalid.
     Item(usize, String),
-    /// The table has to be changed first.
+    /// The table must be altered first.
     Table(String),
 }
 
-/// What becomes of a key.
+/// The net change of one key within a batch.
 #[derive(Default)]
-struct Fate {
+struct NetChange {
     is_deleted: bool,
     row: Option<Map<String, Value>>,
 }
 
-impl Target {
-    /// The statements that bring items in.
-    pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, Misfit> {
-        let mut fates: BTreeMap<String, Fate> = BTreeMap::new();
+impl TargetTable {
+    /// The SQL statements that apply `items` to the table.
+    pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, UpsertError> {
+        let mut changes: BTreeMap<String, NetChange> = BTreeMap::new();
         for (place, item) in items.iter().enumerate() {
-            let wrong = |reason: String| Misfit::Item(place, reason);
+            let wrong = |reason: String| UpsertError::Item(place, reason);
             let (key, row) = self.read(item).map_err(wrong)?;
             if let Some(name) =
                 row.iter().flat_map(Map::keys).find(|name| self.kind(name).is_none())
             {
-                return Err(Misfit::Table(format!(
+                return Err(UpsertError::Table(format!(
                     "the table {} has no column {name}: add it, or leave it out by a step, `remove .{name}`",
                     self.name
                 )));
             }
-            // Rows without a key are all kept.
+            // Without a primary key, every row is inserted.
             let id = match self.keys.is_empty() {
                 true => format!("{place:010}"),
                 false => Value::from(key.clone()).to_string(),
             };
-            let fate = fates.entry(id).or_default();
+            let change = changes.entry(id).or_default();
             match row {
-                Some(row) => fate.row.get_or_insert(key).extend(row),
-                None => *fate = Fate { is_deleted: true, row: None },
+                Some(row) => change.row.get_or_insert(key).extend(row),
+                None => *change = NetChange { is_deleted: true, row: None },
             }
         }
-        Ok(self.statements(fates))
+        Ok(self.statements(changes))
     }
 
     fn kind(&self, name: &str) -> Option<Type> {
         self.columns.iter().find(|(known, _)| known == name).map(|(_, kind)| *kind)
     }
 
-    /// The members of the key, and the row if it is not deleted.
+    /// Extracts the key columns, and the row unless the item is a delete.
     #[allow(clippy::type_complexity, reason = "both are objects")]
     fn read(
         &self,
@@ -125,12 +125,13 @@ impl Target {
         Ok((key, row))
     }
 
-    /// A value as the database reads it: Debezium has numbers for dates, and texts for JSON and bytes.
+    /// Converts a value from Debezium's encoding, which has numbers for dates and strings for JSON
+    /// and bytes.
     fn cell(&self, name: &str, value: Value) -> Value {
         self.kind(name).and_then(|kind| kind.cell(&value)).unwrap_or(value)
     }
 
-    fn statements(&self, fates: BTreeMap<String, Fate>) -> Vec<String> {
+    fn statements(&self, changes: BTreeMap<String, NetChange>) -> Vec<String> {
         let table = quoted(&self.name);
         let names = |names: &[String]| {
             names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ")
@@ -142,7 +143,7 @@ impl Target {
             )
         };
         let mut statements = Vec::new();
-        let gone = fates.iter().filter(|(_, fate)| fate.is_deleted);
+        let gone = changes.iter().filter(|(_, change)| change.is_deleted);
         let gone: Vec<Value> = gone.filter_map(|(key, _)| serde_json::from_str(key).ok()).collect();
         if !gone.is_empty() {
             let is_same = self.keys.iter().map(|key| format!("t.{0} = gone.{0}", identifier(key)));
@@ -151,9 +152,9 @@ impl Target {
             statements
                 .push(format!("DELETE FROM {table} AS t USING {gone} AS gone WHERE {is_same}"));
         }
-        // Only columns that a record has are touched.
+        // Group rows by their set of columns, so that absent columns are left unchanged.
         let mut alike: BTreeMap<Vec<String>, Vec<Value>> = BTreeMap::new();
-        for row in fates.into_values().filter_map(|fate| fate.row) {
+        for row in changes.into_values().filter_map(|change| change.row) {
             let mut names: Vec<String> = row.keys().cloned().collect();
             names.sort_unstable();
             alike.entry(names).or_default().push(row.into());
@@ -169,7 +170,7 @@ impl Target {
                 let sets = others.map(|name| format!("{0} = excluded.{0}", identifier(name)));
                 let sets = sets.collect::<Vec<_>>().join(", ");
                 let keys = names(&self.keys);
-                // Writing to a text cannot fail.
+                // Writing to a `String` cannot fail.
                 let _ = match &*sets {
                     "" => write!(sql, " ON CONFLICT ({keys}) DO NOTHING"),
                     sets => write!(sql, " ON CONFLICT ({keys}) DO UPDATE SET {sets}"),
@@ -193,10 +194,10 @@ mod tests {
         Item { key, value, ..Item::default() }
     }
 
-    fn target() -> Target {
+    fn target() -> TargetTable {
         let columns = [("id", 23), ("note", 25), ("day", 1082)];
         let columns = columns.map(|(name, kind)| (name.to_owned(), Type::of(kind)));
-        Target {
+        TargetTable {
             name: "shop.orders".to_owned(),
             columns: columns.into(),
             keys: vec!["id".to_owned()],
@@ -235,7 +236,7 @@ mod tests {
     fn what_has_no_place_is_told_with_what_would_give_it_one() {
         let told =
             |key: Value, value: Value| target().sql(&[item(key, value)]).expect_err("no row");
-        let Misfit::Table(reason) = told(json!(1), json!({ "colour": 1 })) else {
+        let UpsertError::Table(reason) = told(json!(1), json!({ "colour": 1 })) else {
             panic!("a column")
         };
         assert!(reason.contains("has no column colour: add it"), "{reason}");
@@ -244,7 +245,7 @@ mod tests {
             (json!(1), json!([1]), "the value is no object"),
             (json!(1), json!({ "op": "t", "after": null }), "was emptied"),
         ] {
-            let Misfit::Item(0, reason) = told(key, value) else { panic!("{expected}") };
+            let UpsertError::Item(0, reason) = told(key, value) else { panic!("{expected}") };
             assert!(reason.contains(expected), "{reason}");
         }
     }

@@ -1,7 +1,7 @@
-//! Avro's files of records (object container files), as JSON.
+//! Reads and writes Avro object container files, with records as JSON values.
 //!
-//! `Obj`, 1, a map with the schema, 16 bytes of a mark; then blocks: how many records, how many bytes,
-//! the records, the mark.
+//! Layout: `Obj`, 1, a metadata map with the schema, a 16-byte sync marker. Each block then has a
+//! record count, a byte length, the records and the marker.
 
 use std::io::Read as _;
 
@@ -12,19 +12,19 @@ use serde_json::Value;
 
 use crate::thrift::{Writer, varint};
 
-const BEGINNING: &[u8] = b"Obj\x01";
+const MAGIC: &[u8] = b"Obj\x01";
 
-/// Nobody has to find a place in the middle of these files, so the mark need not be rare.
-const MARK: &[u8; 16] = b"keld keld keld  ";
+/// The sync marker. It need not be random, because readers never seek within these files.
+const SYNC_MARKER: &[u8; 16] = b"keld keld keld  ";
 
-/// No file is longer when it is unpacked.
+/// The maximum decompressed size of a block.
 const BYTES_MAX: u64 = 256 << 20;
 
 fn unreadable() -> String {
     "a file of Iceberg's metadata cannot be read".to_owned()
 }
 
-/// A file of records, with texts about them.
+/// Encodes `records` as a container file, with `about` as extra file metadata.
 pub(crate) fn file(
     schema: &str,
     about: &[(&str, &str)],
@@ -36,7 +36,7 @@ pub(crate) fn file(
         let record = Json::parse(&record.to_string()).map_err(|error| error.to_string())?;
         data.extend(parsed.write(&record).map_err(|error| error.to_string())?);
     }
-    let mut out = Writer::after(BEGINNING);
+    let mut out = Writer::after(MAGIC);
     let number = |length: usize| i64::try_from(length).unwrap_or(i64::MAX);
     out.number(number(about.len() + 2));
     let always = [("avro.schema", schema), ("avro.codec", "null")];
@@ -47,15 +47,15 @@ pub(crate) fn file(
         }
     }
     out.number(0);
-    out.bytes.extend_from_slice(MARK);
+    out.bytes.extend_from_slice(SYNC_MARKER);
     out.number(number(records.len()));
     out.number(number(data.len()));
     out.bytes.extend(data);
-    out.bytes.extend_from_slice(MARK);
+    out.bytes.extend_from_slice(SYNC_MARKER);
     Ok(out.bytes)
 }
 
-/// Bytes that are read from the start.
+/// A cursor over encoded bytes.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -77,11 +77,11 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The records of a file, whoever wrote it.
+/// Decodes all records of a container file, using the writer's schema.
 pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
-    let mut reader = Reader(bytes.strip_prefix(BEGINNING).ok_or_else(unreadable)?);
-    let (schema, is_packed) = head(&mut reader).ok_or_else(unreadable)?;
-    // All records of a block at once.
+    let mut reader = Reader(bytes.strip_prefix(MAGIC).ok_or_else(unreadable)?);
+    let (schema, is_compressed) = head(&mut reader).ok_or_else(unreadable)?;
+    // Decode a whole block as one Avro array.
     let list = format!("{{\"type\":\"array\",\"items\":{schema}}}");
     let schema = AvroSchema::parse(&list, &[], false).map_err(|error| error.to_string())?;
     let mut found = Vec::new();
@@ -89,8 +89,8 @@ pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
         let mut block = Writer::default();
         block.number(reader.number().ok_or_else(unreadable)?);
         let data = reader.text().ok_or_else(unreadable)?;
-        reader.take(MARK.len()).ok_or_else(unreadable)?;
-        if is_packed {
+        reader.take(SYNC_MARKER.len()).ok_or_else(unreadable)?;
+        if is_compressed {
             let mut unpacked = DeflateDecoder::new(data).take(BYTES_MAX);
             unpacked.read_to_end(&mut block.bytes).map_err(|error| error.to_string())?;
         } else {
@@ -106,16 +106,16 @@ pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
     Ok(found)
 }
 
-/// The schema, and whether blocks are packed.
+/// Parses the file header. Returns the schema, and whether blocks are deflate-compressed.
 fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
-    let (mut schema, mut is_packed) = (None, false);
+    let (mut schema, mut is_compressed) = (None, false);
     loop {
         let mut count = reader.number()?;
         if count == 0 {
             break;
         }
         if count < 0 {
-            // Those who skip know the size, too.
+            // A negative count is followed by the block's size in bytes.
             reader.number()?;
             count = count.checked_neg()?;
         }
@@ -123,12 +123,12 @@ fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
             match (reader.text()?, reader.text()?) {
                 (b"avro.schema", text) => schema = std::str::from_utf8(text).ok(),
                 (b"avro.codec", b"null") => {}
-                (b"avro.codec", b"deflate") => is_packed = true,
+                (b"avro.codec", b"deflate") => is_compressed = true,
                 (b"avro.codec", _) => return None,
                 _ => {}
             }
         }
     }
-    reader.take(MARK.len())?;
-    Some((schema?, is_packed))
+    reader.take(SYNC_MARKER.len())?;
+    Some((schema?, is_compressed))
 }

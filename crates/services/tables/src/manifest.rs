@@ -1,11 +1,11 @@
-//! Manifests, which name data files, and the lists that name manifests (Iceberg's format version 2).
+//! Iceberg manifests and manifest lists (format version 2).
 
 use serde_json::{Value, json};
 
 use crate::avro;
-use crate::file::File;
+use crate::data_file::DataFile;
 
-/// A record of a list: a manifest, as whoever wrote it described it.
+/// The Avro schema of a manifest list entry.
 const LIST: &str = r#"{"type":"record","name":"manifest_file","fields":[
 {"name":"manifest_path","type":"string","field-id":500},
 {"name":"manifest_length","type":"long","field-id":501},
@@ -27,7 +27,7 @@ const LIST: &str = r#"{"type":"record","name":"manifest_file","fields":[
 {"name":"lower_bound","type":["null","bytes"],"default":null,"field-id":510},
 {"name":"upper_bound","type":["null","bytes"],"default":null,"field-id":511}]}}]}]}"#;
 
-/// A record of a manifest: a data file, and since when it is there.
+/// The Avro schema of a manifest entry.
 const ENTRY: &str = r#"{"type":"record","name":"manifest_entry","fields":[
 {"name":"status","type":"int","field-id":0},
 {"name":"snapshot_id","type":["null","long"],"default":null,"field-id":1},
@@ -52,18 +52,18 @@ const ENTRY: &str = r#"{"type":"record","name":"manifest_entry","fields":[
 {"type":"record","name":"k129_v130","fields":[{"name":"key","type":"int","field-id":129},{"name":"value","type":"bytes","field-id":130}]}}]}
 ]}}]}"#;
 
-/// A data file, with the snapshot that brought it.
+/// A manifest entry: a data file and the snapshot that added or deleted it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
-    pub(crate) file: File,
+pub(crate) struct ManifestEntry {
+    pub(crate) file: DataFile,
     pub(crate) snapshot: i64,
     pub(crate) sequence: i64,
-    pub(crate) status: Status,
+    pub(crate) status: EntryStatus,
 }
 
-/// What a snapshot did with a file.
+/// Whether the manifest's snapshot kept, added or deleted a data file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Status {
+pub(crate) enum EntryStatus {
     Existing,
     Added,
     Deleted,
@@ -72,53 +72,53 @@ pub(crate) enum Status {
 /// A manifest of the current snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Manifest {
-    /// Its record in the list.
+    /// The manifest's entry in the manifest list.
     pub(crate) listed: Value,
-    /// Its files, where they were read. Those of other programs never are.
-    pub(crate) entries: Option<Vec<Entry>>,
+    /// The live entries, if loaded. Manifests of other engines are never loaded.
+    pub(crate) entries: Option<Vec<ManifestEntry>>,
 }
 
 impl Manifest {
-    /// Where it is.
+    /// The absolute location of the manifest file.
     pub(crate) fn path(&self) -> &str {
         self.listed["manifest_path"].as_str().unwrap_or_default()
     }
 
-    /// Whether it says which rows are gone, as other engines do it.
+    /// Whether the manifest lists delete files, which only other engines write.
     pub(crate) fn has_deletes(&self) -> bool {
         self.listed["content"] != 0
     }
 
-    /// Reads what it lists.
+    /// Loads the live entries from the manifest file's bytes.
     pub(crate) fn read(&mut self, bytes: &[u8], location: &str) -> Result<(), String> {
         let inherited = |name: &str| self.listed[name].as_i64().unwrap_or_default();
         let (snapshot, sequence) = (inherited("added_snapshot_id"), inherited("sequence_number"));
         let entry = |value: &Value| {
-            let file = File::of_json(&value["data_file"], location);
-            Some(Entry {
+            let file = DataFile::of_json(&value["data_file"], location);
+            Some(ManifestEntry {
                 file: file?,
                 snapshot: value["snapshot_id"].as_i64().unwrap_or(snapshot),
                 sequence: value["sequence_number"].as_i64().unwrap_or(sequence),
-                status: Status::Existing,
+                status: EntryStatus::Existing,
             })
         };
         let records = avro::records(bytes)?;
-        let there = records.iter().filter(|value| value["status"] != Status::Deleted as i64);
+        let there = records.iter().filter(|value| value["status"] != EntryStatus::Deleted as i64);
         let entries = there.map(entry).collect::<Option<Vec<_>>>();
         let reason = || format!("{} cannot be read", self.path());
         self.entries = Some(entries.ok_or_else(reason)?);
         Ok(())
     }
 
-    /// A new one, and its bytes.
+    /// Builds a manifest and returns it with its encoded bytes.
     pub(crate) fn write(
         path: &str,
         location: &str,
         schema: &Value,
-        entries: Vec<Entry>,
+        entries: Vec<ManifestEntry>,
         (snapshot, sequence): (i64, i64),
     ) -> Result<(Self, Vec<u8>), String> {
-        let record = |entry: &Entry| {
+        let record = |entry: &ManifestEntry| {
             json!({
                 "status": entry.status as i64,
                 "snapshot_id": entry.snapshot,
@@ -137,8 +137,8 @@ impl Manifest {
             ("content", "data"),
         ];
         let bytes = avro::file(ENTRY, &about, &records)?;
-        let of = |status: Status| entries.iter().filter(move |entry| entry.status == status);
-        let rows = |status: Status| of(status).map(|entry| entry.file.rows).sum::<i64>();
+        let of = |status: EntryStatus| entries.iter().filter(move |entry| entry.status == status);
+        let rows = |status: EntryStatus| of(status).map(|entry| entry.file.rows).sum::<i64>();
         let least = entries.iter().map(|entry| entry.sequence).min().unwrap_or(sequence);
         let listed = json!({
             "manifest_path": format!("{location}/{path}"),
@@ -148,22 +148,22 @@ impl Manifest {
             "sequence_number": sequence,
             "min_sequence_number": least,
             "added_snapshot_id": snapshot,
-            "added_files_count": of(Status::Added).count(),
-            "existing_files_count": of(Status::Existing).count(),
-            "deleted_files_count": of(Status::Deleted).count(),
-            "added_rows_count": rows(Status::Added),
-            "existing_rows_count": rows(Status::Existing),
-            "deleted_rows_count": rows(Status::Deleted),
+            "added_files_count": of(EntryStatus::Added).count(),
+            "existing_files_count": of(EntryStatus::Existing).count(),
+            "deleted_files_count": of(EntryStatus::Deleted).count(),
+            "added_rows_count": rows(EntryStatus::Added),
+            "existing_rows_count": rows(EntryStatus::Existing),
+            "deleted_rows_count": rows(EntryStatus::Deleted),
             "partitions": null,
         });
         let mut entries = entries;
-        entries.retain(|entry| entry.status != Status::Deleted);
-        entries.iter_mut().for_each(|entry| entry.status = Status::Existing);
+        entries.retain(|entry| entry.status != EntryStatus::Deleted);
+        entries.iter_mut().for_each(|entry| entry.status = EntryStatus::Existing);
         Ok((Self { listed, entries: Some(entries) }, bytes))
     }
 }
 
-/// The list of a snapshot's manifests.
+/// Encodes the manifest list of a snapshot.
 pub(crate) fn list(
     manifests: &[Manifest],
     snapshot: i64,
@@ -176,7 +176,7 @@ pub(crate) fn list(
     avro::file(LIST, &about, &records)
 }
 
-/// Reads such a list.
+/// Decodes a manifest list.
 pub(crate) fn listed(bytes: &[u8]) -> Result<Vec<Manifest>, String> {
     let records = avro::records(bytes)?;
     Ok(records.into_iter().map(|listed| Manifest { listed, entries: None }).collect())

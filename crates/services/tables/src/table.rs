@@ -1,127 +1,128 @@
-//! A table: Iceberg's metadata, version by version.
+//! The metadata of an Iceberg table, and the computation of its next version.
 //!
-//! | file | what it is |
+//! | file | content |
 //! |---|---|
-//! | `metadata/version-hint.text` | a version that is there; newer ones may be, too |
-//! | `metadata/vN.metadata.json` | schemas, properties and snapshots; whoever makes it first has committed |
-//! | `metadata/ID-list.avro` | the manifests of a snapshot |
-//! | `metadata/keld-ID.avro` | a manifest: data files with the bounds of their columns |
-//! | `data/PARTITION-FIRST-NEXT-TOKEN.parquet` | the records of a partition between two offsets |
+//! | `metadata/version-hint.text` | the current version for readers; may be stale |
+//! | `metadata/vN.metadata.json` | schemas, properties and snapshots of version N |
+//! | `metadata/ID-list.avro` | the manifest list of a snapshot |
+//! | `metadata/keld-ID.avro` | a manifest: data files with their column bounds |
+//! | `data/PARTITION-FIRST-NEXT-TOKEN.parquet` | an offset range of one partition |
 //!
-//! How far each partition is in the table stands in its properties, so it changes with the files or not at
-//! all: a record is never there twice, and none is passed over.
+//! Each partition's next offset is a table property. It is committed atomically with the files, so
+//! no record is duplicated or skipped.
 //!
-//! What a snapshot has replaced is named in its summary, and deleted when the snapshot has expired:
-//! whoever reads an older one finds all of it until then.
+//! A snapshot's summary lists the files that it replaced. They are deleted when that snapshot
+//! expires, so readers of older snapshots find them until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
 use crate::column::Columns;
-use crate::due::due;
-use crate::file::File;
-use crate::manifest::{self, Entry, Manifest, Status};
+use crate::compaction::compaction_candidates;
+use crate::data_file::DataFile;
+use crate::manifest::{self, EntryStatus, Manifest, ManifestEntry};
 
-/// A manifest that has fewer files gets the next ones, too.
+/// New files are appended to the last manifest while it has fewer entries than this.
 const FILES_MAX: usize = 500;
 
-/// Manifests whose files are known, the newest ones: older files are large.
-const READ_MAX: usize = 10;
+/// How many of the newest manifests are loaded. Files in older ones are too large to compact.
+const LOADED_MANIFESTS_MAX: usize = 10;
 
-/// In a snapshot's summary: what it has replaced.
+/// The snapshot summary key that lists the files replaced by the snapshot.
 const REPLACED: &str = "keld.replaced";
 
-/// How the manifests begin that are written here.
-const OWN: &str = "keld-";
+/// The file name prefix of manifests that Keld writes.
+const MANIFEST_PREFIX: &str = "keld-";
 
-/// See the module's documentation.
+/// One version of an Iceberg table.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Table {
-    /// Where it is, as other programs name the place.
+    /// The table's absolute location, as query engines address it.
     location: String,
     version: u64,
     document: Value,
     manifests: Vec<Manifest>,
 }
 
-/// A change of a table.
+/// The content of one commit: an append or a compaction.
 #[derive(Clone, Debug)]
-pub struct Change<'a> {
-    /// Files that are new.
-    pub added: &'a [File],
-    /// Paths of files whose rows are in the new ones.
+pub struct TableChange<'a> {
+    /// The new data files.
+    pub added: &'a [DataFile],
+    /// Paths of the data files that the new ones replace.
     pub merged: &'a BTreeSet<String>,
-    /// All columns, with new ones.
+    /// All columns, including new ones.
     pub columns: &'a Columns,
-    /// Properties that get another value.
+    /// Table properties to set.
     pub properties: BTreeMap<String, String>,
 }
 
-/// What tells a commit from others.
+/// The time, randomness and retention for one commit.
 #[derive(Clone, Copy, Debug)]
-pub struct Stamp {
-    /// The time.
+pub struct CommitContext {
+    /// The current time in milliseconds since the epoch.
     pub now_ms: i64,
-    /// Bits that nobody else has.
+    /// Random bits for the snapshot id and, in the first commit, the table UUID.
     pub random: u128,
-    /// Snapshots that are older expire.
+    /// How long a snapshot is retained after it has been replaced.
     pub history_ms: i64,
 }
 
-/// The next version of a table: first its files are written, then the metadata, if nobody else has.
+/// A prepared commit. The caller writes `files`, then creates `metadata` exclusively.
 #[derive(Debug)]
 pub struct Commit {
-    /// New files and their bytes.
+    /// Paths and contents of the new manifest and manifest list.
     pub files: Vec<(String, Vec<u8>)>,
-    /// The file that commits them, which must not be there yet, and its bytes.
+    /// Path and content of the new metadata file, which must not exist yet.
     pub metadata: (String, Vec<u8>),
-    /// Files that nobody needs after it.
+    /// Files to delete once the commit has succeeded.
     pub expired: Vec<String>,
-    /// The table as it is then.
+    /// The table after the commit.
     pub table: Table,
 }
 
-/// Why a change has no place in a table.
+/// The reason why a commit cannot be prepared.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refused {
-    /// Somebody else has changed what it builds on: it has to be made anew.
-    Moved,
-    /// The metadata cannot be written; the text says why.
+pub enum CommitError {
+    /// A concurrent commit changed the columns or files that the change depends on.
+    Conflict,
+    /// The metadata cannot be encoded, for the given reason.
     Failed(String),
 }
 
 /// The manifests of the next snapshot.
 struct Manifests {
     all: Vec<Manifest>,
-    /// The one that is new, as a file.
+    /// Path and content of the new manifest.
     new: Option<(String, Vec<u8>)>,
-    /// Paths of those that are not there any more.
+    /// Paths of the manifests that the new one replaces.
     replaced: Vec<String>,
 }
 
-impl From<String> for Refused {
+impl From<String> for CommitError {
     fn from(reason: String) -> Self {
         Self::Failed(reason)
     }
 }
 
 impl Table {
-    /// Where the newest version is told, as good as it is known.
+    /// The path of the version hint file.
     pub const HINT: &'static str = "metadata/version-hint.text";
 
-    /// The file of a version.
+    /// The path of a version's metadata file.
     pub fn path_of(version: u64) -> String {
         format!("metadata/v{version}.metadata.json")
     }
 
-    /// One that nobody has written to.
+    /// An empty table at version 0.
     pub fn new(location: &str) -> Self {
         let location = location.to_owned();
         Self { location, version: 0, document: Value::Null, manifests: Vec::new() }
     }
 
-    /// Reads a version.
+    /// Parses a metadata file. Fails if the table has moved, is partitioned or is not format
+    /// version 2.
     pub fn read(location: &str, version: u64, bytes: &[u8]) -> Result<Self, String> {
         let wrong = |reason: &str| format!("{location}/{}: {reason}", Self::path_of(version));
         let document: Value =
@@ -142,12 +143,19 @@ impl Table {
         Ok(Self { location, version, document, manifests: Vec::new() })
     }
 
-    /// The version.
+    /// The metadata version, or 0 for a table without commits.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// The file of the version behind this one.
+    /// Whether this version still has the snapshot that was current in `earlier`.
+    pub fn includes(&self, earlier: &Self) -> bool {
+        let id = &earlier.document["current-snapshot-id"];
+        let mut snapshots = self.document["snapshots"].as_array().into_iter().flatten();
+        snapshots.any(|snapshot| snapshot["snapshot-id"] == *id)
+    }
+
+    /// The path of the next version's metadata file.
     pub fn next_path(&self) -> String {
         Self::path_of(self.version + 1)
     }
@@ -162,7 +170,7 @@ impl Table {
         snapshots.find(|snapshot| snapshot["snapshot-id"] == *current)
     }
 
-    /// The list of its manifests, where there is one.
+    /// The relative path of the current snapshot's manifest list, if there is a snapshot.
     pub fn list_path(&self) -> Result<Option<&str>, String> {
         let Some(snapshot) = self.snapshot() else { return Ok(None) };
         let path = snapshot["manifest-list"].as_str().unwrap_or_default();
@@ -170,54 +178,62 @@ impl Table {
         below.map(Some).ok_or_else(|| format!("{path} is not below {}", self.location))
     }
 
-    /// Takes that list, and says which manifests it has to see.
-    pub fn take_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, String> {
+    /// Loads the manifest list, and returns the paths of the manifests to load next.
+    pub fn load_manifest_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, String> {
         self.manifests = manifest::listed(bytes)?;
         let paths = self.manifests.iter().filter_map(|manifest| self.below(manifest.path()));
-        let own = paths.filter(|path| path.starts_with(&format!("metadata/{OWN}")));
+        let own = paths.filter(|path| path.starts_with(&format!("metadata/{MANIFEST_PREFIX}")));
         let own: Vec<&str> = own.collect();
-        let newest = own.len().saturating_sub(READ_MAX);
+        let newest = own.len().saturating_sub(LOADED_MANIFESTS_MAX);
         Ok(own.into_iter().skip(newest).map(str::to_owned).collect())
     }
 
-    /// Takes a manifest.
-    pub fn take_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), String> {
+    /// Loads the entries of a manifest.
+    pub fn load_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), String> {
         let full = format!("{}/{path}", self.location);
         let found = self.manifests.iter_mut().find(|manifest| manifest.path() == full);
         found.map_or(Ok(()), |manifest| manifest.read(bytes, &self.location))
     }
 
-    /// A property.
+    /// The value of a table property.
     pub fn property(&self, name: &str) -> Option<&str> {
         self.document["properties"][name].as_str()
     }
 
-    /// The columns that it has.
+    /// The columns of the current schema.
     pub fn columns(&self) -> Columns {
         let fields = schema_of(&self.document).map_or(&Value::Null, |schema| &schema["fields"]);
         Columns::of_fields(fields, self.document["last-column-id"].as_i64().unwrap_or_default())
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry> {
+    fn entries(&self) -> impl Iterator<Item = &ManifestEntry> {
         self.manifests.iter().filter_map(|manifest| manifest.entries.as_ref()).flatten()
     }
 
-    /// The newest files of a partition that should be one, oldest first.
-    pub fn due(&self, partition: i32, bytes_max: i64) -> Vec<File> {
-        // What another engine says of rows in a file would be wrong in a merged one.
+    /// The newest files of a partition that should be compacted, oldest first.
+    pub fn compaction_candidates(&self, partition: i32, bytes_max: i64) -> Vec<DataFile> {
+        // Delete files refer to rows by file and position, which compaction would invalidate.
         if self.manifests.iter().any(Manifest::has_deletes) {
             return Vec::new();
         }
         let files = self.entries().map(|entry| &entry.file);
-        due(files, partition, bytes_max).into_iter().cloned().collect()
+        compaction_candidates(files, partition, bytes_max).into_iter().cloned().collect()
     }
 
-    /// Makes the next version.
-    pub fn next(&self, change: &Change<'_>, stamp: Stamp) -> Result<Commit, Refused> {
-        let new = change.columns.since(&self.columns()).ok_or(Refused::Moved)?;
+    /// Prepares the commit that applies `change` to this version.
+    pub fn next(
+        &self,
+        change: &TableChange<'_>,
+        stamp: CommitContext,
+    ) -> Result<Commit, CommitError> {
+        let new = change.columns.since(&self.columns()).ok_or(CommitError::Conflict)?;
         let known: BTreeSet<&str> = self.entries().map(|entry| &*entry.file.path).collect();
         if change.merged.iter().any(|path| !known.contains(&**path)) {
-            return Err(Refused::Moved);
+            return Err(CommitError::Conflict);
+        }
+        // Delete files committed since the merge began refer to the files that it would replace.
+        if !change.merged.is_empty() && self.manifests.iter().any(Manifest::has_deletes) {
+            return Err(CommitError::Conflict);
         }
         let now_ms =
             stamp.now_ms.max(self.document["last-updated-ms"].as_i64().unwrap_or_default());
@@ -229,7 +245,7 @@ impl Table {
             Self::add_schema(&mut document, new, change.columns);
         }
         let sequence = document["last-sequence-number"].as_i64().unwrap_or_default() + 1;
-        // Positive, and never 0.
+        // Snapshot ids must be positive.
         let id = i64::try_from(stamp.random >> 66).unwrap_or_default() + 1;
         let schema = schema_of(&document).cloned().unwrap_or_default();
         let Manifests { all: manifests, new: manifest, mut replaced } =
@@ -256,10 +272,18 @@ impl Table {
                 json!({ "timestamp-ms": since, "metadata-file": path }),
             );
         }
-        let expired = self.expire(&mut document, now_ms.saturating_sub(stamp.history_ms));
+        let mut expired = self.expire(&mut document, now_ms.saturating_sub(stamp.history_ms));
         let metadata = (self.next_path(), document.to_string().into_bytes());
         let location = self.location.clone();
         let table = Self { location, version: self.version + 1, document, manifests };
+        if !expired.is_empty() {
+            // Another engine may have added a replaced file again.
+            let manifests = table.manifests.iter().filter_map(|it| table.below(it.path()));
+            let live: BTreeSet<&str> =
+                table.entries().map(|entry| &*entry.file.path).chain(manifests).collect();
+            let is_inside = |path: &str| path.split('/').all(|part| !matches!(part, "" | ".."));
+            expired.retain(|path| is_inside(path) && !live.contains(&**path));
+        }
         let files = manifest.into_iter().chain([(list_path, list)]).collect();
         Ok(Commit { files, metadata, expired, table })
     }
@@ -279,11 +303,11 @@ impl Table {
 
     fn manifests(
         &self,
-        change: &Change<'_>,
+        change: &TableChange<'_>,
         schema: &Value,
         (id, sequence): (i64, i64),
-    ) -> Result<Manifests, Refused> {
-        let is_merged = |entry: &Entry| change.merged.contains(&entry.file.path);
+    ) -> Result<Manifests, CommitError> {
+        let is_merged = |entry: &ManifestEntry| change.merged.contains(&entry.file.path);
         let last = self.manifests.iter().rposition(|manifest| manifest.entries.is_some());
         let (mut stay, mut replaced, mut entries) = (Vec::new(), Vec::new(), Vec::new());
         for (place, manifest) in self.manifests.iter().enumerate() {
@@ -297,19 +321,19 @@ impl Table {
             }
         }
         for entry in entries.iter_mut().filter(|entry| is_merged(entry)) {
-            (entry.status, entry.snapshot) = (Status::Deleted, id);
+            (entry.status, entry.snapshot) = (EntryStatus::Deleted, id);
         }
-        let added = change.added.iter().map(|file| Entry {
+        let added = change.added.iter().map(|file| ManifestEntry {
             file: file.clone(),
             snapshot: id,
             sequence,
-            status: Status::Added,
+            status: EntryStatus::Added,
         });
         entries.extend(added);
         if entries.is_empty() {
             return Ok(Manifests { all: stay, new: None, replaced });
         }
-        let path = format!("metadata/{OWN}{id}.avro");
+        let path = format!("metadata/{MANIFEST_PREFIX}{id}.avro");
         let (manifest, bytes) =
             Manifest::write(&path, &self.location, schema, entries, (id, sequence))?;
         stay.push(manifest);
@@ -318,7 +342,7 @@ impl Table {
 
     fn summarized(
         &self,
-        change: &Change<'_>,
+        change: &TableChange<'_>,
         replaced: &[String],
         schema: &Value,
         (id, sequence, now_ms): (i64, i64, i64),
@@ -359,24 +383,41 @@ impl Table {
         snapshot
     }
 
-    /// Forgets what is older, and gives the files that only that had.
+    /// Removes snapshots and log entries replaced before `before_ms`, and returns the files to
+    /// delete.
     fn expire(&self, document: &mut Value, before_ms: i64) -> Vec<String> {
-        // Somebody has given names to snapshots, and decides himself how long they stay.
-        if document["refs"].as_object().is_some_and(|refs| refs.len() > 1) {
+        // With tags, branches or `gc.enabled=false`, the user manages retention.
+        if document["refs"].as_object().is_some_and(|refs| refs.len() > 1)
+            || self.property("gc.enabled").is_some_and(|it| it.eq_ignore_ascii_case("false"))
+        {
             return Vec::new();
         }
-        // One that was replaced only now may be as old as it likes: somebody may just have begun with it.
+        // After a rollback, files that an abandoned snapshot replaced are live again. Only the unbroken
+        // line of parents that ends in the new snapshot proves that a replaced file is unused.
+        let snapshots = document["snapshots"].as_array().map_or(&[][..], Vec::as_slice);
+        let mut pairs = snapshots.iter().zip(snapshots.iter().skip(1));
+        let last_fork =
+            pairs.rposition(|(before, after)| after["parent-snapshot-id"] != before["snapshot-id"]);
+        let linear_from = last_fork.map_or(0, |index| index + 1);
+        let parent = &self.document["current-snapshot-id"];
+        // An entry's age counts from its replacement, since a reader may have started using it
+        // until then.
         let is_old = |next: &Value| next["timestamp-ms"].as_i64().unwrap_or_default() < before_ms;
         let mut take = |name: &str| {
             let Some(entries) = document[name].as_array_mut() else { return Vec::new() };
-            let nexts = entries.iter().skip(1);
-            let length = nexts.take_while(|next| is_old(next)).count();
+            let is_parent = |entry: &Value| name == "snapshots" && entry["snapshot-id"] == *parent;
+            let pairs = entries.iter().zip(entries.iter().skip(1));
+            let length =
+                pairs.take_while(|(entry, next)| is_old(next) && !is_parent(entry)).count();
             entries.drain(..length).collect::<Vec<Value>>()
         };
         let mut paths = Vec::new();
-        for snapshot in take("snapshots") {
+        for (index, snapshot) in take("snapshots").into_iter().enumerate() {
             let list = snapshot["manifest-list"].as_str().and_then(|path| self.below(path));
             paths.extend(list.map(str::to_owned));
+            if index < linear_from {
+                continue;
+            }
             let replaced = snapshot["summary"][REPLACED].as_str().unwrap_or_default();
             paths.extend(serde_json::from_str::<Vec<String>>(replaced).unwrap_or_default());
         }
@@ -389,7 +430,7 @@ impl Table {
     }
 }
 
-/// The schema that counts.
+/// The current schema in a metadata document.
 fn schema_of(document: &Value) -> Option<&Value> {
     let current = &document["current-schema-id"];
     document["schemas"].as_array()?.iter().find(|schema| schema["schema-id"] == *current)
@@ -402,7 +443,7 @@ fn push(list: &mut Value, value: Value) {
     }
 }
 
-/// A document without a snapshot.
+/// The metadata document of a new table without snapshots.
 fn first(location: &str, random: u128) -> Value {
     let digits = format!("{random:032x}");
     let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();

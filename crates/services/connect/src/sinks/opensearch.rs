@@ -1,13 +1,13 @@
-//! Records as documents of OpenSearch and Elasticsearch, by their bulk API.
+//! The `opensearch` sink: indexes records in OpenSearch or Elasticsearch with the bulk API.
 //!
-//! Each document has an id of its record's place, or of its key, so what comes again replaces itself.
-//! Every document has an answer of its own:
+//! A document's id comes from the record's offset or key, so redelivery is idempotent. Each
+//! document has its own status:
 //!
-//! | status | what it means |
+//! | status | action |
 //! |---|---|
-//! | 2xx, and 404 of a deletion | it is done |
-//! | 429, 5xx | the batch is sent again after a pause |
-//! | everything else | it will never be taken, and becomes a letter |
+//! | 2xx, and 404 for a delete | done |
+//! | 429, 5xx | the batch is retried after a backoff |
+//! | any other | the record goes to the dead-letter topic |
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use keld_transport::https::{Endpoint, Request};
 use serde_json::{Value, json};
 
 use super::http::{HEADER, endpoint, head, said, value};
-use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
-use crate::place::AUTHORITIES;
+use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -45,19 +45,19 @@ const KIND: Kind = Kind {
             about: "a document for each record, or for each key, whose last record counts and may delete it",
         },
         HEADER,
-        AUTHORITIES,
+        CA_CERTIFICATES,
     ],
 };
 
-/// Requests are not much longer, as servers have a bound for them.
+/// A request is sent once its body reaches this size, because servers limit request sizes.
 const BODY_BYTES: usize = 5 << 20;
 
-/// More of an answer is not read.
+/// The maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Indexer {
+struct OpenSearchSink {
     endpoint: Endpoint,
     url: String,
     head: String,
@@ -65,12 +65,12 @@ struct Indexer {
     is_by_key: bool,
 }
 
-fn open(flow: Outflow) -> Opening {
+fn open(flow: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &flow.options;
         let url = options.text("url").trim_end_matches('/').to_owned();
         let endpoint = endpoint(&flow.place, options, "sink.url", format!("{url}/_bulk")).await?;
-        Ok(Box::new(Indexer {
+        Ok(Box::new(OpenSearchSink {
             endpoint,
             url,
             head: head(options, "application/x-ndjson")?,
@@ -80,7 +80,8 @@ fn open(flow: Outflow) -> Opening {
     })
 }
 
-/// What the server says of documents, by their place; the error is the reason to send all again.
+/// The rejected documents of a bulk response, by index. An error means that the batch must be
+/// retried.
 fn judge(answer: &Value, count: usize) -> Result<Vec<(usize, String)>, String> {
     let items = answer["items"].as_array().filter(|items| items.len() == count);
     let items = items.ok_or("it does not answer as its bulk API does")?;
@@ -102,8 +103,8 @@ fn judge(answer: &Value, count: usize) -> Result<Vec<(usize, String)>, String> {
     Ok(refused)
 }
 
-impl Indexer {
-    /// The lines of an item, or why it has none.
+impl OpenSearchSink {
+    /// The bulk API lines for an item.
     fn lines(&self, item: &Item) -> Result<String, String> {
         let index = self.index.replace("{topic}", &item.topic).to_lowercase();
         let place = || format!("{}-{}-{}", item.topic, item.partition, item.offset);
@@ -129,7 +130,7 @@ impl Indexer {
             head: &self.head,
             body: body.as_bytes(),
             answer_bytes_max: ANSWER_BYTES_MAX,
-            timeout: PATIENCE,
+            timeout: REQUEST_TIMEOUT,
         };
         let told = |reason: String| format!("{}: {reason}", self.url);
         let answer = self.endpoint.ask(request).await.map_err(|error| told(error.to_string()))?;
@@ -141,8 +142,8 @@ impl Indexer {
     }
 }
 
-impl Sink for Indexer {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+impl Sink for OpenSearchSink {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         Box::pin(async move {
             let (mut refused, mut body, mut places) = (Vec::new(), String::new(), Vec::new());
             for (place, item) in batch.items.iter().enumerate() {
@@ -161,7 +162,7 @@ impl Sink for Indexer {
                     (body, places) = (String::new(), Vec::new());
                 }
             }
-            Ok(Written { refused, ..Written::default() })
+            Ok(WriteOutcome { refused, ..WriteOutcome::default() })
         })
     }
 }

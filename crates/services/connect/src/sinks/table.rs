@@ -1,11 +1,11 @@
-//! Records as rows of tables, a table a topic, which every engine reads that knows Apache Iceberg.
+//! The `table` sink: writes each topic to an Apache Iceberg table.
 //!
-//! Records are collected for a while, as a file of each batch would be small. How far the table is stands
-//! in the table itself and changes with its files, so whoever goes on after a kill, or beside somebody who
-//! is thought to be dead, writes what is not there yet and nothing else.
+//! Records are buffered to avoid small files. Each partition's offset is committed in the table
+//! with its files. So neither a restart nor a zombie writer can duplicate or skip a record.
 
-mod objects;
+mod catalog;
 mod s3;
+mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +14,16 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use keld_pipes::{Form, Kind, Setting};
 use keld_schemas::Schema;
-use keld_tables::{Change, Columns, File, Refused, Row, Span, Stamp, Table, merged, written};
+use keld_tables::{
+    Columns, CommitContext, CommitError, DataFile, OffsetRange, Row, TableChange, merge_data_files,
+    write_data_file,
+};
 use keld_types::{Offset, TopicName, TopicPartition};
 
-use self::objects::Objects;
-use crate::interface::{Batch, Opening, Outflow, Sink, SinkKind, Written};
-use crate::place::{AUTHORITIES, Place};
+use self::catalog::{Catalog, CommitOutcome};
+use self::storage::TableStorage;
+use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::worker_context::{CA_CERTIFICATES, Place};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -54,7 +58,7 @@ const KIND: Kind = Kind {
         Setting {
             name: "column.",
             default: None,
-            form: Form::Word(&keld_tables::Kind::NAMES),
+            form: Form::Word(&keld_tables::ColumnType::NAMES),
             about: "what a new column holds, such as sink.column.total=double; else its first values tell",
         },
         Setting {
@@ -81,76 +85,73 @@ const KIND: Kind = Kind {
             form: Form::Secret,
             about: "the access key",
         },
-        AUTHORITIES,
+        CA_CERTIFICATES,
     ],
 };
 
-/// Bytes of records that are collected at most: they do not wait for the interval then.
-const HELD_BYTES_MAX: usize = 16 << 20;
+/// At this many buffered bytes, all buffers are flushed before the interval ends.
+const BUFFER_BYTES_MAX: usize = 16 << 20;
 
-/// What a record takes beside its bytes.
+/// The estimated memory overhead per buffered record in bytes.
 const ROW_BYTES: usize = 100;
 
-/// How often a commit is tried while others commit, too.
+/// The maximum number of attempts for a commit that conflicts with other writers.
 const ATTEMPTS_MAX: u32 = 100;
 
-struct Tables {
+struct TableSink {
     place: Place,
-    /// Before the names of properties that say how far partitions are.
+    /// The prefix of the table properties that store this pipe's offsets.
     prefix: String,
-    objects: Objects,
+    catalog: Catalog,
     interval: Duration,
     file_bytes_max: i64,
     history_ms: i64,
-    /// What the pipe says of new columns.
-    told: BTreeMap<String, keld_tables::Kind>,
-    /// The same with what the last schema says.
-    kinds: Arc<BTreeMap<String, keld_tables::Kind>>,
+    /// The column types from `sink.column.NAME`.
+    told: BTreeMap<String, keld_tables::ColumnType>,
+    /// The configured column types, merged with those of the latest schema.
+    kinds: Arc<BTreeMap<String, keld_tables::ColumnType>>,
     schema: Option<Arc<Schema>>,
-    /// As they were when this was the last to commit; perhaps somebody else has since.
-    open: BTreeMap<TopicName, Arc<Table>>,
-    held: BTreeMap<TopicPartition, Held>,
+    held: BTreeMap<TopicPartition, PartitionBuffer>,
 }
 
-/// What was collected of a partition.
-struct Held {
-    /// Tells the topic from another one that had its name before.
+/// The buffered rows of one partition.
+struct PartitionBuffer {
+    /// The topic id, which reveals a recreated topic.
     topic_id: String,
     rows: Arc<Vec<Row>>,
     bytes: usize,
-    /// Where the partition goes on.
+    /// The offset after the buffered records.
     next: i64,
-    /// When the first of it came.
+    /// When the oldest buffered batch arrived.
     since: Option<Duration>,
 }
 
-/// Files that wait for their commit.
-struct Made {
+/// Data files that are written but not yet committed.
+struct PendingFiles {
     columns: Columns,
-    files: Vec<File>,
+    files: Vec<DataFile>,
     merged: BTreeSet<String>,
-    /// Properties, with what they must have been.
-    moves: Vec<(String, Option<String>, String)>,
+    /// The offset properties to update: name, expected value and new value.
+    offset_updates: Vec<(String, Option<String>, String)>,
 }
 
-fn open(flow: Outflow) -> Opening {
+fn open(flow: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &flow.options;
         let kinds = options.all("column.").filter_map(|(name, kind)| {
-            keld_tables::Kind::parse(kind).map(|kind| (name.to_owned(), kind))
+            keld_tables::ColumnType::parse(kind).map(|kind| (name.to_owned(), kind))
         });
-        let told: BTreeMap<String, keld_tables::Kind> = kinds.collect();
+        let told: BTreeMap<String, keld_tables::ColumnType> = kinds.collect();
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
-        let tables = Tables {
+        let tables = TableSink {
             prefix: format!("keld.{}.", flow.pipe.name),
-            objects: Objects::new(&flow.place, options).await?,
+            catalog: Catalog::new(TableStorage::new(&flow.place, options).await?),
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),
             history_ms: signed("history.ms"),
             kinds: Arc::new(told.clone()),
             told,
             schema: None,
-            open: BTreeMap::new(),
             held: BTreeMap::new(),
             place: flow.place.clone(),
         };
@@ -158,68 +159,35 @@ fn open(flow: Outflow) -> Opening {
     })
 }
 
-/// How far a partition is, as a property says; a topic that was made anew begins anew.
+/// Parses an offset property. Returns 0 if it is missing or belongs to an earlier topic of the same
+/// name.
 fn position(told: Option<&str>, topic_id: &str) -> i64 {
     let told = told.and_then(|told| told.split_once(' ')).filter(|(id, _)| *id == topic_id);
     told.and_then(|(_, next)| next.parse().ok()).unwrap_or_default()
 }
 
-impl Tables {
-    fn path(topic: &TopicName, path: &str) -> String {
-        format!("{topic}/{path}")
-    }
-
+impl TableSink {
     fn property(&self, partition: &TopicPartition) -> String {
         format!("{}{}", self.prefix, partition.partition)
-    }
-
-    /// Reads the newest version of a table.
-    async fn load(&self, topic: &TopicName) -> Result<Table, String> {
-        let get = |path: &str| self.objects.get(Self::path(topic, path));
-        let whole = async |path: &str| {
-            get(path).await?.ok_or_else(|| format!("{} is missing", Self::path(topic, path)))
-        };
-        let location = self.objects.location(topic.as_str());
-        let hint = get(Table::HINT).await?.unwrap_or_default();
-        let hint = String::from_utf8_lossy(&hint).trim().parse().unwrap_or(0);
-        let mut table = match hint {
-            0 => Table::new(&location),
-            hint => Table::read(&location, hint, &whole(&Table::path_of(hint)).await?)?,
-        };
-        while let Some(bytes) = get(&table.next_path()).await? {
-            table = Table::read(&location, table.version() + 1, &bytes)?;
-        }
-        if let Some(list) = table.list_path()?.map(str::to_owned) {
-            for path in table.take_list(&whole(&list).await?)? {
-                table.take_manifest(&path, &whole(&path).await?)?;
-            }
-        }
-        Ok(table)
-    }
-
-    async fn table(&mut self, topic: &TopicName) -> Result<Arc<Table>, String> {
-        if let Some(table) = self.open.get(topic) {
-            return Ok(Arc::clone(table));
-        }
-        let table = Arc::new(self.load(topic).await?);
-        self.open.insert(topic.clone(), Arc::clone(&table));
-        Ok(table)
     }
 
     fn token(&self) -> String {
         format!("{:016x}", self.place.env.random.next_u64())
     }
 
-    /// Puts everything that was collected of a topic into its table; where its partitions go on.
+    /// Commits all buffered rows of a topic, and returns the offsets to commit to the group.
     async fn flush(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, Offset)>, String> {
         let mut is_there = false;
         for _ in 0..ATTEMPTS_MAX {
-            let made = self.make(topic).await?;
-            if made.files.is_empty() || self.commit(topic, &made).await? {
-                is_there = true;
-                break;
+            let made = self.write_files(topic).await?;
+            if made.files.is_empty() {
+                // The writer that committed these rows may have stopped before it updated the hint.
+                self.catalog.update_hint(topic).await?;
+            } else if !self.commit(topic, &made).await? {
+                continue;
             }
-            self.take_back(topic, &made).await;
+            is_there = true;
+            break;
         }
         if !is_there {
             return Err(format!("too many others write to the table {topic} at the same time"));
@@ -233,23 +201,23 @@ impl Tables {
         }
         for (partition, _) in &safe {
             if let Err(reason) = self.merge(partition).await {
-                // The table is whole without that, and the next commit tries again.
+                // Compaction is optional, and is retried after the next commit.
                 tracing::warn!(%partition, reason, "small files of a table were not merged");
             }
         }
         Ok(safe)
     }
 
-    /// Writes files of what is not in the table yet.
-    async fn make(&mut self, topic: &TopicName) -> Result<Made, String> {
-        let table = self.table(topic).await?;
+    /// Writes data files for the buffered rows that the table does not have yet.
+    async fn write_files(&mut self, topic: &TopicName) -> Result<PendingFiles, String> {
+        let table = self.catalog.current(topic).await?;
         let (mut made, mut columns) = (Vec::new(), table.columns());
-        let mut moves = Vec::new();
+        let mut offset_updates = Vec::new();
         for (partition, held) in self.held.iter().filter(|(at, _)| at.topic == *topic) {
             let name = self.property(partition);
             let told = table.property(&name);
             let first = position(told, &held.topic_id);
-            let span = Span { partition: partition.partition.get(), first, next: held.next };
+            let span = OffsetRange { partition: partition.partition.get(), first, next: held.next };
             let (rows, kinds) = (Arc::clone(&held.rows), Arc::clone(&self.kinds));
             let known = rows.partition_point(|row| row.offset < first);
             if known == rows.len() {
@@ -259,119 +227,98 @@ impl Tables {
             let write = move || {
                 let rows = rows.get(known..).unwrap_or_default();
                 let kind = |name: &str| kinds.get(name).copied();
-                let file = written(span, rows, &mut columns, &kind, &token);
+                let file = write_data_file(span, rows, &mut columns, &kind, &token);
                 file.map(|file| (file, columns))
             };
             let file = self.place.env.block("write a table's file", write).await;
             let ((file, bytes), grown) = file.ok_or("a table's file was not written")??;
             columns = grown;
-            self.objects.put(Self::path(topic, &file.path), bytes).await?;
+            self.catalog.put(topic, &file.path, bytes).await?;
             made.push(file);
-            moves.push((name, told.map(str::to_owned), format!("{} {}", held.topic_id, held.next)));
+            offset_updates.push((
+                name,
+                told.map(str::to_owned),
+                format!("{} {}", held.topic_id, held.next),
+            ));
         }
-        Ok(Made { columns, files: made, merged: BTreeSet::new(), moves })
+        Ok(PendingFiles { columns, files: made, merged: BTreeSet::new(), offset_updates })
     }
 
-    /// Makes files part of a table, also while others commit; false if they have to be made anew.
-    async fn commit(&mut self, topic: &TopicName, made: &Made) -> Result<bool, String> {
+    /// Commits data files, and retries on conflicts. Returns false if the files are outdated: they are
+    /// then deleted, unless a version may refer to them.
+    async fn commit(&mut self, topic: &TopicName, made: &PendingFiles) -> Result<bool, String> {
         let env = self.place.env.clone();
-        loop {
-            let table = self.table(topic).await?;
+        // The catalog rejects a commit on a stale version, so the first attempt may use the cache.
+        let mut cached = self.catalog.cached(topic);
+        for _ in 0..ATTEMPTS_MAX {
+            let table = match cached.take() {
+                Some(table) => table,
+                None => self.catalog.current(topic).await?,
+            };
             let is_same = |(name, told, _): &(String, Option<String>, String)| {
                 table.property(name) == told.as_deref()
             };
-            if !made.moves.iter().all(is_same) {
-                return Ok(false);
+            if !made.offset_updates.iter().all(is_same) {
+                break;
             }
-            let properties = made.moves.iter().map(|(name, _, next)| (name.clone(), next.clone()));
-            let change = Change {
+            let properties =
+                made.offset_updates.iter().map(|(name, _, next)| (name.clone(), next.clone()));
+            let change = TableChange {
                 added: &made.files,
                 merged: &made.merged,
                 columns: &made.columns,
                 properties: properties.collect(),
             };
-            let stamp = Stamp {
+            let stamp = CommitContext {
                 now_ms: env.clock.wall_ms(),
                 random: u128::from_be_bytes(env.random.bytes16()),
                 history_ms: self.history_ms,
             };
             let commit = match table.next(&change, stamp) {
                 Ok(commit) => commit,
-                Err(Refused::Moved) => return Ok(false),
-                Err(Refused::Failed(reason)) => return Err(reason),
+                Err(CommitError::Conflict) => break,
+                Err(CommitError::Failed(reason)) => return Err(reason),
             };
-            let mut paths = Vec::new();
-            for (path, bytes) in commit.files {
-                self.objects.put(Self::path(topic, &path), bytes).await?;
-                paths.push(path);
-            }
-            let (path, bytes) = commit.metadata;
-            // Whatever comes of it: the table that is known may not be the newest.
-            self.open.remove(topic);
-            if self.objects.put_new(Self::path(topic, &path), bytes).await? {
-                self.tell(topic, commit.table.version()).await?;
-                self.open.insert(topic.clone(), Arc::new(commit.table));
-                self.forget(topic, commit.expired).await;
-                return Ok(true);
-            }
-            self.forget(topic, paths).await;
-        }
-    }
-
-    /// Says which version is the newest. Others may have said so of an older one meanwhile.
-    async fn tell(&self, topic: &TopicName, mut version: u64) -> Result<(), String> {
-        loop {
-            let hint = version.to_string().into_bytes();
-            self.objects.put(Self::path(topic, Table::HINT), hint).await?;
-            version += 1;
-            if self.objects.get(Self::path(topic, &Table::path_of(version))).await?.is_none() {
-                return Ok(());
+            match self.catalog.commit(topic, commit).await? {
+                CommitOutcome::Committed => return Ok(true),
+                CommitOutcome::Unknown => return Ok(false),
+                CommitOutcome::Conflict => {}
             }
         }
+        self.catalog.delete(topic, made.files.iter().map(|file| file.path.clone()).collect()).await;
+        Ok(false)
     }
 
-    /// Deletes files; one that stays is in nobody's way.
-    async fn forget(&self, topic: &TopicName, paths: Vec<String>) {
-        for path in paths {
-            let path = Self::path(topic, &path);
-            if let Err(reason) = self.objects.delete(path).await {
-                tracing::debug!(reason, "a file of a table was not deleted");
-            }
-        }
-    }
-
-    async fn take_back(&self, topic: &TopicName, made: &Made) {
-        self.forget(topic, made.files.iter().map(|file| file.path.clone()).collect()).await;
-    }
-
-    /// Makes one of a partition's small files, where there are many.
+    /// Compacts a partition's small files if there are enough of them.
     async fn merge(&mut self, partition: &TopicPartition) -> Result<(), String> {
         let topic = &partition.topic;
-        let table = self.table(topic).await?;
-        let due = table.due(partition.partition.get(), self.file_bytes_max);
-        let mut spans = due.iter().filter_map(|file| Span::of_path(&file.path));
+        let Some(table) = self.catalog.cached(topic) else { return Ok(()) };
+        let due = table.compaction_candidates(partition.partition.get(), self.file_bytes_max);
+        let mut spans = due.iter().filter_map(|file| OffsetRange::of_path(&file.path));
         let (Some(first), Some(last)) = (spans.next(), spans.next_back()) else { return Ok(()) };
         let mut parts = Vec::with_capacity(due.len());
         for file in due {
-            let bytes = self.objects.get(Self::path(topic, &file.path)).await?;
+            let bytes = self.catalog.get(topic, &file.path).await?;
             parts.push((file, bytes.ok_or("one of them is missing")?));
         }
         let merged_paths = parts.iter().map(|(file, _)| file.path.clone()).collect();
-        let path = Span { next: last.next, ..first }.path(&self.token());
+        let path = OffsetRange { next: last.next, ..first }.path(&self.token());
         let columns = table.columns();
-        let merge = move || merged(path, &columns, &parts).map(|file| (file, columns));
+        let merge = move || merge_data_files(path, &columns, &parts).map(|file| (file, columns));
         let file = self.place.env.block("merge a table's files", merge).await.flatten();
         let ((file, bytes), columns) = file.ok_or("one of them cannot be read")?;
-        self.objects.put(Self::path(topic, &file.path), bytes).await?;
-        let made = Made { columns, files: vec![file], merged: merged_paths, moves: Vec::new() };
-        if !self.commit(topic, &made).await? {
-            self.take_back(topic, &made).await;
-        }
-        Ok(())
+        self.catalog.put(topic, &file.path, bytes).await?;
+        let made = PendingFiles {
+            columns,
+            files: vec![file],
+            merged: merged_paths,
+            offset_updates: Vec::new(),
+        };
+        self.commit(topic, &made).await.map(drop)
     }
 }
 
-impl Sink for Tables {
+impl Sink for TableSink {
     fn begin<'a>(
         &'a mut self,
         partition: &'a TopicPartition,
@@ -380,9 +327,17 @@ impl Sink for Tables {
         Box::pin(async move {
             let topic = self.place.client.topic(&partition.topic, false).await;
             let topic_id = topic.map_err(|error| error.to_string())?.id.to_string();
-            let table = self.table(&partition.topic).await?;
+            let table = match self.catalog.cached(&partition.topic) {
+                // A stale offset is too low at worst, and `write_files` skips rows that the table has.
+                Some(table) => table,
+                None => {
+                    self.catalog.update_hint(&partition.topic).await?;
+                    self.catalog.current(&partition.topic).await?
+                }
+            };
             let next = position(table.property(&self.property(partition)), &topic_id);
-            let held = Held { topic_id, rows: Arc::default(), bytes: 0, next, since: None };
+            let held =
+                PartitionBuffer { topic_id, rows: Arc::default(), bytes: 0, next, since: None };
             self.held.insert(partition.clone(), held);
             Ok(())
         })
@@ -390,17 +345,18 @@ impl Sink for Tables {
 
     fn leave(&mut self, partitions: &[TopicPartition]) {
         self.held.retain(|partition, _| !partitions.contains(partition));
-        // Others write to their tables until they come back: they are read again then, once each.
-        self.open.retain(|topic, _| partitions.iter().all(|partition| partition.topic != *topic));
+        for partition in partitions {
+            self.catalog.evict(&partition.topic);
+        }
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         let now = self.place.env.clock.monotonic();
         if let Some(schema) = &batch.schema
             && self.schema.as_ref().is_none_or(|known| !Arc::ptr_eq(known, schema))
         {
-            // What the pipe says counts before the schema.
-            let mut kinds = keld_tables::kinds(schema);
+            // Configured types override those of the schema.
+            let mut kinds = keld_tables::column_types(schema);
             kinds.extend(self.told.clone());
             (self.kinds, self.schema) = (Arc::new(kinds), Some(Arc::clone(schema)));
         }
@@ -417,7 +373,7 @@ impl Sink for Tables {
                 }
                 held.next = held.next.max(batch.next.get());
                 held.since.get_or_insert(now);
-                Written { is_held: true, ..Written::default() }
+                WriteOutcome { is_buffered: true, ..WriteOutcome::default() }
             });
         Box::pin(std::future::ready(written))
     }
@@ -429,8 +385,8 @@ impl Sink for Tables {
         Box::pin(async move {
             let now = self.place.env.clock.monotonic();
             let is_all = is_last
-                || self.held.values().map(|held| held.bytes).sum::<usize>() >= HELD_BYTES_MAX;
-            let is_due = |held: &Held| {
+                || self.held.values().map(|held| held.bytes).sum::<usize>() >= BUFFER_BYTES_MAX;
+            let is_due = |held: &PartitionBuffer| {
                 held.since.is_some_and(|since| is_all || since + self.interval <= now)
             };
             let due = self.held.iter().filter(|(_, held)| is_due(held));

@@ -1,34 +1,33 @@
-//! Lines of files as they grow, each once: through rotation, truncation and restarts.
+//! The `file` source: tails files exactly once across rotation, truncation and restarts.
 //!
-//! A file is known by its device and inode, not by its name. It is read to its end although it was renamed,
-//! and the one that has its name now from its start. How far each was read is written in one transaction
-//! with its lines.
+//! A file is identified by its device and inode. A renamed file is read to its end, and its
+//! replacement from the start. Positions are committed in the same transaction as the lines.
 //!
-//! | what happens to a file | what is done |
+//! | event | action |
 //! |---|---|
-//! | it grows | its new lines are read; one without an end waits for it |
-//! | it is renamed, or deleted | it is read to its end, then forgotten |
-//! | it is shorter than what was read | it was emptied: it is read from its start |
-//! | another file gets its inode | its first bytes are others: it is read from its start |
+//! | the file grows | new lines are read; an unterminated line waits for its newline |
+//! | the file is renamed or deleted | it is read to its end, then forgotten |
+//! | the file is shorter than the position | it was truncated, and is read from the start |
+//! | another file reuses the inode | its first bytes differ, so it is read from the start |
 
-mod files;
-mod followed;
+mod discovery;
+mod tailed_file;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_pipes::lines::{Begins, Piece};
+use keld_pipes::lines::{MultilineStart, TextSegment};
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
 use keld_transport::timer;
 use serde_json::Value;
 
-use self::files::{Glob, Id, look, read};
-use self::followed::Followed;
-use crate::interface::{Endless, Inflow, Source};
-use crate::positions::{Position, Positions, Whose};
+use self::discovery::{FileId, Glob, read, scan};
+use self::tailed_file::TailedFile;
+use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::positions::{Position, PositionScope, Positions};
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
 const KIND: Kind = Kind {
     name: "file",
@@ -62,20 +61,20 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// How often is looked for files that are new.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often to scan for new files.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often files are looked at that had nothing new.
-const REST: Duration = Duration::from_millis(100);
+/// The poll interval while no file has new data.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The name of the position that says that the pipe has run before.
+/// The key of the position that marks that the pipe has run before.
 const BEGUN: &str = "begun";
 
-/// Events that are written in one transaction at most.
+/// The maximum number of events per transaction.
 const EVENTS_MAX: usize = 5000;
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
-    let mut followed = Followed::of_sample(begins(options)?, bytes_max(options));
+    let mut followed = TailedFile::of_sample(begins(options)?, bytes_max(options));
     followed.push(body);
     let mut pieces = Vec::new();
     while let Some(piece) = followed.next_piece() {
@@ -89,12 +88,12 @@ fn bytes_max(options: &Options) -> usize {
     usize::try_from(options.number("event.bytes.max")).unwrap_or(usize::MAX)
 }
 
-fn begins(options: &Options) -> Result<Begins, String> {
+fn begins(options: &Options) -> Result<MultilineStart, String> {
     match options.text("events") {
-        "lines" => Ok(Begins::Each),
-        "traces" => Ok(Begins::Unindented),
+        "lines" => Ok(MultilineStart::Each),
+        "traces" => Ok(MultilineStart::Unindented),
         pattern => match regex::Regex::new(pattern) {
-            Ok(pattern) => Ok(Begins::Matching(pattern)),
+            Ok(pattern) => Ok(MultilineStart::Matching(pattern)),
             Err(_) => {
                 Err(format!("source.events={pattern} is none of lines, traces, and no pattern"))
             }
@@ -102,7 +101,7 @@ fn begins(options: &Options) -> Result<Begins, String> {
     }
 }
 
-fn item(piece: Piece, path: &str, now_ns: i64) -> Item {
+fn item(piece: TextSegment, path: &str, now_ns: i64) -> Item {
     let mut event = Event::of_line(&piece.text, now_ns);
     event.attrs.insert("file".to_owned(), path.into());
     if piece.part > 0 {
@@ -114,17 +113,17 @@ fn item(piece: Piece, path: &str, now_ns: i64) -> Item {
     event.into_item(now_ns.div_euclid(1_000_000))
 }
 
-fn run(flow: Inflow) -> Endless {
+fn run(flow: SourceContext) -> SourceFuture {
     Box::pin(async move {
         let options = &flow.options;
         let globs = options.list("paths").map(Glob::parse).collect::<Result<Vec<_>, _>>()?;
         let globs: Arc<[Glob]> = globs.into();
         let (begins, bytes_max) = (begins(options)?, bytes_max(options));
-        let (mut positions, mut known) = Positions::begin(&flow, Whose::Place).await?;
+        let (mut positions, mut known) = Positions::begin(&flow, PositionScope::Worker).await?;
         let mut is_new = known.remove(BEGUN).is_none();
-        let mut known: BTreeMap<Id, Value> =
-            known.into_iter().filter_map(|(name, at)| Some((Id::parse(&name)?, at))).collect();
-        let mut files: BTreeMap<Id, Followed> = BTreeMap::new();
+        let mut known: BTreeMap<FileId, Value> =
+            known.into_iter().filter_map(|(name, at)| Some((FileId::parse(&name)?, at))).collect();
+        let mut files: BTreeMap<FileId, TailedFile> = BTreeMap::new();
         let env = &flow.place.env;
         let mut look_at = env.clock.monotonic();
         let mut turn = 0;
@@ -132,13 +131,14 @@ fn run(flow: Inflow) -> Endless {
             let now = env.clock.monotonic();
             let mut changes: Vec<Position> = Vec::new();
             if now >= look_at {
-                look_at = now + LOOK;
-                let path = |(id, at): (&Id, &Value)| Some((*id, at["path"].as_str()?.to_owned()));
+                look_at = now + SCAN_INTERVAL;
+                let path =
+                    |(id, at): (&FileId, &Value)| Some((*id, at["path"].as_str()?.to_owned()));
                 let lost = known.iter().filter_map(path).collect();
                 let there = files.iter().map(|(id, file)| (*id, file.path.clone())).collect();
                 let (disk, folders) = (Arc::clone(&env.disk), flow.place.folders.clone());
                 let globs = Arc::clone(&globs);
-                let work = move || look(&*disk, &globs, &folders, there, lost);
+                let work = move || scan(&*disk, &globs, &folders, there, lost);
                 let found = env.block("look for files", work).await;
                 let found = found.ok_or("files cannot be looked for")?;
                 flow.report.is("running", found.problems.first().map_or("", |problem| problem));
@@ -153,13 +153,14 @@ fn run(flow: Inflow) -> Endless {
                     let (id, is_named, at) = (new.id, new.is_named, known.remove(&new.id));
                     let is_from_end = is_new && options.text("from") == "end";
                     let begins = begins.clone();
-                    let mut file = Followed::new(new, begins, bytes_max, at.as_ref(), is_from_end);
+                    let mut file =
+                        TailedFile::new(new, begins, bytes_max, at.as_ref(), is_from_end);
                     file.is_named = is_named;
-                    // Also that nothing was read of it is remembered.
+                    // Store a position even before anything is read.
                     changes.push((id.to_string(), Some(file.position())));
                     files.insert(id, file);
                 }
-                // What is nowhere any more was read as far as it could be.
+                // Forget the positions of files that no longer exist.
                 let gone = std::mem::take(&mut known).into_keys();
                 changes.extend(gone.map(|id| (id.to_string(), None)));
                 if std::mem::take(&mut is_new) {
@@ -168,7 +169,7 @@ fn run(flow: Inflow) -> Endless {
             }
             let wanted = files.iter().filter_map(|(id, file)| Some((*id, file.wanted()?)));
             let mut wanted: Vec<_> = wanted.collect();
-            // So that the last ones have their turn, too.
+            // Rotate the order, so that no file starves.
             turn = (turn + 1) % wanted.len().max(1);
             wanted.rotate_left(turn);
             let reads = env.block("read files", move || read(wanted)).await;
@@ -202,7 +203,7 @@ fn run(flow: Inflow) -> Endless {
                 files.remove(&id);
             }
             if items.is_empty() && changes.is_empty() {
-                timer::sleep(&*env.clock, REST).await;
+                timer::sleep(&*env.clock, POLL_INTERVAL).await;
                 continue;
             }
             positions.write(&flow, items, changes).await?;

@@ -1,11 +1,12 @@
-//! Events by HTTP, one or many in a request, answered when the promises of their classes hold.
+//! The `http` source: accepts events by POST, and responds once they are acknowledged as their
+//! classes require.
 //!
-//! | body | what it is |
+//! | body | events |
 //! |---|---|
-//! | JSON | an event, a list of them, or one behind the other in lines |
-//! | CloudEvents | one in a body of its own, a batch, or one in headers with its data as the body |
+//! | JSON | one event, an array, or one event per line |
+//! | CloudEvents | structured, batched or binary mode |
 //! | a form | one event, as Python's `HTTPHandler` sends it |
-//! | plain text | an event a line |
+//! | plain text | one event per line |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +18,11 @@ use keld_http::unescaped;
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting, bodies};
 use serde_json::{Map, Value, json};
 
-use crate::interface::{Endless, Inflow, Source};
-use crate::outlet::{Arrival, Tally};
-use crate::web::{self, Gate, answer, field, refusal};
+use crate::http_server::{self, RequestGuard, answer, field, refusal};
+use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::source_writer::{EventCounts, IncomingEvent};
 
-pub(crate) const SOURCE: Source = Source { kind: &KIND, is_alone: false, sample, run };
+pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
 const KIND: Kind = Kind {
     name: "http",
@@ -39,21 +40,21 @@ const KIND: Kind = Kind {
             form: Form::Word(&["true", "false"]),
             about: "whether each becomes an event with ts, level, msg and so on; false keeps JSON as it is",
         },
-        web::TOKEN,
-        web::ORIGINS,
-        web::BODY,
+        http_server::TOKEN,
+        http_server::ORIGINS,
+        http_server::BODY,
     ],
 };
 
-fn run(flow: Inflow) -> Endless {
-    web::serve(flow, take)
+fn run(flow: SourceContext) -> SourceFuture {
+    http_server::serve(flow, take)
 }
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
     Ok(posted(options, bodies::values(body)?, now_ns).into_iter().map(Posted::into_item).collect())
 }
 
-async fn take(gate: Arc<Gate>, request: Request) -> Response {
+async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
     let (headers, body) = match gate.read(request).await {
         Ok(read) => read,
         Err(response) => return response,
@@ -63,28 +64,28 @@ async fn take(gate: Arc<Gate>, request: Request) -> Response {
         Err(reason) => return refusal(StatusCode::BAD_REQUEST, &reason),
     };
     let flow = gate.flow();
-    match flow.outlet.write(posted(&flow.options, values, flow.now_ns())).await {
+    match flow.writer.write(posted(&flow.options, values, flow.now_ns())).await {
         Ok(tally) => answer(StatusCode::OK, &told(&tally)),
-        Err(refused) => web::later(&refused),
+        Err(refused) => http_server::later(&refused),
     }
 }
 
-/// What became of the events of a request, all classes together.
-fn told(tally: &Tally) -> Value {
+/// The response body: the request's event counts, summed over all classes.
+fn told(tally: &EventCounts) -> Value {
     let mut all = keld_pipes::Counts::default();
     tally.values().for_each(|counts| all.add(*counts));
     let counts = all.named().into_iter().filter(|(name, count)| *name == "written" || *count > 0);
     counts.map(|(name, count)| (name.to_owned(), json!(count))).collect::<Map<_, _>>().into()
 }
 
-/// A value of a body.
+/// One JSON value from a request body.
 struct Posted {
     value: Value,
     is_event: bool,
     now_ns: i64,
 }
 
-impl Arrival for Posted {
+impl IncomingEvent for Posted {
     fn level(&self) -> Option<&str> {
         if self.is_event { Event::level_of(&self.value) } else { Some("") }
     }
@@ -106,7 +107,7 @@ fn posted(options: &Options, values: Vec<Value>, now_ns: i64) -> Vec<Posted> {
 fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
     let kind = field(headers, header::CONTENT_TYPE).to_ascii_lowercase();
     let kind = kind.split(';').next().unwrap_or_default().trim();
-    // Programs that send JSON without a word about it, as curl does, call it a form.
+    // Clients such as curl label JSON as a form unless they are given a content type.
     let looks_like_json = matches!(body.trim_ascii_start().first(), Some(b'{' | b'['));
     if headers.contains_key("ce-specversion") {
         return Ok(vec![cloud_event(headers, kind, body)]);
@@ -121,11 +122,11 @@ fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
     }
 }
 
-/// One whose attributes are headers: `ce-type` and so on.
+/// Reads a CloudEvent in binary mode, whose attributes are `ce-` headers.
 fn cloud_event(headers: &HeaderMap, kind: &str, body: &[u8]) -> Value {
     let attributes = headers.iter().filter_map(|(name, value)| {
         let name = name.as_str().strip_prefix("ce-")?;
-        // Letters beyond ASCII are escaped as in addresses.
+        // Non-ASCII characters are percent-encoded.
         let value = unescaped(&String::from_utf8_lossy(value.as_bytes()), false);
         Some((name.to_owned(), Value::from(value)))
     });
@@ -137,7 +138,8 @@ fn cloud_event(headers: &HeaderMap, kind: &str, body: &[u8]) -> Value {
     event.into()
 }
 
-/// `name=value&name=value`. Python writes `None` for what it does not know.
+/// Parses a URL-encoded form. Python's placeholders for missing values, such as `None`, are
+/// dropped.
 fn form(body: &[u8]) -> Value {
     let text = String::from_utf8_lossy(body);
     let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {

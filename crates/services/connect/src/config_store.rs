@@ -1,0 +1,119 @@
+//! Reads pipe configurations from `__keld_pipes`, and changes them with conditional appends.
+
+use std::time::Duration;
+
+use keld_client::{Admin, Append, Client, ClientError, NewTopic, SharedLog};
+use keld_pipes::{Change, Kinds, Refused, State, TOPIC};
+use keld_transport::timer;
+use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
+
+use crate::topics::create;
+
+/// The replication factor of the internal pipe topics, capped at the number of brokers.
+const REPLICAS: usize = 3;
+
+/// The backoff after a conflicting write, or while a new topic's metadata propagates.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+
+/// The maximum number of attempts for a change that conflicts with other writers.
+const ATTEMPTS_MAX: u32 = 100;
+
+/// A client for the pipe configurations and statuses in `__keld_pipes`.
+#[derive(Debug)]
+pub struct Store {
+    client: Client,
+    log: SharedLog,
+    state: State,
+    /// The next offset to apply to `state`.
+    next: Offset,
+}
+
+impl Store {
+    /// A store for the cluster of `client`. Nothing is read until [`Self::catch_up`].
+    pub fn new(client: &Client) -> Self {
+        let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
+        let log = SharedLog::new(client, partition);
+        Self { client: client.clone(), log, state: State::default(), next: Offset::ZERO }
+    }
+
+    /// The state as of the last read.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Reads to the end of the topic, waiting up to `wait` if there is nothing new. Returns false
+    /// immediately if the topic does not exist.
+    pub async fn catch_up(&mut self, mut wait: Duration) -> Result<bool, ClientError> {
+        loop {
+            let read = match self.log.read(self.next, wait).await {
+                // No pipe has been created yet.
+                Err(ClientError::Topic { .. }) => {
+                    (self.state, self.next) = (State::default(), Offset::ZERO);
+                    return Ok(false);
+                }
+                Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
+                    // The topic was recreated, or its first records were deleted.
+                    (self.state, self.next) = (State::default(), self.log.start().await?);
+                    continue;
+                }
+                read => read?,
+            };
+            for record in &read.records {
+                let taken = self.state.apply(record.key.as_deref(), record.value.as_deref());
+                if let Err(reason) = taken {
+                    tracing::warn!(offset = %record.offset, reason, "a record of {TOPIC} is skipped");
+                }
+            }
+            self.next = read.next;
+            if self.next >= read.high_watermark {
+                return Ok(true);
+            }
+            wait = Duration::ZERO;
+        }
+    }
+
+    /// Applies a change. Returns false if the state already matched.
+    pub async fn change(
+        &mut self,
+        change: &Change,
+        kinds: Kinds,
+    ) -> Result<bool, Refused<ClientError>> {
+        for _ in 0..ATTEMPTS_MAX {
+            self.catch_up(Duration::ZERO).await?;
+            let records = self.state.decide(change, kinds).map_err(Refused::Invalid)?;
+            if records.is_empty() {
+                return Ok(false);
+            }
+            match self.log.append(self.next, &records).await {
+                Ok(Append::Written) => {
+                    self.catch_up(Duration::ZERO).await?;
+                    return Ok(true);
+                }
+                Ok(Append::Moved) => {}
+                Err(ClientError::Topic { .. }) => make_topic(&self.client, TOPIC).await?,
+                Err(error) if error.is_retriable() => {
+                    tracing::debug!(%error, "whether {TOPIC} was written to is not known");
+                }
+                Err(error) => return Err(error.into()),
+            }
+            timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
+        }
+        let text = "too many others change pipes at the same time: try again".to_owned();
+        Err(Refused::Invalid(text))
+    }
+}
+
+/// Creates a compacted single-partition topic unless it exists.
+pub(crate) async fn make_topic(client: &Client, name: &'static str) -> Result<(), ClientError> {
+    let admin = Admin::new(client.clone());
+    let brokers = admin.describe_cluster(false).await?.brokers.len();
+    let topic = TopicName::new(name);
+    let new = NewTopic {
+        partitions: Some(1),
+        replication_factor: i16::try_from(brokers.clamp(1, REPLICAS)).ok(),
+        ..NewTopic::new(topic.clone()).with_config("cleanup.policy", "compact")
+    };
+    create(&admin, new).await?;
+    // Wait until the topic appears in the metadata.
+    client.topic(&topic, true).await.map(drop)
+}

@@ -1,0 +1,90 @@
+//! Cooperative scheduling of bulk senders, so that a single event waits for at most one of them.
+//!
+//! An event is polled several times before it is acknowledged. If every bulk sender ran in between,
+//! its latency would grow with the number of senders.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use keld_env::Monotonic;
+use tokio::sync::Semaphore;
+
+/// A queue that stays non-empty for this long means CPU overload rather than a burst.
+const BURST_MAX: Duration = Duration::from_millis(100);
+
+/// A FIFO queue in which bulk senders wait for their time slice.
+#[derive(Debug)]
+pub(crate) struct FairQueue {
+    one: Semaphore,
+    line: Mutex<QueueState>,
+}
+
+#[derive(Debug, Default)]
+struct QueueState {
+    length: usize,
+    /// When the queue was last empty.
+    since: Monotonic,
+}
+
+/// Leaves the queue when dropped.
+struct QueueEntry<'a>(&'a FairQueue);
+
+impl Drop for QueueEntry<'_> {
+    fn drop(&mut self) {
+        self.0.line().length -= 1;
+    }
+}
+
+impl FairQueue {
+    pub(crate) fn new() -> Self {
+        Self { one: Semaphore::new(1), line: Mutex::default() }
+    }
+
+    fn line(&self) -> MutexGuard<'_, QueueState> {
+        self.line.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the caller's time slice. Other tasks on the thread run between two slices.
+    pub(crate) async fn next(&self, now: Monotonic) {
+        let _standing = {
+            let mut line = self.line();
+            if line.length == 0 {
+                line.since = now;
+            }
+            line.length += 1;
+            QueueEntry(self)
+        };
+        // The semaphore is never closed.
+        let _turn = self.one.acquire().await;
+        tokio::task::yield_now().await;
+    }
+
+    /// Whether events arrive faster than the CPU can process them.
+    pub(crate) fn is_overloaded(&self, now: Monotonic) -> bool {
+        let line = self.line();
+        line.length > 0 && now.saturating_sub(line.since) > BURST_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn one_goes_on_at_a_time_and_only_a_line_that_lasts_is_overload() {
+        let (turns, at) = (FairQueue::new(), Duration::from_millis);
+        let mut line = [0, 60, 70].map(|ms| Box::pin(turns.next(at(ms))));
+        let mut goes_on = |place: usize| line[place].as_mut().now_or_never().is_some();
+        assert_eq!([0, 1, 2].map(&mut goes_on), [false; 3]);
+        assert_eq!([0, 1, 2].map(&mut goes_on), [true, false, false]);
+        assert_eq!([1, 2].map(&mut goes_on), [true, false]);
+        assert_eq!([100, 101].map(|ms| turns.is_overloaded(at(ms))), [false, true]);
+        drop(line);
+        assert!(!turns.is_overloaded(at(101)));
+        let mut later = Box::pin(turns.next(at(200)));
+        assert!(later.as_mut().now_or_never().is_none());
+        assert!(!turns.is_overloaded(at(300)));
+    }
+}

@@ -1,0 +1,302 @@
+//! Runs a sink: consumes as a group member, writes to the sink, then commits offsets.
+//!
+//! While the sink fails, the node stays in the group and retries with backoff. After a rebalance,
+//! consumption resumes from the committed offsets, so no record is skipped.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_client::{
+    Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata,
+    OffsetReset, Producer, ProducerConfig, RebalanceEvent, Schemas,
+};
+use keld_pipes::{Item, Payload, Restarts};
+use keld_transport::timer;
+use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
+
+use crate::dead_letters::dead_letter;
+use crate::decoding::decode;
+use crate::interface::{Batch, Sink, WriteOutcome};
+use crate::job::{LEAVE_TIMEOUT, PipeContext, join};
+use crate::lookups::Lookups;
+use crate::source_writer::EventCounts;
+use crate::topics::Topics;
+
+/// The consumer's poll timeout.
+const POLL: Duration = Duration::from_secs(1);
+
+/// The maximum number of records per poll.
+const RECORDS_MAX: usize = 1000;
+
+struct SinkRunner<'a> {
+    job: &'a PipeContext,
+    lookups: &'a Lookups,
+    consumer: Consumer,
+    sink: Box<dyn Sink>,
+    topics: Topics,
+    dead_letters: Option<Producer>,
+    schemas: Schemas,
+}
+
+/// Runs a sink. Returns the error if it failed, or `None` if it was cancelled.
+pub(crate) async fn drain(
+    job: &PipeContext,
+    lookups: &Lookups,
+    from: &[String],
+    sink: Box<dyn Sink>,
+) -> Option<String> {
+    let config = ConsumerConfig {
+        // An eager assignor: every rebalance revokes all partitions, which discards buffered
+        // records.
+        assignors: vec![Assignor::Range],
+        offset_reset: OffsetReset::Earliest,
+        isolation: IsolationLevel::ReadCommitted,
+        poll_records_max: RECORDS_MAX,
+        ..ConsumerConfig::default()
+    };
+    let from = from.iter().map(|topic| TopicName::new(topic.as_str()));
+    let consumer = match join(&job.place.client, &job.pipe, from, config) {
+        Ok(consumer) => consumer,
+        Err(error) => return Some(error.to_string()),
+    };
+    let topics = Topics::new(&job.place.client);
+    let schemas = Schemas::new(&job.place.client);
+    let mut drain =
+        SinkRunner { job, lookups, consumer, sink, topics, dead_letters: None, schemas };
+    let ended = tokio::select! {
+        biased;
+        () = job.end.cancelled() => None,
+        Err(reason) = drain.run() => Some(reason),
+    };
+    if ended.is_none() {
+        // Records that are not flushed in time are redelivered to the next owner.
+        let clock = &*job.place.env.clock;
+        let settled = drain.sink.settle(true);
+        if let Ok(Ok(safe)) = timer::until(clock, clock.monotonic() + LEAVE_TIMEOUT, settled).await
+        {
+            drain.commit(safe, "").await;
+        }
+    }
+    // Leave the group, so that failover need not wait for the session timeout.
+    drain.consumer.close(LEAVE_TIMEOUT).await.ok();
+    ended
+}
+
+impl SinkRunner<'_> {
+    async fn run(&mut self) -> Result<Infallible, String> {
+        loop {
+            let records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
+            self.take_partitions().await?;
+            for batch in batches(records) {
+                if !self.carry(batch).await? {
+                    // After a rebalance, the remaining records are redelivered to their new owners.
+                    break;
+                }
+            }
+            self.settle().await?;
+        }
+    }
+
+    /// Flushes the sink's due buffers and commits their offsets. Retries until that succeeds or the
+    /// group rebalances.
+    async fn settle(&mut self) -> Result<(), String> {
+        let mut restarts = Restarts::default();
+        let safe = loop {
+            match self.sink.settle(false).await {
+                Ok(safe) => break safe,
+                Err(reason) => {
+                    if !self.rest_after(&reason, &mut restarts).await? {
+                        return Ok(());
+                    }
+                }
+            }
+        };
+        if !safe.is_empty() {
+            self.job.report.is("running", "");
+            self.commit(safe, "").await;
+        }
+        Ok(())
+    }
+
+    /// Commits offsets, with the sink's note as their metadata.
+    async fn commit(&mut self, safe: Vec<(TopicPartition, Offset)>, note: &str) {
+        let offset = |offset| OffsetAndMetadata { offset, metadata: note.to_owned() };
+        let offsets = safe.into_iter().map(|(partition, next)| (partition, offset(next)));
+        if let Err(error) = self.consumer.commit_offsets(&offsets.collect()).await {
+            // A later commit supersedes this one, or the records are redelivered after a rebalance.
+            tracing::debug!(pipe = self.job.pipe.name, %error, "offsets were not committed");
+        }
+    }
+
+    /// Passes rebalance events to the sink. Returns whether there were any.
+    async fn take_partitions(&mut self) -> Result<bool, String> {
+        let events = self.consumer.take_events();
+        let is_changed = !events.is_empty();
+        for event in events {
+            let partitions = match event {
+                RebalanceEvent::Assigned(partitions) => partitions,
+                RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
+                    self.sink.leave(&partitions);
+                    continue;
+                }
+            };
+            let committed = self.consumer.committed(&partitions).await;
+            let committed = committed.map_err(|error| error.to_string())?;
+            for partition in &partitions {
+                let known = committed.get(partition).and_then(|known| known.as_ref().ok());
+                let note = known.map_or("", |known| &known.metadata);
+                self.sink.begin(partition, note).await?;
+            }
+        }
+        Ok(is_changed)
+    }
+
+    /// Transforms and writes a batch, retrying indefinitely. Returns false if the group rebalanced
+    /// meanwhile.
+    async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
+        let mut tally = EventCounts::new();
+        let counts = tally.entry(batch.partition.topic.to_string()).or_default();
+        let mut dead_letters = Vec::new();
+        let mut items = Vec::with_capacity(batch.items.len());
+        for mut item in std::mem::take(&mut batch.items) {
+            match decode(&mut self.schemas, &mut item).await? {
+                Ok(schema) => batch.schema = schema.or(batch.schema),
+                Err(reason) => {
+                    dead_letters.push(dead_letter(&self.job.pipe, &item, "schema", &reason));
+                    continue;
+                }
+            }
+            match self.lookups.carry(&mut item) {
+                Ok(true) => items.push(item),
+                Ok(false) => counts.filtered += 1,
+                Err((stage, reason)) => {
+                    dead_letters.push(dead_letter(&self.job.pipe, &item, &stage, &reason));
+                }
+            }
+        }
+        batch.items = items;
+        let mut restarts = Restarts::default();
+        let WriteOutcome { note, refused, is_buffered } = loop {
+            match self.sink.write(&batch).await {
+                Ok(written) => break written,
+                Err(reason) => {
+                    if !self.rest_after(&reason, &mut restarts).await? {
+                        return Ok(false);
+                    }
+                }
+            }
+        };
+        self.job.report.is("running", "");
+        for (place, reason) in &refused {
+            if let Some(item) = batch.items.get(*place) {
+                dead_letters.push(dead_letter(&self.job.pipe, item, "sink", reason));
+            }
+        }
+        counts.written += (batch.items.len() - refused.len()) as u64;
+        counts.errors += dead_letters.len() as u64;
+        if !dead_letters.is_empty() {
+            self.post(dead_letters).await.map_err(|error| error.to_string())?;
+        }
+        if !is_buffered {
+            self.commit(vec![(batch.partition, batch.next)], &note).await;
+        }
+        self.job.report.count(tally);
+        Ok(true)
+    }
+
+    /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.
+    async fn rest_after(&mut self, reason: &str, restarts: &mut Restarts) -> Result<bool, String> {
+        self.job.report.is("failed", reason);
+        let is_same = self.rest(restarts.failed(Duration::ZERO)).await?;
+        if is_same {
+            self.job.report.restarted();
+        }
+        Ok(is_same)
+    }
+
+    /// Waits while polling with all partitions paused, to stay in the group. Returns false on a
+    /// rebalance.
+    async fn rest(&mut self, pause: Duration) -> Result<bool, String> {
+        let clock = Arc::clone(&self.job.place.env.clock);
+        let until = clock.monotonic() + pause;
+        let told = |error: ClientError| error.to_string();
+        while clock.monotonic() < until {
+            let held = self.consumer.assignment();
+            self.consumer.pause(&held).map_err(told)?;
+            let left = until.saturating_sub(clock.monotonic());
+            let records = self.consumer.poll(left.min(POLL)).await.map_err(told)?;
+            // Records can only come from newly assigned partitions. Seek back to read them again.
+            for batch in batches(records) {
+                if let Some(first) = batch.items.first() {
+                    self.consumer
+                        .seek(&batch.partition, Offset::new(first.offset))
+                        .map_err(told)?;
+                }
+            }
+            if self.take_partitions().await? {
+                return Ok(false);
+            }
+        }
+        let held = self.consumer.assignment();
+        self.consumer.resume(&held).map_err(told)?;
+        Ok(true)
+    }
+
+    async fn post(
+        &mut self,
+        dead_letters: Vec<keld_client::ProducerRecord>,
+    ) -> Result<(), ClientError> {
+        let classes = Arc::clone(&self.job.classes.borrow());
+        if !self.topics.has(&self.job.pipe.errors) {
+            self.topics.ensure(&self.job.pipe.errors, &classes.strictest(), false).await?;
+        }
+        let producer = match &self.dead_letters {
+            Some(producer) => producer.clone(),
+            None => {
+                let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
+                self.dead_letters.insert(Producer::new(&self.job.place.client, config)?).clone()
+            }
+        };
+        let mut sent = Vec::with_capacity(dead_letters.len());
+        for dead_letter in dead_letters {
+            sent.push(producer.send(dead_letter).await?);
+        }
+        for delivery in sent {
+            delivery.await?;
+        }
+        Ok(())
+    }
+}
+
+/// Groups records into one batch per partition, in order of first appearance.
+fn batches(records: Vec<ConsumerRecord>) -> Vec<Batch> {
+    let mut places: BTreeMap<TopicPartition, usize> = BTreeMap::new();
+    let mut batches: Vec<Batch> = Vec::new();
+    for record in records {
+        let place = *places.entry(record.partition.clone()).or_insert(batches.len());
+        if place == batches.len() {
+            let partition = record.partition.clone();
+            batches.push(Batch { partition, items: Vec::new(), next: record.offset, schema: None });
+        }
+        if let Some(batch) = batches.get_mut(place) {
+            batch.next = record.offset + 1;
+            batch.items.push(item(record));
+        }
+    }
+    batches
+}
+
+fn item(record: ConsumerRecord) -> Item {
+    Item {
+        topic: record.partition.topic.to_string(),
+        partition: record.partition.partition.get(),
+        offset: record.offset.get(),
+        timestamp_ms: record.timestamp,
+        key: record.key,
+        value: record.value.map_or(Payload::Nothing, Payload::Bytes),
+        headers: record.headers.into_iter().map(|header| (header.key, header.value)).collect(),
+        ..Item::default()
+    }
+}

@@ -1,0 +1,456 @@
+//! Writes a source's events to topics: transforms, classes, the memory budget, and one producer per
+//! class.
+//!
+//! An event reserves memory until it is written, which bounds the pipe's memory use. A sender that
+//! is out of budget first awaits its own in-flight records, so senders cannot deadlock.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use keld_client::{Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
+use keld_pipes::{
+    Admission, Class, Classes, Counts, Item, MemoryBudget, Overload, Pipe, SamplingDecision, Way,
+};
+use keld_record::Header;
+use keld_transport::timer;
+use keld_types::{RequiredAcks, TopicName};
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::dead_letters::dead_letter;
+use crate::fair_queue::FairQueue;
+use crate::job::PipeContext;
+use crate::lookups::Lookups;
+use crate::status::StatusReporter;
+use crate::topics::Topics;
+
+/// The timeout for reserving memory, and again for delivery. Clients typically give up after a
+/// minute.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The estimated memory overhead per record in bytes.
+const RECORD_BYTES: u64 = 200;
+
+/// The producer batch size. At most five batches are in flight and each may wait for an fsync, so
+/// small batches would limit throughput.
+pub(crate) const BATCH_BYTES: usize = 128 << 10;
+
+/// How many events of one sender are processed before it yields to others.
+pub(crate) const TURN_EVENTS: usize = 64;
+
+/// An event as received by a source. Conversion to an [`Item`] is expensive, and is skipped for
+/// events that are sampled out or shed.
+pub(crate) trait IncomingEvent {
+    /// The event's log level, if it is known without conversion.
+    fn level(&self) -> Option<&str>;
+    fn into_item(self) -> Item;
+}
+
+impl IncomingEvent for Item {
+    fn level(&self) -> Option<&str> {
+        self.class.is_none().then_some(&self.level)
+    }
+
+    fn into_item(self) -> Item {
+        self
+    }
+}
+
+/// Event counts by class.
+pub(crate) type EventCounts = BTreeMap<String, Counts>;
+
+/// The reason why a write failed. Some of its events may have been written.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum WriteError {
+    /// The memory budget is exhausted. The client should retry later.
+    Busy,
+    /// The events cannot be written, for the given reason.
+    Failed(String),
+}
+
+impl WriteError {
+    pub(crate) fn reason(&self) -> String {
+        match self {
+            Self::Busy => {
+                "there is no room for more events now: the cluster is slower than its senders"
+            }
+            Self::Failed(reason) => reason,
+        }
+        .to_owned()
+    }
+}
+
+impl From<ClientError> for WriteError {
+    fn from(error: ClientError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+/// Transforms a source's events and produces them to topics.
+#[derive(Debug)]
+pub(crate) struct SourceWriter {
+    client: Client,
+    pipe: Arc<Pipe>,
+    /// The pipe's `class` setting, or empty.
+    class: String,
+    classes: watch::Receiver<Arc<Classes>>,
+    lookups: Arc<Lookups>,
+    class_state: Mutex<ClassState>,
+    budget: Mutex<MemoryBudget>,
+    /// Notified when memory is returned to the budget.
+    memory_released: Notify,
+    turns: FairQueue,
+    report: Arc<StatusReporter>,
+    /// Cancelled when the pipe stops. Later writes fail.
+    end: CancellationToken,
+}
+
+/// The producers and known topics for one version of the class configuration.
+#[derive(Debug)]
+struct ClassState {
+    classes: Arc<Classes>,
+    topics: Arc<Topics>,
+    producers: BTreeMap<String, Producer>,
+}
+
+/// A transformed record that is ready to be produced.
+pub(crate) struct PreparedRecord {
+    /// The name of the record's class, or empty for a dead-letter record.
+    pub(crate) class: String,
+    pub(crate) record: ProducerRecord,
+}
+
+/// An in-flight record and its memory reservation.
+struct InFlightRecord<'a> {
+    class: String,
+    overload: Overload,
+    delivery: Delivery,
+    _lease: MemoryLease<'a>,
+}
+
+struct MemoryLease<'a> {
+    writer: &'a SourceWriter,
+    bytes: u64,
+}
+
+impl Drop for MemoryLease<'_> {
+    fn drop(&mut self) {
+        self.writer.budget().release(self.bytes);
+        self.writer.memory_released.notify_waiters();
+    }
+}
+
+impl SourceWriter {
+    /// A writer for a pipe that has a source.
+    pub(crate) fn new(job: &PipeContext, lookups: &Arc<Lookups>) -> Self {
+        let PipeContext { place, pipe, classes, report, end } = job.clone();
+        let client = place.client;
+        let (class, memory_bytes) = match &pipe.way {
+            Way::In { class, memory_bytes, .. } => (class.clone(), *memory_bytes),
+            // Sink pipes do not use this writer.
+            Way::Out { .. } => (String::new(), 0),
+        };
+        let class_state = ClassState {
+            classes: Arc::clone(&classes.borrow()),
+            topics: Arc::new(Topics::new(&client)),
+            producers: BTreeMap::new(),
+        };
+        Self {
+            client,
+            pipe,
+            class,
+            classes,
+            lookups: Arc::clone(lookups),
+            class_state: Mutex::new(class_state),
+            budget: Mutex::new(MemoryBudget::new(memory_bytes)),
+            memory_released: Notify::new(),
+            turns: FairQueue::new(),
+            report,
+            end: end.child_token(),
+        }
+    }
+
+    /// Waits, with a timeout, until the lookup data is loaded.
+    pub(crate) async fn ready(&self) -> Result<(), WriteError> {
+        let clock = &*self.client.env().clock;
+        let ready =
+            timer::until(clock, clock.monotonic() + WRITE_TIMEOUT, self.lookups.ready()).await;
+        let reason = "what `enrich` or `convert` need is still being read";
+        ready.map_err(|timer::Elapsed| WriteError::Failed(reason.to_owned()))
+    }
+
+    /// Yields to other senders before a long piece of work.
+    pub(crate) async fn turn(&self) {
+        self.turns.next(self.client.env().clock.monotonic()).await;
+    }
+
+    fn budget(&self) -> MutexGuard<'_, MemoryBudget> {
+        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the per-class state, and resets it if the class configuration has changed.
+    fn class_state(&self) -> MutexGuard<'_, ClassState> {
+        let mut class_state = self.class_state.lock().unwrap_or_else(PoisonError::into_inner);
+        let classes = self.classes.borrow();
+        if !Arc::ptr_eq(&classes, &class_state.classes) {
+            *class_state = ClassState {
+                classes: Arc::clone(&classes),
+                topics: Arc::new(Topics::new(&self.client)),
+                producers: BTreeMap::new(),
+            };
+        }
+        class_state
+    }
+
+    /// The current event classes.
+    pub(crate) fn classes(&self) -> Arc<Classes> {
+        Arc::clone(&self.class_state().classes)
+    }
+
+    fn producer(&self, class: &Class) -> Result<Producer, ClientError> {
+        let mut class_state = self.class_state();
+        if let Some(producer) = class_state.producers.get(&class.name) {
+            return Ok(producer.clone());
+        }
+        let config = ProducerConfig {
+            acks: class.acks,
+            idempotence: class.acks == RequiredAcks::AllInSync,
+            // No linger for classes whose clients wait for the ack. The other classes have high
+            // volume.
+            linger: Duration::from_millis(if class.overload == Overload::Wait { 0 } else { 5 }),
+            batch_bytes: BATCH_BYTES,
+            block_max: WRITE_TIMEOUT,
+            delivery_timeout: WRITE_TIMEOUT,
+            create_topics: false,
+            ..ProducerConfig::default()
+        };
+        // One client id per class, so that debug events use up only their own quota.
+        let mut own = self.client.config().clone();
+        own.client_id = format!("{}-{}", own.client_id, class.name);
+        let producer = Producer::new(&Client::lazy(self.client.env().clone(), own), config)?;
+        class_state.producers.insert(class.name.clone(), producer.clone());
+        Ok(producer)
+    }
+
+    /// Applies the transforms and builds the record. Returns `None` if the item is filtered out,
+    /// and a dead-letter record if a transform fails.
+    pub(crate) async fn prepare(
+        &self,
+        classes: &Classes,
+        mut item: Item,
+        tally: &mut EventCounts,
+    ) -> Result<Option<PreparedRecord>, WriteError> {
+        self.lookups.ready().await;
+        let carried = self.lookups.carry(&mut item);
+        let class = self.pipe.class_of(classes, &item);
+        match carried {
+            Ok(true) => {}
+            Ok(false) => {
+                tally.entry(class.name.clone()).or_default().filtered += 1;
+                return Ok(None);
+            }
+            Err((stage, reason)) => {
+                tally.entry(class.name.clone()).or_default().errors += 1;
+                let record = dead_letter(&self.pipe, &item, &stage, &reason);
+                self.ensure(record.topic.as_str(), classes, None).await?;
+                return Ok(Some(PreparedRecord { class: String::new(), record }));
+            }
+        }
+        let (topic, is_of_class) = self.pipe.topic_of(class, &item);
+        self.ensure(&topic, classes, is_of_class.then_some(class)).await?;
+        let value = item.bytes();
+        let headers = item.headers.into_iter().map(|(key, value)| Header { key, value });
+        let record = ProducerRecord {
+            topic: TopicName::new(topic),
+            partition: None,
+            timestamp: Some(item.timestamp_ms),
+            key: item.key,
+            value,
+            headers: headers.collect(),
+        };
+        Ok(Some(PreparedRecord { class: class.name.clone(), record }))
+    }
+
+    /// Creates a topic if it is missing. `class` is given if the topic is dedicated to that class.
+    async fn ensure(
+        &self,
+        topic: &str,
+        classes: &Classes,
+        class: Option<&Class>,
+    ) -> Result<(), WriteError> {
+        let topics = Arc::clone(&self.class_state().topics);
+        if topics.has(topic) {
+            return Ok(());
+        }
+        let class_state = match class {
+            Some(class) => topics.ensure(topic, class, true).await,
+            None if !self.class.is_empty() => {
+                topics.ensure(topic, classes.get(&self.class), false).await
+            }
+            None => topics.ensure(topic, &classes.strictest(), false).await,
+        };
+        Ok(class_state?)
+    }
+
+    /// Writes events, and waits until each is acknowledged as its class requires.
+    pub(crate) async fn write(
+        &self,
+        items: Vec<impl IncomingEvent>,
+    ) -> Result<EventCounts, WriteError> {
+        let mut tally = EventCounts::new();
+        let written = self.write_counted(items, &mut tally).await;
+        self.report.count(tally.clone());
+        written.map(|()| tally)
+    }
+
+    async fn write_counted(
+        &self,
+        items: Vec<impl IncomingEvent>,
+        tally: &mut EventCounts,
+    ) -> Result<(), WriteError> {
+        if self.end.is_cancelled() {
+            return Err(WriteError::Failed("the pipe is paused, or gone".to_owned()));
+        }
+        let classes = self.classes();
+        let mut sent = Vec::new();
+        let clock = &*self.client.env().clock;
+        let (mut is_slow, mut worked) = (self.turns.is_overloaded(clock.monotonic()), 0);
+        for item in items {
+            let early = item.level().and_then(|it| self.pipe.class_before_steps(&classes, it));
+            if early.is_some_and(|class| !self.keeps(class, is_slow, tally)) {
+                continue;
+            }
+            worked += 1;
+            if worked % TURN_EVENTS == 0 {
+                self.turn().await;
+                is_slow = self.turns.is_overloaded(clock.monotonic());
+            }
+            let item = item.into_item();
+            let Some(PreparedRecord { class, record }) =
+                self.prepare(&classes, item, tally).await?
+            else {
+                continue;
+            };
+            let is_dead_letter = class.is_empty();
+            let strictest;
+            let class = if is_dead_letter {
+                // A dead-letter record is the only trace of its event, so it gets the strictest
+                // guarantees.
+                strictest = classes.strictest();
+                &strictest
+            } else {
+                classes.get(&class)
+            };
+            if early.is_none() && !self.keeps(class, is_slow, tally) {
+                continue;
+            }
+            let size = record.key.as_ref().map_or(0, |key| key.len())
+                + record.value.as_ref().map_or(0, |value| value.len());
+            let Some(place) =
+                self.try_reserve(class, size as u64 + RECORD_BYTES, &mut sent, tally).await?
+            else {
+                continue;
+            };
+            let producer = self.producer(class)?;
+            match producer.send(record).await {
+                Ok(delivery) => sent.push(InFlightRecord {
+                    class: if is_dead_letter { String::new() } else { class.name.clone() },
+                    overload: class.overload,
+                    delivery,
+                    _lease: place,
+                }),
+                Err(_) if class.overload != Overload::Wait => {
+                    tally.entry(class.name.clone()).or_default().shed += 1;
+                }
+                Err(error) => {
+                    self.settle(&mut sent, tally).await?;
+                    return Err(error.into());
+                }
+            }
+        }
+        self.settle(&mut sent, tally).await
+    }
+
+    /// Applies sampling and load shedding. Returns false, and counts the event, if it is dropped.
+    fn keeps(&self, class: &Class, is_slow: bool, tally: &mut EventCounts) -> bool {
+        match self.budget().sample_or_shed(class, is_slow) {
+            SamplingDecision::Kept => return true,
+            SamplingDecision::Sampled => tally.entry(class.name.clone()).or_default().sampled += 1,
+            SamplingDecision::Shed => tally.entry(class.name.clone()).or_default().shed += 1,
+        }
+        false
+    }
+
+    /// Reserves memory for an event. Returns `None` if the event is shed.
+    async fn try_reserve<'a>(
+        &'a self,
+        class: &Class,
+        bytes: u64,
+        sent: &mut Vec<InFlightRecord<'a>>,
+        tally: &mut EventCounts,
+    ) -> Result<Option<MemoryLease<'a>>, WriteError> {
+        let clock = &*self.client.env().clock;
+        let deadline = clock.monotonic() + WRITE_TIMEOUT;
+        loop {
+            let mut memory_released = pin!(self.memory_released.notified());
+            // Register before checking the budget, so that no release is missed.
+            memory_released.as_mut().enable();
+            let entry = self.budget().try_reserve(class, bytes);
+            match entry {
+                Admission::In => return Ok(Some(MemoryLease { writer: self, bytes })),
+                Admission::Shed => {
+                    tally.entry(class.name.clone()).or_default().shed += 1;
+                    return Ok(None);
+                }
+                Admission::Wait | Admission::Busy if !sent.is_empty() => {
+                    self.settle(sent, tally).await?
+                }
+                Admission::Busy => return Err(WriteError::Busy),
+                Admission::Wait => {
+                    self.budget().wait(bytes);
+                    let waiting = Waiting { writer: self, bytes };
+                    let waited = timer::until(clock, deadline, memory_released).await;
+                    drop(waiting);
+                    waited.map_err(|timer::Elapsed| WriteError::Busy)?;
+                }
+            }
+        }
+    }
+
+    /// Awaits the in-flight records. A failed record counts as shed if its class allows that.
+    async fn settle(
+        &self,
+        sent: &mut Vec<InFlightRecord<'_>>,
+        tally: &mut EventCounts,
+    ) -> Result<(), WriteError> {
+        let mut failure = None;
+        for InFlightRecord { class, overload, delivery, _lease } in sent.drain(..) {
+            let written = delivery.await;
+            if class.is_empty() {
+                failure = failure.or(written.err());
+                continue;
+            }
+            let counts = tally.entry(class).or_default();
+            match written {
+                Ok(_) => counts.written += 1,
+                Err(_) if overload != Overload::Wait => counts.shed += 1,
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        failure.map_or(Ok(()), |error| Err(error.into()))
+    }
+}
+
+/// Removes a waiting event from the budget's accounting when dropped.
+struct Waiting<'a> {
+    writer: &'a SourceWriter,
+    bytes: u64,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.writer.budget().waited(self.bytes);
+    }
+}

@@ -1,0 +1,286 @@
+//! Finds and reads the files of the `file` source. All functions do blocking I/O.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use keld_config::{InvalidText, Text};
+use keld_env::{Disk, File, FileKind, OpenMode};
+
+use crate::worker_context::Folders;
+
+/// The maximum number of bytes read from one file per round.
+const READ_BYTES: usize = 256 * 1024;
+
+/// A round ends once this many bytes have been read from all files.
+const ROUND_BYTES: usize = 4 << 20;
+
+/// The number of leading bytes that fingerprint a file, to detect inode reuse.
+pub(super) const HEAD_BYTES: usize = 256;
+
+/// The maximum number of files per pipe, which bounds open file descriptors.
+const FILES_MAX: usize = 1000;
+
+/// The identity of a file, which survives a rename.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct FileId {
+    device: u64,
+    inode: u64,
+}
+
+impl fmt::Display for FileId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.device, self.inode)
+    }
+}
+
+impl FileId {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (device, inode) = text.split_once('-')?;
+        Some(Self { device: device.parse().ok()?, inode: inode.parse().ok()? })
+    }
+
+    fn of(stat: rustix::fs::Stat) -> Self {
+        Self { device: stat.st_dev, inode: stat.st_ino }
+    }
+}
+
+/// A path pattern with `*` and `?` wildcards in any component.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Glob(Vec<String>);
+
+impl Glob {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let parts = text.strip_prefix('/').ok_or_else(|| {
+            format!("source.paths: {text} does not begin with /: pipes have no folder of their own")
+        })?;
+        let parts: Vec<String> = parts.split('/').map(str::to_owned).collect();
+        if parts.iter().any(|part| matches!(part.as_str(), "" | "." | "..")) {
+            return Err(format!("source.paths: {text} is no plain path of a file"));
+        }
+        Ok(Self(parts))
+    }
+
+    fn find(&self, disk: &dyn Disk) -> Vec<PathBuf> {
+        let mut found = vec![PathBuf::from("/")];
+        for part in &self.0 {
+            if !part.contains(['*', '?']) {
+                found.iter_mut().for_each(|path| path.push(part));
+                continue;
+            }
+            let below = |folder: &PathBuf| {
+                // Skip directories that cannot be listed.
+                let entries = disk.list(folder).unwrap_or_default().into_iter();
+                let named = entries.filter(|entry| matches(part, &entry.name));
+                named.map(|entry| folder.join(entry.name)).collect::<Vec<_>>()
+            };
+            found = found.iter().flat_map(below).take(FILES_MAX * 10).collect();
+        }
+        found
+    }
+}
+
+/// Whether `name` matches a wildcard pattern. Hidden files match only a pattern that starts with a
+/// dot.
+fn matches(pattern: &str, name: &str) -> bool {
+    if name.starts_with('.') && !pattern.starts_with('.') {
+        return false;
+    }
+    let (pattern, name): (Vec<char>, Vec<char>) =
+        (pattern.chars().collect(), name.chars().collect());
+    let (mut at, mut place) = (0, 0);
+    // For backtracking: the index of the last `*`, and the end of its match.
+    let mut star: Option<(usize, usize)> = None;
+    while place < name.len() {
+        match (pattern.get(at), star) {
+            (Some('*'), _) => {
+                star = Some((at, place));
+                at += 1;
+            }
+            (Some(letter), _) if *letter == '?' || Some(letter) == name.get(place) => {
+                at += 1;
+                place += 1;
+            }
+            (_, Some((from, reach))) => {
+                star = Some((from, reach + 1));
+                (at, place) = (from + 1, reach + 1);
+            }
+            _ => return false,
+        }
+    }
+    pattern.get(at..).unwrap_or_default().iter().all(|letter| *letter == '*')
+}
+
+/// A newly discovered file.
+#[derive(Clone, Debug)]
+pub(super) struct NewFile {
+    pub(super) id: FileId,
+    pub(super) path: String,
+    pub(super) file: Arc<dyn File>,
+    pub(super) length: u64,
+    pub(super) head: Vec<u8>,
+    /// Whether the file matches `source.paths`.
+    pub(super) is_named: bool,
+}
+
+/// The result of scanning for files.
+#[derive(Debug, Default)]
+pub(super) struct ScanResult {
+    /// The current paths of files that are already being tailed.
+    pub(super) paths: BTreeMap<FileId, String>,
+    pub(super) new: Vec<NewFile>,
+    pub(super) problems: Vec<String>,
+}
+
+/// Scans for a pipe's files. `known` are being tailed. `lost` are the last paths of files from the
+/// previous run, whose directories are searched in case they were renamed.
+pub(super) fn scan(
+    disk: &dyn Disk,
+    globs: &[Glob],
+    folders: &Folders,
+    known: BTreeMap<FileId, String>,
+    lost: Vec<(FileId, String)>,
+) -> ScanResult {
+    let mut found = ScanResult::default();
+    let named = globs.iter().flat_map(|glob| glob.find(disk)).map(|path| (path, true));
+    let beside = lost.iter().filter_map(|(id, path)| {
+        let folder = Path::new(path).parent()?;
+        let mut entries = disk.list(folder).ok()?.into_iter().map(|entry| folder.join(entry.name));
+        entries.find(|path| rustix::fs::stat(path).is_ok_and(|stat| FileId::of(stat) == *id))
+    });
+    for (path, is_named) in named.chain(beside.map(|path| (path, false))) {
+        let shown = path.display().to_string();
+        let Ok(stat) = rustix::fs::stat(&path) else { continue };
+        let id = FileId::of(stat);
+        if known.contains_key(&id) {
+            found.paths.entry(id).or_insert(shown);
+            continue;
+        }
+        if found.new.iter().any(|new| new.id == id) {
+            continue;
+        }
+        if known.len() + found.new.len() >= FILES_MAX {
+            found
+                .problems
+                .push(format!("there are more than {FILES_MAX} files: {shown} is not read"));
+            break;
+        }
+        match open(disk, &path, folders) {
+            Ok(Some((file, length, head))) => {
+                found.new.push(NewFile { id, path: shown, file, length, head, is_named });
+            }
+            Ok(None) => {}
+            Err(problem) => found.problems.push(problem),
+        }
+    }
+    found
+}
+
+/// An open file with its length and its first bytes.
+type Opened = (Arc<dyn File>, u64, Vec<u8>);
+
+/// An open file and the position from which to read.
+pub(super) type ReadRequest = (Arc<dyn File>, u64);
+
+/// Opens a text file. Returns `None` for anything else.
+fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened>, String> {
+    if !matches!(disk.stat(path), Ok(Some((FileKind::File, _)))) {
+        return Ok(None);
+    }
+    folders.check(path)?;
+    let told = |error: io::Error| error.to_string();
+    let file = disk.open(path, OpenMode::Read).map_err(told)?;
+    let head = head(&*file).map_err(told)?;
+    if let Err(InvalidText::Other(what)) = Text::decode(head.clone()) {
+        // Typically a compressed rotated log, whose lines were read before it was compressed.
+        tracing::debug!(path = %path.display(), "not followed: it is {what}");
+        return Ok(None);
+    }
+    let length = file.len().map_err(told)?;
+    Ok(Some((file, length, head)))
+}
+
+/// The result of reading a file: new bytes, a truncation, or an error.
+#[derive(Debug)]
+pub(super) enum ReadResult {
+    More(Vec<u8>),
+    Truncated,
+    Failed(io::Error),
+}
+
+/// Reads each file from its position until `ROUND_BYTES` is reached. The other files wait for the
+/// next round.
+pub(super) fn read(wanted: Vec<(FileId, ReadRequest)>) -> Vec<(FileId, ReadResult)> {
+    let mut taken = 0;
+    let read = |file: &dyn File, position: u64| {
+        let length = file.len()?;
+        if length < position {
+            return Ok(ReadResult::Truncated);
+        }
+        let left = usize::try_from(length - position).unwrap_or(usize::MAX);
+        let mut buffer = vec![0; left.min(READ_BYTES)];
+        let filled = file.read_at(&mut buffer, position)?;
+        buffer.truncate(filled);
+        Ok(ReadResult::More(buffer))
+    };
+    let each = wanted.into_iter().map_while(|(id, (file, position))| {
+        let bytes = (taken < ROUND_BYTES).then(|| read(&*file, position))?;
+        let bytes = bytes.unwrap_or_else(ReadResult::Failed);
+        taken += if let ReadResult::More(bytes) = &bytes { bytes.len() } else { 0 };
+        Some((id, bytes))
+    });
+    each.collect()
+}
+
+/// Reads the first bytes of a file, which are its fingerprint.
+pub(super) fn head(file: &dyn File) -> io::Result<Vec<u8>> {
+    let mut head = vec![0; HEAD_BYTES];
+    let read = file.read_at(&mut head, 0)?;
+    head.truncate(read);
+    Ok(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_env::os::OsDisk;
+
+    use super::*;
+
+    #[test]
+    fn stars_stand_for_letters_of_a_name() {
+        for (pattern, name, expected) in [
+            ("*.log", "a.log", true),
+            ("*.log", "a.log.1", false),
+            ("*a*b", "xaaxbb", true),
+            ("a?c", "abc", true),
+            ("a?c", "ac", false),
+            ("*", ".hidden", false),
+            (".*", ".hidden", true),
+            ("a", "a", true),
+            ("", "a", false),
+        ] {
+            assert_eq!(matches(pattern, name), expected, "{pattern} {name}");
+        }
+        assert!(Glob::parse("relative/*.log").is_err() && Glob::parse("/a/../b").is_err());
+    }
+
+    #[test]
+    fn files_are_found_below_folders_that_may_be_read_and_packed_ones_are_not_text() {
+        let root = tempfile::tempdir().expect("a folder");
+        for (name, text) in
+            [("a/x.log", &b"one\n"[..]), ("b/x.log", b"two\n"), ("b/y.log", b"\x1f\x8b\x08")]
+        {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().expect("a parent")).expect("made");
+            std::fs::write(path, text).expect("written");
+        }
+        let glob = Glob::parse(&format!("{}/*/*.log", root.path().display())).expect("valid");
+        let folders = Folders::Below(vec![root.path().join("b")]);
+        let found = scan(&OsDisk, &[glob], &folders, BTreeMap::new(), Vec::new());
+        let names: Vec<&str> = found.new.iter().map(|new| &*new.path).collect();
+        assert_eq!(names, [root.path().join("b/x.log").to_str().expect("text")]);
+        assert!(found.problems[0].contains("keld.pipes.folders"), "{:?}", found.problems);
+    }
+}

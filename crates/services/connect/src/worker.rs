@@ -1,0 +1,243 @@
+//! The pipe worker of a node: starts and stops pipes as configured in `__keld_pipes`.
+//!
+//! Sources that listen on a port or tail files run on every node, so they need no failover. Every
+//! other pipe has its own consumer group, which distributes the work and detects failed nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_env::BoxFuture;
+use keld_pipes::{Classes, Declared, Pipe, State};
+use keld_transport::timer;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::config_store::Store;
+use crate::connector_types::KINDS;
+use crate::job::PipeContext;
+use crate::status::{StatusPublisher, StatusReporter};
+use crate::supervisor::supervise;
+use crate::worker_context::Place;
+
+/// The long-poll timeout for configuration changes.
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The backoff when `__keld_pipes` is missing or cannot be read.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// How long pipes have to leave their groups when the node stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A handle to the pipes that run in this process.
+#[derive(Clone, Debug, Default)]
+pub struct Running {
+    end: CancellationToken,
+    tasks: TaskTracker,
+    /// The statuses of standalone pipes, which are not stored in the cluster.
+    own: BTreeMap<String, Arc<StatusReporter>>,
+    /// The statuses of the cluster's pipes.
+    reports: watch::Sender<BTreeMap<String, Arc<StatusReporter>>>,
+}
+
+/// A running pipe and the configuration with which it was started.
+#[derive(Debug)]
+struct RunningPipe {
+    declared: Declared,
+    report: Arc<StatusReporter>,
+    end: CancellationToken,
+}
+
+impl Running {
+    /// Stops all pipes and leaves their groups, so that other nodes take over immediately.
+    pub async fn stop(&self, place: &Place) {
+        self.end.cancel();
+        self.tasks.close();
+        let clock = &*place.env.clock;
+        let stopped =
+            timer::until(clock, clock.monotonic() + STOP_TIMEOUT, self.tasks.wait()).await;
+        if stopped.is_err() {
+            tracing::warn!("not all pipes have ended: others take them over when they are missed");
+        }
+    }
+
+    /// The statuses of the standalone pipes.
+    pub fn state(&self, place: &Place) -> State {
+        let status = |(pipe, report): (&String, &Arc<StatusReporter>)| {
+            ((pipe.clone(), place.name.clone()), report.status())
+        };
+        State { statuses: self.own.iter().map(status).collect(), ..State::default() }
+    }
+
+    /// The event counts and failure gauges of the cluster's pipes, in Prometheus text format.
+    pub fn metrics(&self) -> String {
+        let reports = self.reports.borrow().clone();
+        let (mut events, mut failures) = (String::new(), String::new());
+        // Pipe, class and topic names contain no characters that need escaping.
+        for (pipe, report) in &reports {
+            let status = report.status();
+            let is_failed = u8::from(status.state == "failed");
+            failures.push_str(&format!("keld_pipe_failed{{pipe=\"{pipe}\"}} {is_failed}\n"));
+            for (class, counts) in &status.counts {
+                for (outcome, count) in counts.named() {
+                    events.push_str(&format!(
+                        "keld_pipe_events_total{{pipe=\"{pipe}\",class=\"{class}\",outcome=\"{outcome}\"}} {count}\n"
+                    ));
+                }
+            }
+        }
+        if failures.is_empty() {
+            return failures;
+        }
+        format!(
+            "# HELP keld_pipe_events What became of events, by class, or by topic where a pipe goes out.\n\
+             # TYPE keld_pipe_events counter\n{events}\
+             # HELP keld_pipe_failed Whether a pipe fails on this node.\n\
+             # TYPE keld_pipe_failed gauge\n{failures}"
+        )
+    }
+
+    /// Spawns a task that `stop` waits for.
+    fn spawn(&self, place: &Place, worker: usize, task: impl Future<Output = ()> + Send + 'static) {
+        place.env.spawn.spawn_on(worker, "pipe", Box::pin(self.tasks.track_future(task)));
+    }
+}
+
+/// Starts the worker for the cluster's pipes. It stays idle until `wanted` completes, which signals
+/// that a pipe has been created.
+pub fn start(place: Place, wanted: BoxFuture<()>) -> Running {
+    let running = Running::default();
+    let (own, at) = (running.clone(), place.clone());
+    let follow = async move {
+        tokio::select! {
+            () = own.end.cancelled() => return,
+            () = wanted => {}
+        }
+        follow(at, own).await;
+    };
+    running.spawn(&place, 0, follow);
+    running
+}
+
+/// Starts standalone pipes, which are not stored in the cluster.
+pub fn start_own(place: &Place, pipes: Vec<Pipe>, classes: Classes) -> Running {
+    let mut running = Running::default();
+    let (_, classes) = watch::channel(Arc::new(classes));
+    let news = Arc::new(Notify::new());
+    for (worker, pipe) in pipes.into_iter().enumerate() {
+        let report = StatusReporter::new(&place.env.clock, &news);
+        running.own.insert(pipe.name.clone(), Arc::clone(&report));
+        let job = PipeContext {
+            place: place.clone(),
+            pipe: Arc::new(pipe),
+            classes: classes.clone(),
+            report,
+            end: running.end.child_token(),
+        };
+        running.spawn(place, worker, supervise(job));
+    }
+    running
+}
+
+async fn follow(place: Place, running: Running) {
+    let clock = Arc::clone(&place.env.clock);
+    let mut store = Store::new(&place.client);
+    let (classes_are, classes) = watch::channel(Arc::new(Classes::default()));
+    let news = Arc::new(Notify::new());
+    let told = running.reports.subscribe();
+    running.spawn(
+        &place,
+        0,
+        publish_statuses(place.clone(), told, Arc::clone(&news), running.end.clone()),
+    );
+    let mut pipes: BTreeMap<String, RunningPipe> = BTreeMap::new();
+    let mut started = 0;
+    loop {
+        let read = tokio::select! {
+            () = running.end.cancelled() => return,
+            read = store.catch_up(POLL_TIMEOUT) => read,
+        };
+        match read {
+            Ok(true) => {}
+            Ok(false) => timer::sleep(&*clock, RETRY_BACKOFF).await,
+            Err(error) => {
+                tracing::debug!(%error, "the pipes of the cluster cannot be read");
+                timer::sleep(&*clock, RETRY_BACKOFF).await;
+                continue;
+            }
+        }
+        let state = store.state();
+        if **classes_are.borrow() != state.classes {
+            classes_are.send_replace(Arc::new(state.classes.clone()));
+        }
+        let wanted = wanted(state, &place.name);
+        let mut is_changed = false;
+        pipes.retain(|name, one| {
+            let stays = wanted.get(name).is_some_and(|declared| **declared == one.declared);
+            if !stays {
+                one.end.cancel();
+                is_changed = true;
+            }
+            stays
+        });
+        for (name, declared) in wanted {
+            if pipes.contains_key(name) {
+                continue;
+            }
+            let report = StatusReporter::new(&clock, &news);
+            let end = running.end.child_token();
+            match Pipe::parse(name, &declared.settings, KINDS) {
+                Ok(pipe) => {
+                    started += 1;
+                    let (place, classes) = (place.clone(), classes.clone());
+                    let (report, end) = (Arc::clone(&report), end.clone());
+                    let job = PipeContext { pipe: Arc::new(pipe), place, classes, report, end };
+                    running.spawn(&job.place.clone(), started, supervise(job));
+                }
+                // The pipe was created by a newer release.
+                Err(reason) => report.is("failed", &reason),
+            }
+            pipes.insert(name.clone(), RunningPipe { declared: declared.clone(), report, end });
+            is_changed = true;
+        }
+        if is_changed {
+            let reports = pipes.iter().map(|(name, one)| (name.clone(), Arc::clone(&one.report)));
+            running.reports.send_replace(reports.collect());
+            news.notify_one();
+        }
+    }
+}
+
+/// The pipes that should run on `node`.
+fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a Declared> {
+    let is_for = |declared: &Declared| {
+        let nodes = declared.settings.get("nodes").map(|nodes| nodes.trim()).unwrap_or_default();
+        nodes.is_empty() || nodes.split(',').any(|one| one.trim() == node)
+    };
+    let pipes = state.pipes.iter();
+    pipes.filter(|(_, declared)| !declared.is_paused && is_for(declared)).collect()
+}
+
+async fn publish_statuses(
+    place: Place,
+    reports: watch::Receiver<BTreeMap<String, Arc<StatusReporter>>>,
+    news: Arc<Notify>,
+    end: CancellationToken,
+) {
+    let mut publisher = match StatusPublisher::new(&place.client, &place.name) {
+        Ok(publisher) => publisher,
+        Err(error) => {
+            tracing::error!(%error, "nobody can be told how pipes do");
+            return;
+        }
+    };
+    loop {
+        tokio::select! {
+            () = end.cancelled() => return,
+            () = publisher.wait(&news) => {}
+        }
+        let reports = reports.borrow().clone();
+        publisher.publish(&reports).await;
+    }
+}

@@ -1,0 +1,101 @@
+//! The environment in which pipes run, and the files that they may access.
+
+use std::path::{Path, PathBuf};
+
+use keld_client::Client;
+use keld_config::{SslOptions, StoreOptions};
+use keld_env::Env;
+use keld_pipes::{Form, Options, Setting};
+
+/// The context of a process that runs pipes: a cluster node or `keld pipe run`.
+#[derive(Clone, Debug)]
+pub struct Place {
+    /// The clock, disk, network and task spawner.
+    pub env: Env,
+    /// The client for the cluster.
+    pub client: Client,
+    /// The worker's name in statuses and positions: a node id or a host name.
+    pub name: String,
+    /// The directories that pipes may read and write.
+    pub folders: Folders,
+    /// The TLS configuration for source listeners.
+    pub https: Option<SslOptions>,
+}
+
+/// The setting for the CA certificates of outbound TLS connections.
+pub(crate) const CA_CERTIFICATES: Setting = Setting {
+    name: "tls.authorities",
+    default: Some(""),
+    form: Form::Text,
+    about: "a file with the certificates of authorities that count; without it those that the machine trusts",
+};
+
+impl Place {
+    /// The TLS configuration for a pipe's outbound connections.
+    pub(crate) fn outbound_tls(&self, options: &Options) -> Result<SslOptions, String> {
+        let mut truststore = StoreOptions::default();
+        let file = options.text(CA_CERTIFICATES.name);
+        if !file.is_empty() {
+            self.folders.check(Path::new(file))?;
+            truststore.location = Some(file.into());
+        }
+        Ok(SslOptions {
+            truststore,
+            protocols: ["TLSv1.3", "TLSv1.2"].map(str::to_owned).into(),
+            checks_host_names: true,
+            ..SslOptions::default()
+        })
+    }
+}
+
+/// The directories that pipes may access.
+#[derive(Clone, Debug)]
+pub enum Folders {
+    /// No restriction.
+    Any,
+    /// Only paths inside these directories, after resolving symbolic links.
+    Below(Vec<PathBuf>),
+}
+
+impl Folders {
+    /// Checks that an existing path is allowed. The error names the option to change.
+    pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
+        let Self::Below(folders) = self else { return Ok(()) };
+        let real = path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?;
+        // Ignore configured directories that do not exist.
+        let mut folders = folders.iter().filter_map(|folder| folder.canonicalize().ok());
+        if folders.any(|folder| real.starts_with(folder)) {
+            return Ok(());
+        }
+        Err(format!(
+            "{} is in none of the folders that pipes of this node may use: add one to keld.pipes.folders, \
+             or run the pipe where the files are, by `keld pipe run`",
+            path.display()
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_do_not_lead_out_of_the_folders() {
+        let root = tempfile::tempdir().expect("a folder");
+        let (logs, keys) = (root.path().join("logs"), root.path().join("keys"));
+        for folder in [&logs, &keys] {
+            std::fs::create_dir(folder).expect("made");
+            std::fs::write(folder.join("a"), "").expect("written");
+        }
+        std::os::unix::fs::symlink(keys.join("a"), logs.join("b")).expect("a link");
+        let folders = Folders::Below(vec![logs.clone(), root.path().join("missing")]);
+        assert_eq!(folders.check(&logs.join("a")), Ok(()));
+        assert_eq!(folders.check(&logs), Ok(()));
+        for outside in [logs.join("b"), logs.join("../keys/a"), root.path().to_owned()] {
+            let refused = folders.check(&outside).expect_err("outside");
+            assert!(refused.contains("keld.pipes.folders"), "{refused}");
+        }
+        assert!(folders.check(&logs.join("c")).is_err(), "not there");
+        assert_eq!(Folders::Any.check(&keys), Ok(()));
+    }
+}

@@ -1,0 +1,320 @@
+//! Transforms, each configured by one `step.N` line:
+//!
+//! ```text
+//! filter .level != trace              keep only matching records
+//! rename .attrs.uid .attrs.user       move a field
+//! project .ts .msg .attrs.user        keep only these fields
+//! remove .attrs.password
+//! mask .attrs.card keep 4             ************1234
+//! mask .msg '[0-9]{12,19}'            mask the matches in a string
+//! key .attrs.user                     set the record key, which selects the partition
+//! enrich customers by .attrs.user as .attrs.customer [or fail]   look a key up in a topic
+//! route payments if .logger ~ '^pay'  set the topic; the last matching route wins
+//! class critical if .attrs.total > 1000
+//! convert orders-value                serialize with the subject's latest schema
+//! ```
+//!
+//! Conditions have the syntax of `keld consume --where`.
+
+use std::collections::BTreeMap;
+
+use regex::Regex;
+use serde_json::{Map, Value};
+
+use crate::condition::{Condition, InvalidCondition};
+use crate::did_you_mean::did_you_mean;
+use crate::item::{Item, Payload};
+use crate::json_path::JsonPath;
+use crate::lookup_tables::Latest;
+
+/// A parsed transform of a pipe.
+#[derive(Clone, Debug)]
+pub struct Step {
+    /// The transform as written in the configuration.
+    pub text: String,
+    action: Action,
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    Filter(Condition),
+    Rename { from: JsonPath, to: JsonPath },
+    Project(Vec<JsonPath>),
+    Remove(Vec<JsonPath>),
+    Mask { path: JsonPath, keep: usize, pattern: Option<Regex> },
+    Key(JsonPath),
+    Enrich { topic: String, key: JsonPath, place: JsonPath, is_needed: bool },
+    Route { topic: String, when: Option<Condition> },
+    Class { name: String, when: Option<Condition> },
+    Convert { subject: String },
+}
+
+/// The maximum number of transforms in a pipe.
+const STEPS_MAX: usize = 100;
+
+const ACTIONS: [&str; 10] =
+    ["filter", "rename", "project", "remove", "mask", "key", "enrich", "route", "class", "convert"];
+
+/// Replaces each masked character.
+const MASK: char = '*';
+
+impl Step {
+    /// Parses a transform. The error shows a valid example.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+        let rest = rest.trim();
+        let wrong = |example: &str| format!("`{text}` is no step: write such as `{example}`");
+        let condition =
+            |text: &str| Condition::parse(text, false).map_err(|error| error.to_string());
+        let paths = |example: &str| match rest {
+            "" => Err(wrong(example)),
+            rest => rest.split_whitespace().map(|word| path(word, &wrong(example))).collect(),
+        };
+        let action = match word {
+            "filter" if rest.is_empty() => return Err(wrong("filter .level != trace")),
+            "filter" => Action::Filter(condition(rest)?),
+            "rename" => {
+                let mut paths: Vec<JsonPath> = paths("rename .attrs.uid .attrs.user")?;
+                match (paths.pop(), paths.pop(), paths.pop()) {
+                    (Some(to), Some(from), None) => Action::Rename { from, to },
+                    _ => return Err(wrong("rename .attrs.uid .attrs.user")),
+                }
+            }
+            "project" => {
+                let paths: Vec<JsonPath> = paths("project .ts .msg .attrs.user")?;
+                if paths.iter().any(JsonPath::has_items) {
+                    return Err(format!("`{text}`: only members can stay, not items of lists"));
+                }
+                Action::Project(paths)
+            }
+            "remove" => Action::Remove(paths("remove .attrs.password")?),
+            "mask" => mask(rest, &wrong("mask .attrs.card keep 4"))?,
+            "enrich" => enrich(rest, &wrong("enrich customers by .attrs.user as .customer"))?,
+            "key" => match <[JsonPath; 1]>::try_from(paths("key .attrs.user")?) {
+                Ok([path]) => Action::Key(path),
+                Err(_) => return Err(wrong("key .attrs.user")),
+            },
+            "convert" if rest.is_empty() => return Err(wrong("convert orders-value")),
+            "convert" => Action::Convert { subject: rest.to_owned() },
+            "route" | "class" => {
+                let (name, when) = match rest.split_once(" if ") {
+                    Some((name, when)) => (name.trim(), Some(condition(when)?)),
+                    None => (rest, None),
+                };
+                if name.is_empty() || name.contains(char::is_whitespace) {
+                    let example = "route payments if .logger ~ '^pay'";
+                    return Err(wrong(&example.replacen(
+                        "route payments",
+                        &format!("{word} NAME"),
+                        1,
+                    )));
+                }
+                let name = name.to_owned();
+                match word {
+                    "route" => Action::Route { topic: name, when },
+                    _ => Action::Class { name, when },
+                }
+            }
+            _ => {
+                return Err(format!(
+                    "there is no step `{word}`: {}",
+                    did_you_mean("", word, &ACTIONS)
+                ));
+            }
+        };
+        Ok(Self { text: text.to_owned(), action })
+    }
+
+    /// The target topic, if this is a `route` transform.
+    pub fn topic(&self) -> Option<&str> {
+        match &self.action {
+            Action::Route { topic, .. } => Some(topic),
+            _ => None,
+        }
+    }
+
+    /// The lookup topic, if this is an `enrich` transform.
+    pub fn lookup_topic(&self) -> Option<&str> {
+        match &self.action {
+            Action::Enrich { topic, .. } => Some(topic),
+            _ => None,
+        }
+    }
+
+    /// The Schema Registry subject, if this is a `convert` transform.
+    pub fn subject(&self) -> Option<&str> {
+        match &self.action {
+            Action::Convert { subject } => Some(subject),
+            _ => None,
+        }
+    }
+
+    /// The event class, if this is a `class` transform.
+    pub fn class(&self) -> Option<&str> {
+        match &self.action {
+            Action::Class { name, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Applies the transform. Returns false if the item is filtered out.
+    pub fn apply(&self, item: &mut Item, latest: &Latest) -> Result<bool, String> {
+        let holds = |when: &Option<Condition>| when.as_ref().is_none_or(|when| item.is(when));
+        match &self.action {
+            Action::Filter(condition) => return Ok(item.is(condition)),
+            Action::Rename { from, to } => {
+                let value = item.json()?;
+                if let Some(taken) = from.take(value) {
+                    to.put(value, taken)?;
+                }
+            }
+            Action::Project(paths) => {
+                let value = item.json()?;
+                let mut projected = Value::from(Map::new());
+                for path in paths {
+                    path.move_to(value, &mut projected)?;
+                }
+                *value = projected;
+            }
+            Action::Remove(paths) => {
+                let value = item.json()?;
+                for path in paths {
+                    path.take(value);
+                }
+            }
+            Action::Mask { path, keep, pattern } => {
+                if let Some(value) = path.get_mut(item.json()?)
+                    && !value.is_null()
+                {
+                    let text = match &*value {
+                        Value::String(text) => text.clone(),
+                        other => other.to_string(),
+                    };
+                    *value = match pattern {
+                        None => masked(&text, *keep),
+                        Some(pattern) => pattern
+                            .replace_all(&text, |found: &regex::Captures<'_>| {
+                                found.get(0).map_or(String::new(), |it| masked(it.as_str(), *keep))
+                            })
+                            .into_owned(),
+                    }
+                    .into();
+                }
+            }
+            Action::Key(path) => {
+                let key = match path.get(item.json()?) {
+                    None | Some(Value::Null) => None,
+                    Some(Value::String(text)) => Some(text.clone()),
+                    Some(other) => Some(other.to_string()),
+                };
+                item.key = key.map(Into::into);
+            }
+            Action::Enrich { topic, key, place, is_needed } => {
+                let value = item.json()?;
+                let asked = key.get(value).filter(|key| !key.is_null());
+                match asked.and_then(|key| latest.get(topic, key)) {
+                    Some(found) => place.put(value, found)?,
+                    None if *is_needed => {
+                        let key = asked.unwrap_or(&Value::Null);
+                        return Err(format!("topic {topic} has no record of the key {key}"));
+                    }
+                    None => {}
+                }
+            }
+            Action::Route { topic, when } => {
+                if holds(when) {
+                    item.topic.clone_from(topic);
+                }
+            }
+            Action::Class { name, when } => {
+                if holds(when) {
+                    item.class = Some(name.clone());
+                }
+            }
+            // A tombstone has no schema.
+            Action::Convert { .. } if item.value == Payload::Nothing => {}
+            Action::Convert { subject } => {
+                let unknown = || format!("subject {subject} has no schema");
+                let registered = latest.schema.as_ref().ok_or_else(unknown)?;
+                item.value = Payload::Bytes(registered.write(&item.text())?);
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn path(word: &str, wrong: &str) -> Result<JsonPath, String> {
+    if !word.starts_with('.') {
+        return Err(wrong.to_owned());
+    }
+    JsonPath::parse(word.trim_end_matches(','))
+}
+
+/// Parses `TOPIC by .key as .field [or fail]`.
+fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let (words, is_needed) = match &words[..] {
+        [words @ .., "or", "fail"] => (words, true),
+        words => (words, false),
+    };
+    let [topic, "by", key, "as", place] = words else { return Err(wrong.to_owned()) };
+    let (key, place) = (path(key, wrong)?, path(place, wrong)?);
+    Ok(Action::Enrich { topic: (*topic).to_owned(), key, place, is_needed })
+}
+
+/// Parses `.attrs.card [keep N] ['PATTERN']`.
+fn mask(text: &str, wrong: &str) -> Result<Action, String> {
+    let (place, mut rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    let path = path(place, wrong)?;
+    let mut keep = 0;
+    rest = rest.trim();
+    if let Some(after) = rest.strip_prefix("keep ") {
+        let (number, left) =
+            after.trim().split_once(char::is_whitespace).unwrap_or((after.trim(), ""));
+        keep = number.parse().map_err(|_| wrong.to_owned())?;
+        rest = left.trim();
+    }
+    let pattern = match rest {
+        "" => None,
+        quoted => {
+            let inner = quoted.strip_prefix('\'').and_then(|inner| inner.strip_suffix('\''));
+            let text = inner.unwrap_or(quoted);
+            let wrong = |error| InvalidCondition::of_pattern(text, &error).to_string();
+            Some(Regex::new(text).map_err(wrong)?)
+        }
+    };
+    Ok(Action::Mask { path, keep, pattern })
+}
+
+fn masked(text: &str, keep: usize) -> String {
+    let length = text.chars().count();
+    let letters = text.chars().enumerate();
+    letters.map(|(at, letter)| if at + keep < length { MASK } else { letter }).collect()
+}
+
+/// Parses the `step.N` settings in numeric order.
+pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Step>, String> {
+    let mut numbered = BTreeMap::new();
+    for (key, text) in settings {
+        let Some(number) = key.strip_prefix("step.") else { continue };
+        let place: u32 =
+            number.parse().map_err(|_| format!("{key}: write step.1, step.2 and so on"))?;
+        let step = Step::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
+        if numbered.insert(place, step).is_some() {
+            return Err(format!("{key}: there are two steps of this number"));
+        }
+    }
+    if numbered.len() > STEPS_MAX {
+        return Err(format!("there are more than {STEPS_MAX} steps"));
+    }
+    if let Some((place, _)) = numbered.iter().rev().skip(1).find(|(_, it)| it.subject().is_some()) {
+        return Err(format!(
+            "step.{place}: what `convert` leaves is no JSON: make it the last step"
+        ));
+    }
+    Ok(numbered.into_values().collect())
+}
+
+#[cfg(test)]
+mod tests;
