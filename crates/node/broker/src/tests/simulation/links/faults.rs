@@ -6,6 +6,10 @@ use keld_env::sim::{Crash, Simulation, SplitMix};
 use keld_env::{Clock as _, Monotonic};
 use std::time::Duration;
 
+/// How long a split lasts that the operator asks for: enough for two rounds of confirmation that time
+/// out, after the leader has been replaced.
+const SPLIT_DURATION: Duration = Duration::from_secs(18);
+
 pub(super) struct Faults {
     random: SplitMix,
     /// The mean time between faults, in milliseconds.
@@ -53,6 +57,11 @@ impl Faults {
             self.inject(now, source, slots, oracle);
             has_changed = true;
         }
+        let leader = oracle.state().leader_to_replace.take();
+        if let Some(id) = leader {
+            self.split(id, now + SPLIT_DURATION, oracle);
+            has_changed = true;
+        }
         if has_changed {
             simulation.net().heal();
             for (one, other) in self.cuts.iter().flat_map(|(pairs, _)| pairs) {
@@ -62,8 +71,22 @@ impl Faults {
         Ok(())
     }
 
+    /// Cuts source broker `id` and the mirror cluster off from the rest of the source. The broker is
+    /// replaced without knowing it, and is the only one that the link reaches.
+    fn split(&mut self, id: i32, until: Monotonic, oracle: &Oracle) {
+        let source = Side::of(id);
+        let minority: Vec<i32> = source.other().nodes().chain([id]).collect();
+        let majority = source.nodes().filter(|other| *other != id);
+        let pairs = majority.flat_map(|a| minority.iter().map(move |b| (host(a), host(*b))));
+        self.cuts.push((pairs.collect(), until));
+        self.count += 1;
+        let until = until.as_secs_f64();
+        oracle
+            .note(&format!("node {id} and the link are cut off from the source until {until:.1}"));
+    }
+
     fn inject(&mut self, now: Monotonic, source: Side, slots: &mut [Slot], oracle: &Oracle) {
-        let mut until = now + Duration::from_millis(200 + self.random.below(8000));
+        let until = now + Duration::from_millis(200 + self.random.below(8000));
         let slot = &mut slots[self.random.below(slots.len() as u64) as usize];
         let id = slot.id;
         let mut cut = |one: &[i32], other: &[i32], until| {
@@ -73,7 +96,7 @@ impl Faults {
         let nodes = |side: Side| side.nodes().collect::<Vec<i32>>();
         let others =
             |side: Side, id: i32| side.nodes().filter(|it| *it != id).collect::<Vec<i32>>();
-        let fault = match self.random.below(8) {
+        let fault = match self.random.below(7) {
             0 => slot.end(&Crash::Killed, until).then(|| format!("node {id} is killed")),
             1 => slot.end(&Crash::PowerLossAll, until).then(|| format!("node {id} loses power")),
             2 => slot.stop(now).then(|| format!("node {id} is stopped")),
@@ -89,12 +112,9 @@ impl Faults {
                 cut(&[id], &others(Side::of(id), id), until);
                 Some(format!("node {id} is cut off from its cluster"))
             }
-            // A source broker is replaced without knowing it, and is the only one that the link reaches.
             _ => {
                 let id = source.nodes().start() + 1 + self.random.below(2) as i32;
-                until += Duration::from_secs(4);
-                cut(&others(source, id), &[vec![id], nodes(source.other())].concat(), until);
-                Some(format!("node {id} and the link are cut off from the source"))
+                return self.split(id, until + Duration::from_secs(4), oracle);
             }
         };
         if let Some(fault) = fault {

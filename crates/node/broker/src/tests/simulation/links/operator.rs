@@ -220,7 +220,31 @@ impl Operator {
         if pauses {
             self.set_link(mirror, &[("paused", "false")]).await?;
         }
+        if self.replicas > 1 && self.chance(6) {
+            self.replace_leader(source).await;
+        }
         Ok(moved)
+    }
+
+    /// Has a source leader replaced while the link still reaches it, and waits a while for its
+    /// successor to acknowledge a record. Random faults rarely line up like this.
+    async fn replace_leader(&self, source: &Cluster) {
+        let controller = BrokerId::new(*source.side.nodes().start());
+        let partitions = source.partitions().await.unwrap_or_default().into_iter();
+        let mut leaders = partitions.filter_map(|it| Some((it.index.get(), it.leader?)));
+        let Some((partition, leader)) = leaders.find(|(_, leader)| *leader != controller) else {
+            return;
+        };
+        self.oracle.state().leader_to_replace = Some(leader.get());
+        let began = self.oracle.now();
+        let is_written = || {
+            let state = self.oracle.state();
+            let mut recent = state.acknowledged.iter().filter(|it| it.at > began + RETRY_INTERVAL);
+            recent.any(|it| it.partition == partition)
+        };
+        while !is_written() && self.oracle.now() < began + Duration::from_secs(9) {
+            timer::sleep(&*self.env.clock, RETRY_INTERVAL).await;
+        }
     }
 
     /// Asks every broker of `cluster` for the lines that it returns under `option`.
