@@ -1,8 +1,8 @@
-//! The file that a topic is kept in.
+//! The archive file format of `keld topic save` and `keld topic load`.
 //!
-//! A row of frames, each with sums of its own, so that what is damaged or missing is known and the
-//! rest can be read. Frames are only ever added: a save that was interrupted goes on behind the last
-//! whole one, and a later save adds what came since.
+//! An archive is a sequence of frames, each with its own checksums, so damage can be located and
+//! the rest can still be read. Frames are only appended: an interrupted save resumes after the last
+//! intact frame, and a later save appends the new records.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -11,14 +11,14 @@
 //! | 5–7 | 0 |
 //! | 8–11 | partition of the records |
 //! | 12–19 | offset of the first record |
-//! | 20–27 | offset behind the last, also behind what was left out |
-//! | 28–31 | how many records |
-//! | 32–35 | bytes of the payload |
+//! | 20–27 | next offset to save, past any skipped records |
+//! | 28–31 | record count |
+//! | 32–35 | payload length in bytes |
 //! | 36–39 | CRC-32C of the payload |
-//! | 40–43 | CRC-32C of the bytes before |
-//! | 44– | payload: JSON of the topic, record batches as the log has them, nothing at the end |
+//! | 40–43 | CRC-32C of the preceding header bytes |
+//! | 44– | payload: topic metadata as JSON, record batches in log format, or empty for an end frame |
 //!
-//! All big-endian. Nothing in it depends on who produced the records.
+//! All integers are big-endian. Nothing in the format depends on the producer of the records.
 
 mod read;
 mod write;
@@ -41,7 +41,7 @@ enum Kind {
     End,
 }
 
-/// What stands in front of a payload.
+/// A frame header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Head {
     kind: Kind,
@@ -75,7 +75,7 @@ impl Head {
         head
     }
 
-    /// `None` for anything that is no head, or a damaged one.
+    /// Returns `None` if the magic, checksum or frame kind is invalid.
     fn decode(bytes: &[u8; HEAD]) -> Option<Self> {
         let (body, sum) = bytes.split_last_chunk::<4>()?;
         if !body.starts_with(&MAGIC) || crc32c(body) != u32::from_be_bytes(*sum) {
@@ -100,16 +100,16 @@ impl Head {
     }
 }
 
-/// What a file says of its topic.
+/// Topic metadata stored in an archive.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SavedTopic {
     pub(crate) name: String,
-    /// Of the topic, so that another one of the same name is told from it; empty where brokers have
-    /// none.
+    /// The topic ID, which distinguishes a recreated topic of the same name. Empty if the brokers
+    /// have no topic IDs.
     pub(crate) id: String,
     pub(crate) partitions: i32,
     pub(crate) replicas: usize,
-    /// Settings of the topic itself, without defaults.
+    /// Topic-level config overrides, without defaults.
     pub(crate) configs: BTreeMap<String, String>,
 }
 

@@ -1,4 +1,4 @@
-//! Verbs for programs in this process: what `-o json` prints, as a value.
+//! Runs a subcommand in-process and returns its `-o json` output as a value.
 
 use keld_env::Env;
 use serde_json::{Value, json};
@@ -9,19 +9,19 @@ use crate::failure::{Failure, Refused};
 use crate::stop::Stop;
 use crate::verbs;
 
-/// What came of a verb.
+/// The result of a subcommand that ran in-process.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Answered {
-    /// What it printed with `-o json`; null where that was nothing.
+    /// The `-o json` output, or null if there was none.
     pub value: Value,
-    /// What it said beside that.
+    /// The text written to standard error.
     pub said: String,
-    /// Why it was not done, or not all of it.
+    /// The error, if the command failed in whole or in part.
     pub refused: Option<Refused>,
 }
 
-/// Runs a verb: `words` without the program's name, `input` as its standard input. Nobody is asked
-/// anything, and signals are left to the process; `stop` ends it.
+/// Runs a subcommand. `words` excludes the program name and `input` is its standard input. The
+/// command never prompts and installs no signal handlers; `stop` cancels it.
 pub async fn answer(
     env: &Env,
     words: &[String],
@@ -33,7 +33,7 @@ pub async fn answer(
     console.keep_values();
     let line: Vec<String> =
         std::iter::once("keld".to_owned()).chain(words.iter().cloned()).collect();
-    // What all verbs need together is much for a stack, wherever this is called from.
+    // The combined future of all subcommands is too large for the caller's stack.
     let verb = Box::pin(verbs::answer(&mut console, env, &line, lent));
     let outcome = stop.ending(verb).await;
     console.flush();
@@ -46,7 +46,7 @@ pub async fn answer(
         (None, text) => serde_json::from_str(text).unwrap_or_else(|_| json!(text)),
     };
     let refused = match outcome {
-        // What it printed says it.
+        // The output already describes the failure.
         Ok(()) | Err(Failure::Silent) => None,
         Err(failure) => Some(failure.into()),
     };

@@ -1,4 +1,4 @@
-//! Where a command reads and writes: the process's streams, or buffers in tests.
+//! A command's standard streams: those of the process, or buffers in tests.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,7 +30,7 @@ impl Write for Buffer {
     }
 }
 
-/// Standard output, shared with the thread that writes what may take long.
+/// Standard output, shared with the thread that performs blocking writes.
 struct Output {
     stream: Box<dyn Write + Send>,
     failure: Option<io::Error>,
@@ -50,28 +50,28 @@ impl Output {
     }
 }
 
-/// The three streams of a command.
+/// A command's standard input, output and error.
 pub struct Console {
     out: Arc<Mutex<Output>>,
-    /// Ends when another thread has written what it was given.
+    /// Completes when the background write has finished.
     writing: Option<oneshot::Receiver<()>>,
     err: Box<dyn Write + Send + Sync>,
     input: Option<Box<dyn BufRead + Send + Sync>>,
-    /// Standard input is a terminal: prompts make sense.
+    /// Whether standard input is a terminal, so that prompts are possible.
     pub is_interactive: bool,
-    /// A write to standard output failed: nothing gets there any more.
+    /// Whether a write to standard output has failed. Later writes are discarded.
     pub is_closed: bool,
-    /// Standard error is a terminal: somebody watches.
+    /// Whether standard error is a terminal.
     pub(crate) is_watched: bool,
-    /// Columns of the terminal that standard output is; texts for people are wrapped there.
+    /// The terminal width of standard output, used to wrap human-readable text.
     pub(crate) columns: Option<usize>,
-    /// A line is drawn there that goes when something else is written.
+    /// Whether a status line is displayed. The next write erases it.
     has_status: bool,
-    /// What was answered in JSON, for a program in this process: it need not be written and read.
+    /// JSON results collected for an in-process caller, which avoids serializing and parsing them.
     values: Option<Vec<Value>>,
 }
 
-/// Columns of a terminal that does not tell.
+/// The width assumed when the terminal does not report one.
 const COLUMNS_DEFAULT: usize = 80;
 
 impl std::fmt::Debug for Console {
@@ -93,13 +93,13 @@ impl Console {
         }
     }
 
-    /// Buffers, for tests: standard output, standard error.
+    /// Creates a console backed by buffers and also returns its standard output and error.
     pub fn buffers(input: impl Into<Vec<u8>>) -> (Self, Buffer, Buffer) {
         let (out, err) = (Buffer::default(), Buffer::default());
         (Self::new(out.clone(), err.clone(), io::Cursor::new(input.into())), out, err)
     }
 
-    /// Any streams.
+    /// Creates a console from arbitrary streams.
     pub(crate) fn new(
         out: impl Write + Send + 'static,
         err: impl Write + Send + Sync + 'static,
@@ -119,21 +119,21 @@ impl Console {
         }
     }
 
-    /// Draws a line on the terminal in place of the one drawn before; without a terminal nothing.
+    /// Replaces the status line. Does nothing unless standard error is a terminal.
     pub(crate) fn status(&mut self, text: &str) {
         if !self.is_watched {
             return;
         }
         let width = terminal_size::terminal_size_of(io::stderr())
             .map_or(COLUMNS_DEFAULT, |(width, _)| usize::from(width.0));
-        // A line that wraps could not be drawn over.
+        // A wrapped line could not be overwritten.
         let text: String = text.chars().take(width.saturating_sub(1)).collect();
         self.flush();
         self.tell(&format!("\r{text}\x1b[K"));
         self.has_status = true;
     }
 
-    /// Takes the drawn line away, so that something else can stand there.
+    /// Erases the status line.
     pub(crate) fn clear_status(&mut self) {
         if std::mem::take(&mut self.has_status) {
             self.tell("\r\x1b[K");
@@ -146,7 +146,7 @@ impl Console {
         self.err.flush().ok();
     }
 
-    /// Uses standard output, unless it is closed or another thread has not finished with it.
+    /// Runs `act` on standard output, unless it is closed or a background write is in progress.
     fn with_output(&mut self, act: impl FnOnce(&mut Output)) {
         if self.is_closed || self.writing.is_some() {
             return;
@@ -167,7 +167,7 @@ impl Console {
         self.write(b"\n");
     }
 
-    /// Answers in JSON.
+    /// Outputs a JSON result.
     pub(crate) fn json(&mut self, value: Value) {
         match &mut self.values {
             Some(values) => values.push(value),
@@ -175,12 +175,12 @@ impl Console {
         }
     }
 
-    /// Keeps answers in JSON as they are from now on.
+    /// Collects later JSON results as values instead of printing them.
     pub(crate) fn keep_values(&mut self) {
         self.values = Some(Vec::new());
     }
 
-    /// The answers that were kept.
+    /// Takes the collected JSON results.
     pub(crate) fn take_values(&mut self) -> Vec<Value> {
         self.values.take().unwrap_or_default()
     }
@@ -191,13 +191,13 @@ impl Console {
         self.with_output(|out| out.write(bytes));
     }
 
-    /// Brings everything written to its reader.
+    /// Flushes standard output.
     pub fn flush(&mut self) {
         self.with_output(Output::flush);
     }
 
-    /// Writes bytes to their reader, who may take its time: other tasks go on meanwhile. When this
-    /// is given up, [`delivered`](Self::delivered) tells of its end.
+    /// Writes `bytes` on a blocking thread, so that a slow reader does not stall other tasks. If
+    /// this future is dropped, [`delivered`](Self::delivered) still waits for the write.
     pub(crate) async fn deliver(&mut self, env: &Env, bytes: Vec<u8>) {
         if self.is_closed {
             return;
@@ -210,36 +210,36 @@ impl Console {
             out.write(&bytes);
             out.flush();
             drop(out);
-            // The command may have given up on its reader.
+            // The command may have stopped waiting.
             done.send(()).ok();
         };
         self.writing = Some(writing);
-        // The work runs on although nobody waits for its end here.
+        // Dropping the handle detaches the work.
         drop(env.spawn.blocking("write output", Box::new(work)));
         self.delivered().await;
     }
 
-    /// Whether something was handed to another thread that it may not have written yet.
+    /// Whether a background write may still be in progress.
     pub(crate) fn is_delivering(&self) -> bool {
         self.writing.is_some()
     }
 
-    /// Waits until nothing is being delivered.
+    /// Waits for the background write to finish.
     pub(crate) async fn delivered(&mut self) {
         if let Some(writing) = &mut self.writing {
-            // An error is the end as well: of a thread that panicked.
+            // An error means that the thread panicked, which also ends the write.
             writing.await.ok();
             self.writing = None;
             self.flush();
         }
     }
 
-    /// Writes nothing more to standard output, whose reader does not take what is there.
+    /// Stops writing to standard output because its reader is stalled.
     pub(crate) fn give_up_output(&mut self) {
         self.is_closed = true;
     }
 
-    /// Why standard output takes no more, told once.
+    /// Takes the error that closed standard output.
     pub(crate) fn take_failure(&mut self) -> Option<io::Error> {
         if self.writing.is_some() {
             let reason = "its reader does not take what is there";
@@ -255,7 +255,7 @@ impl Console {
         self.tell(&format!("{}\n", text.as_ref()));
     }
 
-    /// Takes standard input, for a task that reads it beside this one. `None` the second time.
+    /// Takes standard input, for a separate task to read. Returns `None` on later calls.
     pub fn take_input(&mut self) -> Option<Box<dyn BufRead + Send + Sync>> {
         self.input.take()
     }

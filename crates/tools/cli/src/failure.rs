@@ -1,38 +1,36 @@
-//! Why a command ended early, and what to tell the user.
+//! Command errors and the hints shown with them.
 
 use keld_client::{ApiError, ClientError, TransactionError};
 
-/// A command that did not do what was asked.
+/// The error of a failed command.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The command line makes no sense; help follows.
+    /// The command line is invalid. Scripts print their help after the message.
     Usage(String),
-    /// Something failed; the text says what, the hint what to do.
+    /// An operation failed.
     Failed {
-        /// What failed.
+        /// The error message.
         message: String,
-        /// What to do about it.
+        /// A suggested fix.
         hint: Option<String>,
     },
-    /// Everything was said already.
+    /// The error has already been printed.
     Silent,
 }
 
-/// What a command gives.
+/// The result of a command.
 pub(crate) type Outcome = Result<(), Failure>;
 
 impl Failure {
-    /// Something failed.
     pub(crate) fn failed(message: impl Into<String>) -> Self {
         Self::Failed { message: message.into(), hint: None }
     }
 
-    /// The command line makes no sense.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::Usage(message.into())
     }
 
-    /// Adds what to do.
+    /// Adds a suggested fix to a `Failed` error.
     pub(crate) fn with_hint(self, hint: impl Into<String>) -> Self {
         match self {
             Self::Failed { message, .. } => Self::Failed { message, hint: Some(hint.into()) },
@@ -40,7 +38,7 @@ impl Failure {
         }
     }
 
-    /// The text alone.
+    /// The message without the hint.
     pub(crate) fn message(&self) -> &str {
         match self {
             Self::Usage(message) | Self::Failed { message, .. } => message,
@@ -64,7 +62,7 @@ impl From<ApiError> for Failure {
 impl From<TransactionError> for Failure {
     fn from(error: TransactionError) -> Self {
         let hint = match &error {
-            // Without another producer of the name it was the clock.
+            // Either another producer has the same transactional ID, or the transaction timed out.
             TransactionError::Fenced(_) => Some(
                 "give each producer a transactional id of its own; one that takes longer than \
                  transaction.timeout.ms is fenced, too",
@@ -81,14 +79,14 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-/// Why something was not done, for programs in this process.
+/// A command error, as returned to in-process callers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refused {
-    /// What failed.
+    /// The error message.
     pub message: String,
-    /// What to do about it.
+    /// A suggested fix.
     pub hint: Option<String>,
-    /// The question makes no sense, whatever the cluster is like.
+    /// Whether this is a usage error, which does not depend on the state of the cluster.
     pub is_misuse: bool,
 }
 

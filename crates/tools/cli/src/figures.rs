@@ -1,4 +1,5 @@
-//! What nodes of Keld tell of themselves beside Kafka's protocol (`crates/formats/diagnostics`).
+//! Queries the diagnostics that Keld nodes offer beyond the Kafka protocol
+//! (`crates/formats/diagnostics`).
 
 use futures_util::future::join_all;
 use keld_client::{Admin, ClientError};
@@ -6,7 +7,7 @@ use keld_diagnostics::Question;
 use keld_types::BrokerId;
 use serde_json::Value;
 
-/// Asks every broker. Those of Apache Kafka say nothing.
+/// Sends the query to every broker. Apache Kafka brokers return no data.
 pub(crate) async fn ask(
     admin: &Admin,
     question: &Question,

@@ -1,5 +1,5 @@
-//! Files that people write: settings, plans, lists. However they were saved, they read the same, and
-//! what cannot be read is refused with the file's name.
+//! Reads user-written files such as configs, plans and lists. The text encoding is detected, and
+//! errors name the file.
 
 use std::path::Path;
 
@@ -7,20 +7,20 @@ use keld_config::{Properties, Surroundings, Text, resolve};
 
 use crate::failure::Failure;
 
-/// The process's environment and files, for the variables of properties files.
+/// Gives config providers access to the process's environment variables and files.
 pub const SURROUNDINGS: Surroundings = Surroundings {
     variable: |name| std::env::var(name).ok(),
     file: |path| std::fs::read(path),
     real_path: |path| path.canonicalize(),
 };
 
-/// A text file.
+/// Reads a text file.
 pub(crate) fn text(path: &str) -> Result<String, Failure> {
     let text = Text::decode(bytes(path)?).and_then(Text::certain);
     text.map_err(|error| Failure::failed(format!("{path}: {error}")))
 }
 
-/// A properties file in Java's syntax, or none.
+/// Reads a Java properties file and resolves its variables. Empty if `path` is `None`.
 pub(crate) fn properties(path: Option<&str>) -> Result<Properties, Failure> {
     let Some(path) = path else { return Ok(Properties::new()) };
     let properties = Properties::read(bytes(path)?)

@@ -1,4 +1,4 @@
-//! kcat's format strings: a record as the user wants it printed.
+//! kcat-style format strings for printing records.
 
 use std::str::Chars;
 
@@ -6,7 +6,7 @@ use keld_client::ConsumerRecord;
 
 use crate::failure::Failure;
 
-/// A piece of a format.
+/// A literal or a placeholder of a format string.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Piece {
     Text(Vec<u8>),
@@ -28,7 +28,7 @@ enum Piece {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Format(Vec<Piece>);
 
-/// A word of the command line with its escapes resolved: shells hand `\t` on as it was typed.
+/// Resolves backslash escapes in an argument. Shells pass `\t` through unchanged.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, Failure> {
     let mut literal = Vec::with_capacity(text.len());
     let mut letters = text.chars();
@@ -41,7 +41,7 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, Failure> {
     Ok(literal)
 }
 
-/// Reads what follows a backslash.
+/// Parses the escape sequence after a backslash.
 fn escape(letters: &mut Chars<'_>, literal: &mut Vec<u8>) -> Result<(), Failure> {
     let byte = match letters.next() {
         Some('n') => b'\n',
@@ -65,7 +65,7 @@ fn escape(letters: &mut Chars<'_>, literal: &mut Vec<u8>) -> Result<(), Failure>
     Ok(())
 }
 
-/// The letters after `%`, for messages.
+/// The valid placeholders, for error messages.
 const LETTERS: &str = "%t %p %o %k %K %s %S %R %T %h %%";
 
 impl Format {
@@ -113,7 +113,7 @@ impl Format {
         Ok(Self(pieces))
     }
 
-    /// The bytes of a record.
+    /// Formats a record.
     pub(crate) fn print(&self, record: &ConsumerRecord) -> Vec<u8> {
         let mut out = Vec::new();
         let length = |field: &Option<bytes::Bytes>| {

@@ -1,5 +1,5 @@
-//! Transactions that hang: open in a partition, where the coordinator that would have to end them
-//! does not know that the partition takes part. They hold back every reader of committed records.
+//! Finds hanging transactions: those open in a partition that the transaction coordinator does not
+//! list as a participant. They block every `read_committed` consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +18,8 @@ pub(crate) struct Open {
     pub(crate) producer: ActiveProducer,
 }
 
-/// Finds those whose last record is older than `silent_since_ms`, as one broker knows them or the
-/// partitions' leaders.
+/// Finds hanging transactions whose last record is older than `silent_since_ms`. Queries `broker`
+/// if given, otherwise the partition leaders.
 pub(crate) async fn find(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -64,8 +64,9 @@ pub(crate) async fn find(
     Ok(open)
 }
 
-/// The partitions of these topics, or of all, with internal ones: offsets are written in transactions,
-/// too. With a broker only those it has a replica of.
+/// Lists the partitions of `topics`, or of all topics if it is empty. Internal topics are included
+/// because offsets are also written transactionally. With `broker`, lists only partitions that have
+/// a replica there.
 pub(crate) async fn partitions(
     admin: &Admin,
     topics: &[TopicName],
@@ -96,7 +97,8 @@ pub(crate) async fn partitions(
     Ok(partitions)
 }
 
-/// What ends a producer's open transaction in a partition. `None` for an epoch that no producer has.
+/// Builds the request that aborts a producer's open transaction in a partition. Returns `None` if
+/// the producer epoch is out of range.
 pub(crate) fn aborted(
     partition: &TopicPartition,
     producer: &ActiveProducer,
@@ -105,12 +107,13 @@ pub(crate) fn aborted(
         partition: partition.clone(),
         producer_id: producer.id,
         producer_epoch: i16::try_from(producer.epoch).ok()?,
-        // A producer without a marker so far has −1, and no coordinator is older than 0.
+        // A producer with no marker yet reports -1, and coordinator epochs start at 0.
         coordinator_epoch: producer.coordinator_epoch.max(0),
     })
 }
 
-/// Whether a coordinator will end it: it names the partitions that take part and have no marker yet.
+/// Whether a coordinator will complete the transaction. It lists the participating partitions that
+/// have no marker yet.
 fn is_known(
     open: &Open,
     ids: &BTreeMap<ProducerId, TransactionalId>,

@@ -1,7 +1,7 @@
-//! Standard input and files as a stream of records' texts, read beside the task that sends them.
+//! Splits standard input or a file into records, on a separate thread from the sender.
 //!
-//! Records are bytes and stay as they are. Only a byte-order mark at the very beginning is no part of
-//! the first one: UTF-8's is left out, and after UTF-16's the whole input is turned into UTF-8.
+//! Record bytes are passed through unchanged, except for a leading byte-order mark (BOM). A UTF-8
+//! BOM is dropped. After a UTF-16 BOM the whole input is transcoded to UTF-8.
 
 use std::io::{self, BufRead, Read};
 
@@ -12,17 +12,18 @@ use tokio::sync::mpsc;
 use crate::failure::Failure;
 use crate::stop::Stop;
 
-/// Pieces read ahead; a reader that is faster than the broker waits.
+/// Maximum number of records read ahead. Applies backpressure when the broker is slower than the
+/// input.
 const PIECES_AHEAD_MAX: usize = 1024;
 
-/// Longest piece: more than any broker takes in one record by default, and a bound on memory.
+/// Maximum record size. It exceeds any broker's default limit and bounds memory use.
 const PIECE_BYTES_MAX: usize = 64 << 20;
 
-/// Pieces of an input, split at a delimiter, without it.
+/// A stream of input records, split at a delimiter that is not included.
 #[derive(Debug)]
 pub(crate) struct Pieces {
     receiver: mpsc::Receiver<std::io::Result<Vec<u8>>>,
-    /// Until the command is asked to end: then what was read is all there is.
+    /// `None` once a stop was requested. After that, only records already read are returned.
     stop: Option<Stop>,
     is_cut: bool,
 }
@@ -35,7 +36,7 @@ impl Pieces {
             let mut input = match without_mark(input) {
                 Ok(input) => input,
                 Err(error) => {
-                    // Nobody reads any more when this fails.
+                    // A send fails only if the receiver is gone.
                     sender.blocking_send(Err(error)).ok();
                     return;
                 }
@@ -48,23 +49,23 @@ impl Pieces {
                     Ok(_) => (Ok(piece), false),
                     Err(error) => (Err(error), true),
                 };
-                // The command may have ended meanwhile: then nobody reads any more.
+                // The receiver is gone if the command has ended.
                 if sender.blocking_send(piece).is_err() || is_last {
                     return;
                 }
             }
         };
-        // The work runs on although nobody waits for its end.
+        // Dropping the handle detaches the work.
         drop(env.spawn.blocking("read input", Box::new(work)));
         Self { receiver, stop: Stop::on_signals(env).ok(), is_cut: false }
     }
 
-    /// Whether the command was asked to end before the input did.
+    /// Whether a stop was requested before the end of the input.
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut
     }
 
-    /// The next piece; `None` at the end.
+    /// Returns the next record, or `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         let piece = match &mut self.stop {
             None => self.receiver.recv().await,
@@ -87,11 +88,11 @@ impl Pieces {
     }
 }
 
-/// The input behind its byte-order mark.
+/// Strips the byte-order mark and transcodes UTF-16 input.
 fn without_mark(mut input: Box<dyn BufRead + Send>) -> io::Result<Box<dyn BufRead + Send>> {
     const MARKS: [&[u8]; 3] = [&UTF_8_MARK, &[0xff, 0xfe], &[0xfe, 0xff]];
     let mut head = Vec::new();
-    // A byte at a time: somebody may be typing, and a first line can be shorter than a mark.
+    // Read one byte at a time: input may be interactive, and its first line shorter than a BOM.
     while MARKS.iter().any(|mark| mark.len() > head.len() && mark.starts_with(&head)) {
         let Some(byte) = input.fill_buf()?.first().copied() else { break };
         input.consume(1);
@@ -106,20 +107,20 @@ fn without_mark(mut input: Box<dyn BufRead + Send>) -> io::Result<Box<dyn BufRea
     }
 }
 
-/// UTF-16 turned into UTF-8 as it is read.
+/// A reader that transcodes UTF-16 to UTF-8.
 struct Utf16 {
     input: Box<dyn BufRead + Send>,
     order: ByteOrder,
-    /// UTF-8, given out up to `at`.
+    /// Transcoded bytes, consumed up to `at`.
     ready: Vec<u8>,
     at: usize,
 }
 
 impl Utf16 {
-    /// Bytes turned at a time.
+    /// Bytes transcoded per refill.
     const TURNED: usize = 8 * 1024;
 
-    /// A unit; `None` at the end.
+    /// Reads a UTF-16 code unit, or `None` at the end.
     fn unit(&mut self) -> io::Result<Option<u16>> {
         let mut bytes = [0; 2];
         let Some(first) = self.input.fill_buf()?.first().copied() else { return Ok(None) };
@@ -129,7 +130,7 @@ impl Utf16 {
         Ok(Some(self.order.unit(bytes)))
     }
 
-    /// The next letter; `None` at the end.
+    /// Reads a character, or `None` at the end.
     fn letter(&mut self) -> io::Result<Option<char>> {
         let Some(first) = self.unit()? else { return Ok(None) };
         let second = if (0xd800..0xdc00).contains(&first) { self.unit()? } else { None };
@@ -151,7 +152,7 @@ impl BufRead for Utf16 {
             self.ready.clear();
             self.at = 0;
             let mut buffer = [0; 4];
-            // A line is given out at once: more may come much later.
+            // Return each line immediately, because the next may arrive much later.
             while self.ready.len() < Self::TURNED && !self.ready.ends_with(b"\n") {
                 let Some(letter) = self.letter()? else { break };
                 self.ready.extend_from_slice(letter.encode_utf8(&mut buffer).as_bytes());
@@ -173,7 +174,7 @@ impl Read for Utf16 {
     }
 }
 
-/// Reads up to the delimiter, which is left out; gives the bytes consumed, 0 at the end.
+/// Reads up to the delimiter and discards it. Returns the bytes consumed, or 0 at the end.
 fn read_piece(
     input: &mut dyn BufRead,
     delimiter: u8,
@@ -211,7 +212,7 @@ mod tests {
     use super::*;
 
     fn read(bytes: &[u8], delimiter: u8) -> io::Result<Vec<Vec<u8>>> {
-        // One byte a read, as a slow pipe gives them.
+        // One byte per read, like a slow pipe.
         let slow = io::BufReader::with_capacity(1, io::Cursor::new(bytes.to_vec()));
         let mut input = without_mark(Box::new(slow))?;
         let mut pieces = Vec::new();

@@ -1,7 +1,8 @@
-//! A record as a line of JSON: what `keld consume -J` writes and `keld produce -J` reads.
+//! The JSON Lines record format that `keld consume -J` writes and `keld produce -J` reads.
 //!
-//! Keys, values and headers stand there as text. Bytes that are no text cannot: they stand beside it
-//! in `key_base64`, `value_base64`, or in `key_hex`, `value_hex`, which win when the line is read.
+//! Keys, values and headers are JSON strings. Bytes that are not valid UTF-8 are also written to
+//! `key_base64` and `value_base64`, or `key_hex` and `value_hex`. Those fields take precedence when
+//! the line is read.
 
 use bytes::Bytes;
 use keld_client::{ConsumerRecord, ProducerRecord};
@@ -9,7 +10,7 @@ use keld_record::Header;
 use keld_types::{PartitionIndex, TopicName};
 use serde_json::{Map, Value, json};
 
-/// How bytes that are no text are written.
+/// The encoding of bytes that are not valid UTF-8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 pub(crate) enum Binary {
     /// In `key_base64` and `value_base64`.
@@ -42,7 +43,7 @@ impl Binary {
     }
 }
 
-/// The record's object.
+/// Converts a record to its JSON object.
 pub(crate) fn write(record: &ConsumerRecord, binary: Binary) -> Value {
     let headers: Vec<Value> = record
         .headers
@@ -65,7 +66,7 @@ pub(crate) fn write(record: &ConsumerRecord, binary: Binary) -> Value {
     object.into()
 }
 
-/// Bytes as text, and exactly where they are no text.
+/// Inserts `bytes` as a string, plus a lossless encoding if they are not valid UTF-8.
 fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>, binary: Binary) {
     let text = bytes.map(|bytes| String::from_utf8_lossy(bytes));
     object.insert(name.to_owned(), json!(text));
@@ -74,18 +75,18 @@ fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>, binar
     }
 }
 
-/// What a line says.
+/// A parsed input line.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Line {
-    /// The topic it was in.
+    /// The record's original topic.
     pub(crate) topic: Option<String>,
-    /// The partition it was in.
+    /// The record's original partition.
     pub(crate) partition: Option<PartitionIndex>,
-    /// For the topic given, and any partition.
+    /// The record, addressed to the target topic with no partition set.
     pub(crate) record: ProducerRecord,
 }
 
-/// Reads a line; the error says what is wrong with it.
+/// Parses a line.
 pub(crate) fn read(line: &[u8], topic: &TopicName) -> Result<Line, String> {
     let object = match serde_json::from_slice(line) {
         Ok(Value::Object(object)) => object,
@@ -143,7 +144,7 @@ fn number(object: &Map<String, Value>, name: &str) -> Result<Option<i64>, String
     }
 }
 
-/// The head of a value, for messages.
+/// The first 40 characters of a value, for error messages.
 fn shown(value: &Value) -> String {
     value.to_string().chars().take(40).collect()
 }

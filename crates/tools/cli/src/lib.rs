@@ -1,4 +1,4 @@
-//! Command-line tools: keld's verbs and Kafka's scripts by name, over the client.
+//! The `keld` subcommands and Kafka-compatible scripts, built on `keld-client`.
 //!
 //! ```text
 //! keld topic | produce | consume | group | transaction | config | apply | acl | schema | role |
@@ -7,11 +7,11 @@
 //! kafka-configs, kafka-get-offsets, kafka-dump-log, kafka-reassign-partitions,
 //! kafka-leader-election, kafka-metadata-quorum, kafka-features, kafka-cluster, kafka-log-dirs,
 //! kafka-broker-api-versions, kafka-share-groups, kafka-streams-groups, kafka-transactions, kafka-acls,
-//! kafka-console-share-consumer (also with .sh, also as a link's name)
+//! kafka-console-share-consumer (also with .sh, or as the name of a symlink)
 //! ```
 //!
-//! The verbs print tables or JSON and say what to do next when something fails. The scripts take
-//! Kafka's flags and print Kafka's lines, so that what reads them cannot tell the difference.
+//! Subcommands (called verbs in the code) print tables or JSON and suggest a fix when they fail.
+//! The scripts accept Kafka's flags and print Kafka's output, so existing automation keeps working.
 
 mod archive;
 mod asking;
@@ -62,16 +62,16 @@ pub use verbs::{Piece, Records, Tail, Wanted, write_record};
 
 use crate::scripts::Script;
 
-/// What other crates of this one's layer do for commands: the binary hands them in.
+/// Services from other crates of the same layer, injected by the binary.
 #[derive(Clone, Copy, Debug)]
 pub struct Lent {
-    /// Schemas.
+    /// Opens the schema registry.
     pub registry: OpenRegistry,
-    /// Pipes.
+    /// Opens the pipe manager.
     pub pipes: OpenPipes,
 }
 
-/// Whether a program or first argument is one of Kafka's scripts, as `bin/kafka-topics.sh`.
+/// Whether a program name or first argument names a Kafka script, such as `bin/kafka-topics.sh`.
 pub fn is_kafka_script(name: &str) -> bool {
     Script::by_name(name).is_some()
 }
@@ -81,25 +81,25 @@ pub fn kafka_scripts() -> impl Iterator<Item = &'static str> {
     Script::names()
 }
 
-/// Whether a first argument is one of the verbs here.
+/// Whether `name` is a subcommand of this crate.
 pub fn is_verb(name: &str) -> bool {
     verbs::NAMES.iter().any(|(verb, _)| *verb == name)
 }
 
-/// The verbs with what they do, for the binary's help.
+/// The name and summary of each subcommand, for the binary's help.
 pub fn verbs() -> impl Iterator<Item = (&'static str, &'static str)> {
     verbs::NAMES.into_iter()
 }
 
-/// The verbs with all their options, for completions.
+/// The clap definition of all subcommands, for shell completions.
 pub fn command() -> clap::Command {
     verbs::command()
 }
 
-/// Runs a command of the process to its end: `arguments` with the program's name in front.
+/// Runs a command to completion on a runtime of its own. `arguments` starts with the program name.
 ///
-/// Starts a runtime of its own. The program's name or its first argument must be a script's name,
-/// or the first argument a verb; anything else is a usage error.
+/// The program name must be a script name, or the first argument a script name or a subcommand.
+/// Anything else is a usage error.
 pub fn run(arguments: Vec<OsString>, lent: Lent) -> ExitCode {
     let runtime = match OsRuntime::start(1, 4) {
         Ok(runtime) => runtime,
@@ -113,11 +113,11 @@ pub fn run(arguments: Vec<OsString>, lent: Lent) -> ExitCode {
         let mut console = Console::process();
         run_with(&mut console, &env, arguments, lent).await
     });
-    // `None` is a panic, which has told of itself.
+    // `None` means a panic, whose message has already been printed.
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
 }
 
-/// Runs a command with the given streams and environment; gives the exit code.
+/// Runs a command with the given streams and environment, and returns the exit code.
 pub async fn run_with(
     console: &mut Console,
     env: &Env,
@@ -143,7 +143,7 @@ pub async fn run_with(
     };
     console.flush();
     match console.take_failure() {
-        // `head` and its like have seen enough.
+        // A broken pipe is no error: a reader such as `head` has seen enough.
         None => code,
         Some(error) if error.kind() == ErrorKind::BrokenPipe => code,
         Some(error) => {

@@ -1,7 +1,7 @@
-//! Pages of the manual, from the tables that `--help` prints.
+//! Generates man pages from the definitions behind `--help`.
 //!
-//! Pages are in the macros of `man`. A verb with verbs of its own has one page: what several of them
-//! take is told once, at its end.
+//! Pages use the `man` macros. A subcommand with nested subcommands gets one page, which lists
+//! their shared options once at the end.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,19 +11,19 @@ use clap::{Arg, Command};
 use crate::options::{Argument, OptionSpec, help_order};
 use crate::scripts::Script;
 
-/// A page by the name of what it is about, such as `keld-topic`; all are of section 1.
+/// A section 1 man page.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManualPage {
-    /// The name.
+    /// The page name, such as `keld-topic`.
     pub name: String,
-    /// The source.
+    /// The roff source.
     pub text: String,
 }
 
-/// Pages of a command and of each verb that it has.
+/// Generates the pages for a command and each of its subcommands.
 pub fn manual_of(command: &Command) -> Vec<ManualPage> {
     let mut command = command.clone();
-    // Names of verbs and options for all of them are complete only then.
+    // `build` fills in full subcommand names and global options.
     command.build();
     let mut pages = vec![page(&command, command.get_name())];
     for verb in visible(&command) {
@@ -37,7 +37,7 @@ pub fn manual_of_scripts() -> Vec<ManualPage> {
     Script::names().filter_map(|name| Some(script(name, Script::by_name(name)?))).collect()
 }
 
-/// A page with a text as it is.
+/// Generates a page whose body is `text`, verbatim.
 pub fn manual_of_text(name: &str, about: &str, text: &str) -> ManualPage {
     let mut roff = Roff::new(name, about);
     roff.heading("description");
@@ -45,7 +45,7 @@ pub fn manual_of_text(name: &str, about: &str, text: &str) -> ManualPage {
     ManualPage { name: name.to_owned(), text: roff.0 }
 }
 
-/// The source of a page.
+/// A builder of roff source.
 struct Roff(String);
 
 impl Roff {
@@ -62,9 +62,9 @@ impl Roff {
     }
 
     fn line(&mut self, line: &str) {
-        // What begins with a dot or a quote would be taken for a macro.
+        // roff would treat a line that starts with a dot or a quote as a macro.
         let guard = if line.starts_with(['.', '\'']) { "\\&" } else { "" };
-        // A String takes every write.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(self.0, "{guard}{line}");
     }
 
@@ -116,7 +116,7 @@ fn usage(command: &Command) -> String {
 fn page(command: &Command, name: &str) -> ManualPage {
     let mut roff = Roff::new(name, &about(command));
     roff.heading("synopsis");
-    // The verbs of the whole program have pages of their own.
+    // Top-level subcommands have their own pages.
     let verbs: Vec<&Command> = visible(command).collect();
     let has_pages = !name.contains('-');
     if verbs.is_empty() || has_pages {
@@ -137,7 +137,8 @@ fn page(command: &Command, name: &str) -> ManualPage {
         roff.heading("options");
         options(command).for_each(|option| describe(&mut roff, option));
     } else {
-        // By what is said of it: the same letter may mean something else elsewhere.
+        // Compare options by their help text too: a flag may mean different things in different
+        // subcommands.
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for option in verbs.iter().flat_map(|verb| options(verb)) {
             *counts.entry(shown(option)).or_default() += 1;

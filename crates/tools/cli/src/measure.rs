@@ -1,4 +1,4 @@
-//! Records sent and read with their times: what `keld bench` and Kafka's scripts for it share.
+//! Load generation and latency measurement, shared by `keld bench` and the Kafka perf-test scripts.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,21 +13,21 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::failure::{Failure, Outcome};
 
-/// The longest time that is told apart from longer ones.
+/// The largest latency that the histogram can record.
 const TIME_MAX: Duration = Duration::from_secs(3600);
 
-/// Records whose answers are waited for; the producer's memory is the other bound.
+/// Maximum number of records awaiting an ack. The producer's buffer is the other limit.
 const UNDER_WAY_MAX: usize = 200_000;
 
-/// Letters that records are cut from.
+/// Minimum size in bytes of the random text from which payloads are sliced.
 const LETTERS_MIN: usize = 1 << 20;
 
-/// What was counted.
+/// Record and byte counts with a latency histogram.
 #[derive(Clone, Debug)]
 pub(crate) struct Figures {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
-    /// In microseconds.
+    /// Latencies in microseconds.
     times: Histogram<u64>,
 }
 
@@ -55,7 +55,7 @@ impl Figures {
         self.times.add(&other.times).expect("both have the same bounds");
     }
 
-    /// The time that this part of all did not exceed, in milliseconds; none without times.
+    /// The latency at quantile `part` in milliseconds, or `None` if there are no samples.
     pub(crate) fn quantile_ms(&self, part: f64) -> Option<f64> {
         (!self.times.is_empty()).then(|| self.times.value_at_quantile(part) as f64 / 1000.0)
     }
@@ -69,14 +69,14 @@ impl Figures {
     }
 }
 
-/// Figures that a task adds to while somebody shows them.
+/// Statistics shared between a measuring task and the reporter.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally(Arc<Mutex<Counted>>);
 
 #[derive(Debug, Default)]
 struct Counted {
     all: Figures,
-    /// Since they were taken last.
+    /// Statistics since the last `take_recent`.
     recent: Figures,
     failed: u64,
     failure: Option<ClientError>,
@@ -102,12 +102,12 @@ impl Tally {
         self.counted().all.clone()
     }
 
-    /// What was added since the last call.
+    /// Takes the statistics gathered since the previous call.
     pub(crate) fn take_recent(&self) -> Figures {
         std::mem::take(&mut self.counted().recent)
     }
 
-    /// How many records were not written, and why the first was not.
+    /// Fails with the number of failed records and the first error, if any record failed.
     pub(crate) fn check(&self) -> Outcome {
         let counted = self.counted();
         let Some(error) = counted.failure.clone() else { return Ok(()) };
@@ -117,8 +117,7 @@ impl Tally {
     }
 }
 
-/// Random letters: what they are made of does not matter, but that they cannot be compressed to
-/// nothing.
+/// Payloads of random letters, so that compression cannot shrink them to nothing.
 #[derive(Clone, Debug)]
 pub(crate) struct Letters {
     text: Bytes,
@@ -126,7 +125,7 @@ pub(crate) struct Letters {
 }
 
 impl Letters {
-    /// For records of this size.
+    /// Creates a generator for payloads of `size` bytes.
     pub(crate) fn new(random: &dyn Random, size: usize) -> Self {
         let length = size.saturating_mul(2).max(LETTERS_MIN);
         let mut text = Vec::with_capacity(length + 8);
@@ -136,28 +135,28 @@ impl Letters {
         Self { text: text.into(), size }
     }
 
-    /// The value of a record by its number.
+    /// The payload of record `number`.
     pub(crate) fn value(&self, number: u64) -> Bytes {
         let places = (self.text.len() - self.size).max(1) as u64;
-        // A prime step, so that neighbours differ.
+        // A prime stride makes consecutive records differ.
         let at = usize::try_from(number.wrapping_mul(7919) % places).unwrap_or(0);
         self.text.slice(at..at + self.size)
     }
 }
 
-/// What is sent.
+/// A producer workload.
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
     pub(crate) topic: TopicName,
-    /// Records a second; as many as go when there is none.
+    /// Records per second. `None` means unthrottled.
     pub(crate) rate: Option<f64>,
-    /// The most records.
+    /// Maximum number of records.
     pub(crate) records: u64,
-    /// When to end.
+    /// The deadline.
     pub(crate) until: Option<Monotonic>,
 }
 
-/// Sends records until all are sent or time is up, and waits for their answers.
+/// Sends records until the count or the deadline is reached, then waits for their acks.
 pub(crate) async fn produce(
     env: &Env,
     producer: &Producer,
@@ -191,12 +190,12 @@ pub(crate) async fn produce(
     }
     drop(sent);
     producer.flush().await;
-    // An error is the end as well.
+    // An error also means that the collector has ended.
     end.await.ok();
     tally.check()
 }
 
-/// A record on its way.
+/// An in-flight record.
 #[derive(Debug)]
 struct Sent {
     delivery: Delivery,
@@ -208,7 +207,7 @@ async fn answer(sent: Sent) -> (Option<ClientError>, Monotonic, usize) {
     (sent.delivery.await.err(), sent.at, sent.bytes)
 }
 
-/// Notes when answers come, beside the task that sends.
+/// Records ack latencies. Runs concurrently with the sending task.
 async fn collect(
     clock: Arc<dyn Clock>,
     mut sent: mpsc::Receiver<Sent>,
@@ -237,7 +236,7 @@ async fn collect(
     over.send(()).ok();
 }
 
-/// Reads until so many records came, or time is up, or nothing came for a while.
+/// Consumes until `records` have arrived, the deadline passes, or nothing arrives for `patience`.
 pub(crate) async fn consume(
     env: &Env,
     consumer: &mut Consumer,

@@ -1,6 +1,7 @@
-//! Points in time as people write them: `10m` and `2d` ago, `14:30`, `yesterday`, `2026-05-01`.
+//! Parses human-friendly times: `10m` or `2d` (ago), `14:30`, `yesterday`, `2026-05-01`.
 //!
-//! A date or a time of day without a zone is that of this machine: [`shown`] says which one was meant.
+//! A date or time without a zone is in the local time zone. [`shown`] prints the zone that was
+//! used.
 
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
@@ -8,32 +9,31 @@ use jiff::{Timestamp, Zoned};
 
 use crate::failure::Failure;
 
-/// Numbers below this are no milliseconds since 1970 that anybody means, but a duration without its
-/// unit.
+/// A smaller bare number is taken for a duration with a missing unit, not for epoch milliseconds.
 const MILLISECONDS_MIN: i64 = 100_000_000_000;
 
 /// A point in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Moment {
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub(crate) ms: i64,
-    /// The text names no zone: it depends on where it is read.
+    /// Whether the input had no zone and was interpreted in the local one.
     pub(crate) is_local: bool,
 }
 
-/// This machine's time zone, and the time there.
+/// The given time in the system's time zone.
 pub(crate) fn now(wall_ms: i64) -> Zoned {
     Timestamp::from_millisecond(wall_ms).unwrap_or_default().to_zoned(TimeZone::system())
 }
 
-/// A time with the name of its zone.
+/// Formats a time with its zone abbreviation.
 pub(crate) fn shown(ms: i64, now: &Zoned) -> String {
     let time = Timestamp::from_millisecond(ms).unwrap_or_default();
     time.to_zoned(now.time_zone().clone()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
 }
 
 impl Moment {
-    /// Reads a text as somebody means it who writes it `now`.
+    /// Parses `text` relative to `now`.
     pub(crate) fn parse(text: &str, now: &Zoned) -> Result<Self, Failure> {
         let text = text.trim();
         let exactly = |ms| Self { ms, is_local: false };
@@ -62,7 +62,7 @@ impl Moment {
     }
 }
 
-/// A date or a time of day; the latter is the last one that has passed.
+/// Parses a date or a time of day. A time of day means its most recent occurrence.
 fn civil(text: &str, now: &Zoned) -> Option<DateTime> {
     let today = now.date();
     match text {
@@ -79,12 +79,12 @@ fn civil(text: &str, now: &Zoned) -> Option<DateTime> {
     text.parse().ok()
 }
 
-/// A duration of weeks and shorter, as `1h30m`, `2 days` or ISO 8601 has it.
+/// Parses a duration such as `1h30m`, `2 days` or ISO 8601. The largest unit is weeks.
 pub(crate) fn duration_ms(text: &str) -> Option<i64> {
     let span: jiff::Span = text.parse().ok()?;
     let relative = jiff::SpanRelativeTo::days_are_24_hours();
     let total = span.total((jiff::Unit::Millisecond, relative)).ok()?;
-    // Beyond this the milliseconds of a double are not exact, and no log is that old.
+    // Beyond this an `f64` cannot represent milliseconds exactly, and no log is that old.
     if !total.is_finite() || total.abs() > 9e15 {
         return None;
     }

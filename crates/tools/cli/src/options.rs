@@ -1,5 +1,5 @@
-//! Long options as Kafka's scripts take them: `--name value`, `--name=value`, unambiguous
-//! abbreviations, options that may stand several times.
+//! Option parsing compatible with Kafka's scripts: `--name value`, `--name=value`, unambiguous
+//! abbreviations and repeated options.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -8,14 +8,14 @@ use keld_config::nearest;
 
 use crate::failure::Failure;
 
-/// What follows an option.
+/// Whether an option takes a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Argument {
-    /// Nothing.
+    /// No value.
     None,
-    /// A value, described by this word.
+    /// A required value, with its placeholder for the help.
     Required(&'static str),
-    /// A value or nothing.
+    /// An optional value, with its placeholder for the help.
     Optional(&'static str),
 }
 
@@ -50,7 +50,7 @@ pub(crate) const fn maybe(
     OptionSpec { name, argument: Argument::Optional(described_as), help }
 }
 
-/// A command of a script that has several, as argparse4j calls them: a word among the options.
+/// A subcommand of a script, in the style of argparse4j: a positional word among the options.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CommandSpec {
     pub(crate) name: &'static str,
@@ -58,13 +58,13 @@ pub(crate) struct CommandSpec {
     pub(crate) help: &'static str,
 }
 
-/// A short name of an option: the letter as it is written, the long name without dashes.
+/// A short option with its dash, and its long name without dashes.
 pub(crate) type Short = (&'static str, &'static str);
 
-/// The options of one call, in the order given.
+/// The parsed options of an invocation. Repeated values keep their order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
-    /// The command, of a script that has commands.
+    /// The subcommand, if the script has any.
     pub(crate) command: &'static str,
     values: BTreeMap<&'static str, Vec<String>>,
     /// The arguments as they were given, for messages.
@@ -72,7 +72,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Reads arguments against the options a script has.
+    /// Parses `arguments` against a script's option definitions.
     pub(crate) fn parse(specs: &[OptionSpec], arguments: &[String]) -> Result<Self, Failure> {
         let mut options = Self { line: arguments.join(" "), ..Self::default() };
         let mut arguments = arguments.iter().peekable();
@@ -110,8 +110,8 @@ impl Options {
         Ok(options)
     }
 
-    /// Reads arguments of a script with commands: options for all, a command, options of its own.
-    /// Help is given without a command, too.
+    /// Parses common options, then a subcommand and its options. `--help` and `--version` need no
+    /// subcommand.
     pub(crate) fn parse_command(
         common: &[OptionSpec],
         commands: &[CommandSpec],
@@ -150,22 +150,22 @@ impl Options {
         Ok(Self { command: command.name, ..Self::parse(&specs, &rest)? })
     }
 
-    /// The option was given.
+    /// Whether the option was given.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
 
-    /// Its last value.
+    /// The option's last value.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.last().map(String::as_str)
     }
 
-    /// All its values.
+    /// All values of the option.
     pub(crate) fn all(&self, name: &str) -> &[String] {
         self.values.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Its value as a number.
+    /// The option's value, parsed as a number.
     pub(crate) fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
         self.get(name)
             .map(|text| {
@@ -176,7 +176,7 @@ impl Options {
             .transpose()
     }
 
-    /// Its value, which must be there.
+    /// The value of a required option.
     pub(crate) fn required(&self, name: &str) -> Result<&str, Failure> {
         self.get(name)
             .ok_or_else(|| Failure::usage(format!("Missing required argument \"[{name}]\"")))
@@ -190,7 +190,7 @@ impl Options {
         Err(Failure::usage(format!("Missing required argument \"[{name}]\"")))
     }
 
-    /// Fails when `name` stands together with one of `others`.
+    /// Fails if `name` is combined with one of `others`.
     pub(crate) fn exclude(&self, name: &str, others: &[&str]) -> Result<(), Failure> {
         match others.iter().find(|other| self.has(name) && self.has(other)) {
             None => Ok(()),
@@ -200,7 +200,7 @@ impl Options {
         }
     }
 
-    /// Fails unless exactly one of `names` was given; gives it.
+    /// Returns the one of `names` that was given. Fails if there are none or several.
     pub(crate) fn exactly_one(
         &self,
         names: &[&'static str],
@@ -224,7 +224,7 @@ fn find<'a>(specs: &'a [OptionSpec], name: &str) -> Result<&'a OptionSpec, Failu
         _ => {
             let mut message = format!("{name} is not a recognized option");
             if let Some(near) = nearest(name, specs.iter().map(|spec| spec.name)) {
-                // A String takes every write.
+                // Writing to a `String` cannot fail.
                 let _ = write!(message, "; did you mean --{near}?");
             }
             Err(Failure::usage(message))
@@ -236,7 +236,7 @@ fn stray(argument: &str) -> String {
     format!("Found non-option argument {argument}; options begin with --")
 }
 
-/// Options in the order in which help names them.
+/// Sorts options alphabetically, as the help lists them.
 pub(crate) fn help_order(specs: &[OptionSpec]) -> Vec<&OptionSpec> {
     let mut sorted: Vec<&OptionSpec> = specs.iter().collect();
     sorted.sort_by_key(|spec| spec.name);
@@ -254,7 +254,7 @@ pub(crate) fn help(purpose: &str, specs: &[OptionSpec]) -> String {
     let width = sorted.iter().map(|spec| left(spec).len()).max().unwrap_or(0).min(40);
     let mut text = format!("{purpose}\n\n");
     for spec in sorted {
-        // A String takes every write.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{:width$}  {}", left(spec), spec.help);
     }
     text
@@ -268,7 +268,7 @@ pub(crate) fn command_help(
 ) -> String {
     let mut text = help(purpose, common);
     for command in commands {
-        // A String takes every write.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text);
         text.push_str(&help(&format!("{}: {}", command.name, command.help), command.options));
     }

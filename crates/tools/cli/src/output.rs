@@ -1,20 +1,20 @@
-//! Rows as a table for people or as JSON for programs.
+//! Renders rows as a table or as JSON.
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 
 use crate::console::Console;
 
-/// Narrower columns of text nobody reads.
+/// Minimum width of wrapped text.
 const WIDTH_MIN: usize = 20;
 
-/// Which of the two.
+/// The output format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 pub(crate) enum Form {
-    /// Columns.
+    /// Human-readable table.
     #[default]
     Table,
-    /// An array of objects.
+    /// JSON.
     Json,
 }
 
@@ -46,7 +46,7 @@ impl Rows {
         }
     }
 
-    /// An array of objects.
+    /// The rows as an array of objects.
     pub(crate) fn json(&self) -> Value {
         let object = |row: &Vec<Value>| -> Value {
             let fields = self.columns.iter().zip(row);
@@ -79,7 +79,8 @@ impl Rows {
     }
 }
 
-/// A text behind a first word, in lines of so many columns; all in one line where nobody says.
+/// Prints `text` after `first` with a hanging indent, wrapped at `columns`. `None` disables
+/// wrapping.
 pub(crate) fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
     let indent = first.chars().count() + 1;
     let width = columns.map_or(usize::MAX, |columns| columns.saturating_sub(indent).max(WIDTH_MIN));

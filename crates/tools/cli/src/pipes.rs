@@ -1,5 +1,5 @@
-//! The cluster's pipes as commands ask for them. Another crate carries that out, which this one does not
-//! know: the binary hands it in.
+//! The interface through which commands manage pipes (built-in connectors). The binary injects the
+//! implementation from another crate.
 
 use std::sync::Arc;
 
@@ -9,27 +9,28 @@ use keld_pipes::{Change, Classes, Item, Kinds, Latest, Pipe, Refused, State};
 
 use crate::failure::Failure;
 
-/// Why a change of pipes was not made.
+/// The error of a rejected or failed pipe change.
 pub type PipeRefusal = Refused<ClientError>;
 
-/// Who knows the cluster's pipes.
+/// Manages a cluster's pipes.
 pub trait Pipes: Send + Sync {
-    /// Sources and sinks that there are.
+    /// The available source and sink types.
     fn kinds(&self) -> Kinds;
 
-    /// What is declared, and how it does.
+    /// Returns the pipe definitions and their status.
     fn state(&self) -> BoxFuture<Result<State, ClientError>>;
 
-    /// Makes a change. False if all is so already.
+    /// Applies a change. Returns `false` if it had no effect.
     fn change(&self, change: Change) -> BoxFuture<Result<bool, PipeRefusal>>;
 
-    /// What a pipe's source makes of a sample, at a time in nanoseconds.
+    /// Parses sample input with a pipe's source, at the time `now_ns` in nanoseconds.
     fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String>;
 
-    /// What the cluster has now of the topics in which a pipe's steps look keys up.
+    /// Loads the current contents of the lookup topics that a pipe's transforms use.
     fn latest(&self, pipe: &Pipe) -> BoxFuture<Result<Latest, String>>;
 
-    /// Runs pipes in this process, under a name for this machine, until `end`; how they did.
+    /// Runs pipes in this process, as the host `name`, until `end` completes. Returns their final
+    /// status.
     fn run(
         &self,
         pipes: Vec<Pipe>,
@@ -39,7 +40,7 @@ pub trait Pipes: Send + Sync {
     ) -> BoxFuture<State>;
 }
 
-/// Gives the pipes of the cluster that a client knows.
+/// Opens the pipe manager for a client's cluster.
 pub type OpenPipes = fn(&Env, Client) -> Arc<dyn Pipes>;
 
 impl From<PipeRefusal> for Failure {

@@ -1,4 +1,5 @@
-//! Clusters by name: a file of Kafka's client properties each, which any of Kafka's tools reads as well.
+//! Named connection profiles. Each is a Kafka client properties file that Kafka's tools can also
+//! read.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -10,7 +11,7 @@ use keld_config::Properties;
 use crate::failure::{Failure, Outcome};
 use crate::files::properties;
 
-/// The setting that marks a cluster of production. Kafka's clients do not know it.
+/// The property that marks a production cluster. Kafka's clients ignore it.
 pub(crate) const PRODUCTION: &str = "keld.production";
 
 const ENDING: &str = "properties";
@@ -72,7 +73,7 @@ pub(crate) fn read(folder: &Path, name: &str) -> Result<Properties, Failure> {
     Err(Failure::failed(format!("there is no profile {name}")).with_hint(hint))
 }
 
-/// Writes a profile that only its owner can read: it may have passwords.
+/// Writes a profile. A new file has mode 0600 because it may contain passwords.
 pub(crate) fn write(folder: &Path, name: &str, settings: &Properties, replace: bool) -> Outcome {
     let file = path(folder, name)?;
     let wrong = |error: io::Error| {
@@ -104,14 +105,14 @@ pub(crate) fn remove(folder: &Path, name: &str) -> Outcome {
         .map_err(|error| Failure::failed(format!("cannot remove {}: {error}", file.display())))
 }
 
-/// The profile of production that has one of these addresses.
+/// Finds a production profile that has one of these bootstrap addresses.
 pub(crate) fn of_production(folder: &Path, servers: &str) -> Option<String> {
     let list = |servers: &str| -> Vec<String> {
         servers.split(',').map(|server| server.trim().to_lowercase()).collect()
     };
     let meant = list(servers);
     names(folder).ok()?.into_iter().find(|name| {
-        // One that cannot be read is told of when it is asked for.
+        // An unreadable profile is reported only when it is selected.
         read(folder, name).is_ok_and(|settings| {
             let known = list(settings.get("bootstrap.servers").unwrap_or_default());
             settings.get(PRODUCTION) == Some("true") && known.iter().any(|one| meant.contains(one))

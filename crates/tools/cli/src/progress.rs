@@ -1,5 +1,4 @@
-//! How far a long command is: a line that is drawn anew where somebody watches, elsewhere a line now
-//! and then.
+//! Progress reporting: a redrawn status line on a terminal, otherwise periodic log lines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +8,13 @@ use keld_env::{Clock, Monotonic};
 
 use crate::console::Console;
 
-/// Between two drawings.
+/// Interval between redraws on a terminal.
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Between two lines where nobody watches.
+/// Interval between lines when standard error is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// See the module's documentation.
+/// A rate-limited progress reporter.
 #[derive(Debug)]
 pub(crate) struct Progress {
     clock: Arc<dyn Clock>,
@@ -33,7 +32,7 @@ impl Progress {
         self.clock.monotonic() - self.began
     }
 
-    /// Says how far it is, if it is time to.
+    /// Reports progress if the interval has elapsed.
     pub(crate) fn tell(&mut self, console: &mut Console, text: impl FnOnce(Duration) -> String) {
         let now = self.clock.monotonic();
         let interval = if console.is_watched { DRAW_INTERVAL } else { LINE_INTERVAL };
@@ -50,13 +49,13 @@ impl Progress {
     }
 }
 
-/// Bytes a second.
+/// Formats a throughput in bytes per second.
 pub(crate) fn rate(bytes: u64, elapsed: Duration) -> String {
     let a_second = (bytes as f64 / elapsed.as_secs_f64().max(0.001)) as u64;
     format!("{}/s", HumanBytes(a_second))
 }
 
-/// The part that is done, and how long the rest takes if it goes on as so far.
+/// Formats the percentage done and the estimated time remaining.
 pub(crate) fn part(done: u64, all: u64, elapsed: Duration) -> String {
     let percent = u128::from(done) * 100 / u128::from(all.max(1));
     let left = u128::from(all.saturating_sub(done)) * elapsed.as_millis();

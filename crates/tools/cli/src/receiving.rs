@@ -1,5 +1,5 @@
-//! Hands records to standard output, and lets a group go on where the output ends: what was not
-//! written is not committed.
+//! Writes consumed records to standard output. Offsets of records that were not written are not
+//! committed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use keld_types::{Offset, TopicPartition};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 
-/// Bytes that are handed over at once.
+/// Bytes per write.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// How long a reader that takes its time may still take records when the command shall end.
+/// How long shutdown waits for a slow reader of standard output.
 const READER_PATIENCE: Duration = Duration::from_secs(1);
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// See the module's documentation.
+/// Writes a consumer's records and keeps its positions in step with the output.
 #[derive(Debug)]
 pub(crate) struct Receiving<'a> {
     env: &'a Env,
@@ -27,21 +27,21 @@ pub(crate) struct Receiving<'a> {
     pub(crate) consumer: &'a mut Consumer,
     /// Records written.
     pub(crate) count: u64,
-    /// What is being written.
+    /// The write in progress.
     under_way: Option<UnderWay>,
 }
 
-/// Where partitions stand whose records are being written.
+/// Partition offsets during a write.
 #[derive(Debug)]
 struct UnderWay {
-    /// After what is written.
+    /// The next offsets after the records already written.
     written: Offsets,
-    /// After what is being written, once it is.
+    /// The next offsets once the current write completes.
     writing: Offsets,
 }
 
 impl UnderWay {
-    /// Nothing is written yet.
+    /// The state before any of `records` is written.
     fn before(records: &[ConsumerRecord]) -> Self {
         let mut start = Offsets::new();
         for run in records.chunk_by(|one, next| one.partition == next.partition) {
@@ -52,7 +52,7 @@ impl UnderWay {
         Self { writing: start.clone(), written: start }
     }
 
-    /// These are being written.
+    /// Marks `records` as being written.
     fn begin(&mut self, records: &[ConsumerRecord]) {
         let runs = records.chunk_by(|one, next| one.partition == next.partition);
         let lasts = runs.filter_map(|run| run.last());
@@ -65,14 +65,14 @@ impl<'a> Receiving<'a> {
         Self { env, console, consumer, count: 0, under_way: None }
     }
 
-    /// Whether so many records were written.
+    /// Whether `limit` records have been written.
     pub(crate) fn is_full(&self, limit: Option<u64>) -> bool {
         limit.is_some_and(|limit| self.count >= limit)
     }
 
-    /// Writes what a poll gave, until there are `limit` records in all; `print` gives nothing for
-    /// those that shall not be seen. Whoever reads next gets the rest, and what standard output does
-    /// not take.
+    /// Writes polled records until the total reaches `limit`. `print` returns `None` to filter a
+    /// record out. The consumer is rewound to the first record that was over the limit or could not
+    /// be written.
     pub(crate) async fn write(
         &mut self,
         records: &[ConsumerRecord],
@@ -114,8 +114,8 @@ impl<'a> Receiving<'a> {
         Ok(())
     }
 
-    /// Sets the positions to where the output ends. To be called before the consumer is closed:
-    /// writing may have been interrupted.
+    /// Seeks the consumer to the end of the written output. Call this before closing the consumer,
+    /// because a write may have been interrupted.
     pub(crate) async fn settle(&mut self) -> Outcome {
         let Some(under_way) = self.under_way.take() else { return Ok(()) };
         let clock = &*self.env.clock;
@@ -136,7 +136,7 @@ impl<'a> Receiving<'a> {
     }
 }
 
-/// An error when standard output did not take all that this group was given.
+/// Fails if standard output did not accept all records that the group consumed.
 pub(crate) fn check_written(console: &mut Console, group: &str) -> Outcome {
     console.take_failure().map_or(Ok(()), |error| {
         let message = format!("cannot write to standard output: {error}");

@@ -1,5 +1,5 @@
-//! The schema registry as commands ask it. Another crate carries that out, which this one does not know:
-//! the binary hands it in.
+//! The interface through which commands call the schema registry. The binary injects the
+//! implementation from another crate.
 
 use std::sync::Arc;
 
@@ -9,34 +9,34 @@ use serde_json::Value;
 
 use crate::failure::Failure;
 
-/// A call of the registry's REST interface.
+/// A request to the registry's REST API.
 #[derive(Clone, Debug)]
 pub struct RegistryCall {
     /// `GET`, `POST`, `PUT` or `DELETE`.
     pub method: &'static str,
-    /// The parts of the path.
+    /// The path segments.
     pub path: Vec<String>,
-    /// What stands behind the path.
+    /// The query parameters.
     pub query: Vec<(&'static str, &'static str)>,
     /// The body.
     pub body: Value,
 }
 
-/// Why the registry does not do what it was asked.
+/// An error response from the registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RegistryRefusal {
-    /// The code that its clients know, such as 40401.
+    /// The Schema Registry error code, such as 40401.
     pub code: u32,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
 }
 
-/// Who answers calls.
+/// Handles schema registry requests.
 pub trait SchemaRegistry: Send + Sync {
-    /// Answers a call, after writing what it changes.
+    /// Handles a request. Any change is written before the response is returned.
     fn call(&self, call: RegistryCall) -> BoxFuture<Result<Value, RegistryRefusal>>;
 
-    /// What keeps two versions of a subject from reading each other's data.
+    /// Lists the incompatibilities between two versions of a subject.
     fn compare(
         &self,
         subject: &str,
@@ -45,7 +45,7 @@ pub trait SchemaRegistry: Send + Sync {
     ) -> BoxFuture<Result<Vec<String>, RegistryRefusal>>;
 }
 
-/// Gives the registry of the cluster that a client knows.
+/// Opens the schema registry of a client's cluster.
 pub type OpenRegistry = fn(&Env, Client) -> Arc<dyn SchemaRegistry>;
 
 impl From<RegistryRefusal> for Failure {
@@ -54,7 +54,7 @@ impl From<RegistryRefusal> for Failure {
     }
 }
 
-/// Asks with words.
+/// Builds a request from string slices and sends it.
 pub(crate) async fn ask(
     registry: &dyn SchemaRegistry,
     method: &'static str,

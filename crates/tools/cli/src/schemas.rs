@@ -1,4 +1,4 @@
-//! Values that begin with the id of a schema, as text and back.
+//! Converts between text and values that are prefixed with a schema ID.
 
 use bytes::Bytes;
 use keld_client::{Client, SchemaFault};
@@ -7,15 +7,15 @@ use keld_schemas::json::Json;
 
 use crate::failure::Failure;
 
-/// How values are shown and taken.
+/// How record values are encoded and decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 pub(crate) enum ValueFormat {
-    /// As they are.
+    /// Raw bytes.
     #[default]
     Raw,
-    /// Avro by its schema, as JSON.
+    /// Avro with a registered schema, written as JSON.
     Avro,
-    /// By the schema where a value names one, else as it is.
+    /// Use the registered schema. When consuming, values without one are printed raw.
     Auto,
 }
 
@@ -33,12 +33,13 @@ impl From<SchemaFault> for Failure {
 pub(crate) struct Schemas(keld_client::Schemas);
 
 impl Schemas {
-    /// Reads nothing yet; `None` where values stay as they are.
+    /// Creates a lazily loaded schema cache, or `None` for `Raw`.
     pub(crate) fn new(client: &Client, format: ValueFormat) -> Option<Self> {
         (format != ValueFormat::Raw).then(|| Self(keld_client::Schemas::new(client)))
     }
 
-    /// A value for people: decoded, or a line that says why not; with `Auto` as it is.
+    /// Decodes a value for display. If that fails, returns the raw value for `Auto` and an error
+    /// line otherwise.
     pub(crate) async fn shown(
         &mut self,
         format: ValueFormat,
@@ -52,22 +53,22 @@ impl Schemas {
         }
     }
 
-    /// The id of the schema that data name, where they do; ids begin with 1.
+    /// The schema ID that prefixes `data`, if any. IDs start at 1.
     pub(crate) fn id_of(data: &[u8]) -> Option<i32> {
         keld_client::Schemas::id_of(data)
     }
 
-    /// Why data are not decoded whose schema nobody has registered.
+    /// The error message for an unregistered schema ID.
     pub(crate) fn not_known(id: i64) -> String {
         keld_client::Schemas::not_known(id)
     }
 
-    /// A value by the schema that it names.
+    /// Decodes a value with the schema that its ID refers to.
     pub(crate) async fn decode(&mut self, value: &[u8]) -> Result<String, Failure> {
         Ok(self.0.decode(value).await?.0)
     }
 
-    /// A value that was given as JSON, by the latest schema of its subject.
+    /// Encodes a JSON value with the subject's latest schema.
     pub(crate) async fn written(
         &mut self,
         format: ValueFormat,
@@ -99,7 +100,7 @@ impl Schemas {
                 }
             },
             Schema::Protobuf(schema) => {
-                // The first message of the file.
+                // Message index 0: the first message in the file.
                 bytes.push(0);
                 bytes.extend(schema.write(&json).map_err(refused)?);
             }

@@ -1,6 +1,6 @@
-//! Kafka's scripts by name: the same flags, the same lines.
+//! Drop-in replacements for Kafka's scripts, with the same flags and output.
 //!
-//! Where Kafka prints a Java stack trace after its message, these print what to do instead.
+//! Where Kafka prints a Java stack trace after an error, these print a hint.
 
 mod acls;
 mod broker_api_versions;
@@ -50,7 +50,7 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::options::{CommandSpec, OptionSpec, Options, Short, command_help, flag};
 
-/// A script of Kafka's.
+/// A supported Kafka script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Script {
     Topics,
@@ -89,7 +89,7 @@ pub(crate) enum Script {
     DelegationTokens,
 }
 
-/// The version that `--version` prints: Kafka's, whose flags these are.
+/// The Kafka version whose flags are implemented. Printed by `--version`.
 const KAFKA_VERSION: &str = "4.4.0";
 
 const COMMON: [OptionSpec; 2] =
@@ -133,7 +133,7 @@ impl Script {
         ("kafka-delegation-tokens", Self::DelegationTokens),
     ];
 
-    /// The script of a name, with or without a folder in front and `.sh` behind.
+    /// Looks up a script by name, ignoring a leading directory and a `.sh` suffix.
     pub(crate) fn by_name(name: &str) -> Option<Self> {
         let base = name.rsplit('/').next().unwrap_or(name);
         let base = base.strip_suffix(".sh").unwrap_or(base);
@@ -145,7 +145,7 @@ impl Script {
         Self::ALL.iter().map(|(name, _)| *name)
     }
 
-    /// What the script is for, and its options.
+    /// The script's description and options.
     pub(crate) const fn line(self) -> (&'static str, &'static [OptionSpec]) {
         match self {
             Self::Topics => (topics::PURPOSE, topics::SPECS),
@@ -199,7 +199,7 @@ impl Script {
         }
     }
 
-    /// The commands of a script that has commands, and short names of its options.
+    /// The script's subcommands and short options, if it has any.
     pub(crate) const fn commands(self) -> (&'static [CommandSpec], &'static [Short]) {
         match self {
             Self::MetadataQuorum => (metadata_quorum::COMMANDS, metadata_quorum::SHORT),
@@ -239,7 +239,7 @@ impl Script {
         }
     }
 
-    /// Runs the script; gives the exit code.
+    /// Runs the script and returns the exit code.
     pub(crate) async fn run(self, console: &mut Console, env: &Env, arguments: &[String]) -> i32 {
         let arguments = &match self {
             Self::ProducerPerformance => performance::single(arguments),

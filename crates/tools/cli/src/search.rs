@@ -1,4 +1,4 @@
-//! Which records somebody looks for: patterns, and conditions on the parts of a record.
+//! Record filters: regular expressions and conditions on record fields.
 
 mod batches;
 mod stretches;
@@ -14,18 +14,18 @@ pub(crate) use self::batches::Looked;
 pub(crate) use self::stretches::{Stretch, stretches};
 use crate::failure::Failure;
 
-/// See the module's documentation. A record must pass everything.
+/// A record filter. A record must match every pattern and condition.
 #[derive(Debug, Default)]
 pub(crate) struct Search {
     tests: keld_pipes::Search,
-    /// The same as brokers are told it.
+    /// The same filter in the form sent to brokers.
     sought: Option<Sought>,
-    /// Fetches to go until they are told it again.
+    /// The number of fetches until the filter is sent to brokers again.
     untold: AtomicU32,
 }
 
 impl Search {
-    /// Reads patterns and conditions; `None` when there are none.
+    /// Parses patterns and conditions. Returns `None` if there are none.
     pub(crate) fn new(
         patterns: &[String],
         ignore_case: bool,
@@ -42,7 +42,7 @@ impl Search {
         Ok(Some(Self { tests, sought: Some(sought), untold: AtomicU32::new(0) }))
     }
 
-    /// Whether the record is one of those.
+    /// Whether the record matches.
     pub(crate) fn finds(&self, record: &ConsumerRecord) -> bool {
         let ConsumerRecord { partition, offset, timestamp, key, value, headers, .. } =
             record.clone();

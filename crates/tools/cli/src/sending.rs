@@ -1,7 +1,7 @@
-//! Sends records and keeps count of what became of them.
+//! Produces records and counts successes and failures.
 //!
-//! A command that is asked to end still writes what it has read, within [`STOP_PATIENCE`]; in a
-//! transaction it writes nothing then.
+//! After a stop signal, records already read are still written, within [`STOP_PATIENCE`]. A
+//! transaction is aborted instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +18,17 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::stop::Stop;
 
-/// Records under way whose answers are waited for; `send` itself bounds their bytes.
+/// Maximum number of in-flight records. The producer's `send` limits their bytes.
 const UNDER_WAY_MAX: usize = 20_000;
 
-/// Errors told one by one; the rest is only counted.
+/// Maximum number of errors printed individually. Further errors are only counted.
 const ERRORS_TOLD_MAX: u64 = 10;
 
-/// How long what was read may take to be written once the command shall end: half of what container
-/// runtimes allow.
+/// Time allowed for flushing after a stop signal: half the usual grace period of container
+/// runtimes.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// A producer that tells what went wrong.
+/// A producer that reports failed records.
 #[derive(Debug)]
 pub(crate) struct Sending {
     records: Records,
@@ -36,10 +36,10 @@ pub(crate) struct Sending {
     clock: Arc<dyn Clock>,
 }
 
-/// Who sends them.
+/// The underlying producer.
 #[derive(Debug)]
 enum Sender {
-    /// Each record counts by itself.
+    /// Each record succeeds or fails independently.
     Plain(Producer),
     /// All are written or none.
     Transaction(Box<TransactionalProducer>),
@@ -55,7 +55,7 @@ struct Records {
 }
 
 impl Sending {
-    /// Starts a producer; with `sync` each record is waited for.
+    /// Starts a producer. With `sync`, each record is acknowledged before the next is sent.
     pub(crate) fn start(
         client: &Client,
         config: ProducerConfig,
@@ -85,7 +85,6 @@ impl Sending {
         })
     }
 
-    /// Takes a record.
     pub(crate) async fn send(&mut self, console: &mut Console, record: ProducerRecord) -> Outcome {
         tokio::select! {
             biased;
@@ -96,8 +95,8 @@ impl Sending {
         }
     }
 
-    /// Waits for everything; an error when a record was not written. A transaction is committed only
-    /// if these are all the records there should be.
+    /// Waits for all acks and fails if any record was not written. A transaction is committed only
+    /// if `is_whole`, meaning that the input was read completely.
     pub(crate) async fn finish(
         mut self,
         console: &mut Console,
@@ -126,7 +125,7 @@ impl Records {
         };
         match sent {
             Ok(delivery) => self.under_way.push(delivery),
-            // Nothing else can be sent either.
+            // Later records would fail in the same way.
             Err(error @ (ClientError::Timeout { .. } | ClientError::Topic { .. })) => {
                 return Err(error.into());
             }
@@ -178,7 +177,7 @@ impl Records {
     }
 }
 
-/// Commits a transaction if it is whole, and leaves nothing of it otherwise.
+/// Commits the transaction if `is_whole`. Aborts it otherwise, or if the commit fails.
 async fn end(producer: &mut TransactionalProducer, is_whole: bool) -> Outcome {
     let committed = if is_whole {
         producer.commit().await.map_err(Failure::from)
@@ -186,7 +185,7 @@ async fn end(producer: &mut TransactionalProducer, is_whole: bool) -> Outcome {
         Err(Failure::failed("the transaction was aborted: nothing was written"))
     };
     if committed.is_err() {
-        // What cannot be aborted now ends by its timeout; the reason why is told already.
+        // If the abort fails too, the transaction times out. The first error is the one reported.
         producer.abort().await.ok();
     }
     committed

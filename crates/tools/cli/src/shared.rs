@@ -1,5 +1,5 @@
-//! What commands share: connecting, patterns of topic names, names of settings, Kafka's words for
-//! refusals.
+//! Helpers shared by commands: connection setup, topic patterns, config name suggestions and
+//! Kafka's error messages.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use crate::failure::Failure;
 pub(crate) use crate::files::properties;
 use crate::options::Options;
 
-/// Where a broker is looked for when nothing says otherwise.
+/// The default bootstrap server.
 pub(crate) const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
 
-/// Client settings of a command: from the command line, over those of a properties file.
+/// Builds a client config from the bootstrap addresses and client properties.
 pub(crate) fn client_config(
     bootstrap: &str,
     properties: &Properties,
@@ -53,20 +53,20 @@ pub(crate) fn client_config(
     Ok(config)
 }
 
-/// A number of a properties file.
+/// Parses a numeric property.
 pub(crate) fn number<T: std::str::FromStr>(name: &str, text: &str) -> Result<T, Failure> {
     text.trim().parse().map_err(|_| {
         Failure::usage(format!("Invalid value {text} for configuration {name}: not a number"))
     })
 }
 
-/// An admin client for these settings; connects at the first call.
+/// Creates an admin client that connects on first use.
 pub(crate) fn admin(env: &Env, config: ClientConfig) -> Admin {
     Admin::new(Client::lazy(env.clone(), config))
 }
 
-/// An admin client by `--bootstrap-server`, or by `--bootstrap-controller`: then of the active
-/// controller, which answers what brokers would forward to it.
+/// Creates an admin client from `--bootstrap-server` or `--bootstrap-controller`. The latter
+/// connects to the active controller, which handles the requests that brokers would forward.
 pub(crate) async fn admin_by_options(
     env: &Env,
     options: &Options,
@@ -98,7 +98,7 @@ pub(crate) async fn admin_by_options(
     }
 }
 
-/// Items as one text.
+/// Joins items with a separator.
 pub(crate) fn joined<T: ToString>(items: impl IntoIterator<Item = T>, between: &str) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(between)
 }
@@ -111,7 +111,7 @@ pub(crate) fn add_pairs(properties: &mut Properties, pairs: &[String]) {
     }
 }
 
-/// What somebody meant who named a setting that such a resource does not have.
+/// Suggests a replacement for a config name that the resource type does not have.
 pub(crate) fn meant<'a>(
     resource: ConfigResourceType,
     settings: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -133,7 +133,7 @@ pub(crate) fn meant<'a>(
     })
 }
 
-/// Operations as names with the values they set.
+/// Converts config operations to name-value pairs.
 pub(crate) fn settings(
     operations: &[(String, ConfigOperation)],
 ) -> impl Iterator<Item = (&str, &str)> {
@@ -145,8 +145,8 @@ pub(crate) fn settings(
     })
 }
 
-/// A pattern of topic names as Kafka's tools take it: a regular expression that must match the
-/// whole name, where commas separate alternatives, blanks and outer quotes are dropped.
+/// Parses a topic pattern as Kafka's tools do: a regular expression that must match the whole name.
+/// Commas separate alternatives; spaces and outer quotes are removed.
 pub(crate) fn topic_pattern(text: &str) -> Result<Regex, Failure> {
     let text = text.trim().replace(',', "|").replace(' ', "");
     let text = text.trim_matches(['"', '\'']);
@@ -154,12 +154,13 @@ pub(crate) fn topic_pattern(text: &str) -> Result<Regex, Failure> {
         .map_err(|_| Failure::failed(format!("{text} is an invalid regex.")))
 }
 
-/// A name that is certainly wrong is refused here, in Kafka's words.
+/// Validates a topic name locally, with Kafka's error messages.
 pub(crate) fn topic_name(text: &str) -> Result<TopicName, Failure> {
     text.parse::<TopicName>().map_err(|error| Failure::failed(error.to_string()))
 }
 
-/// What Kafka's tools print of a refusal: the broker's words, else the code's own sentence.
+/// The message that Kafka's tools print for an error: the broker's, or else the error code's
+/// default.
 pub(crate) fn words(error: &ApiError) -> String {
     match &error.message {
         Some(message) => message.clone(),
@@ -167,7 +168,7 @@ pub(crate) fn words(error: &ApiError) -> String {
     }
 }
 
-/// The same with the name of Kafka's exception in front, as Java prints exceptions.
+/// Like `words`, prefixed with the Java exception class.
 pub(crate) fn exception(error: &ApiError) -> String {
     let name = match error.code {
         ErrorCode::GROUP_ID_NOT_FOUND => "GroupIdNotFoundException",
@@ -184,7 +185,7 @@ pub(crate) fn exception(error: &ApiError) -> String {
     format!("org.apache.kafka.common.errors.{name}: {}", words(error))
 }
 
-/// The sentences of Kafka's tools for codes that brokers send without words of their own.
+/// Kafka's default messages for error codes that brokers send without one.
 fn sentence(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::GROUP_ID_NOT_FOUND => "The group id does not exist.",

@@ -1,5 +1,5 @@
-//! Hands records that a group shares to standard output, and says what became of those that were
-//! written. The others go back to the group.
+//! Writes share group records to standard output. Written records are acknowledged and the rest are
+//! released.
 
 use std::time::Duration;
 
@@ -9,30 +9,30 @@ use keld_env::Env;
 use crate::console::Console;
 use crate::failure::Outcome;
 
-/// Bytes that are handed over at once.
+/// Bytes per write.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// See the module's documentation.
+/// A share consumer connected to standard output.
 #[derive(Debug)]
 pub(crate) struct Sharing<'a> {
     pub(crate) env: &'a Env,
     pub(crate) console: &'a mut Console,
     pub(crate) consumer: ShareConsumer,
-    /// What becomes of records that are written.
+    /// The acknowledgement type for written records.
     pub(crate) kind: AcknowledgeType,
-    /// End after so many records.
+    /// Maximum number of records to write.
     pub(crate) limit: Option<u64>,
     /// Records written.
     pub(crate) count: u64,
 }
 
 impl Sharing<'_> {
-    /// Whether so many records were written as were asked for, or nobody takes more.
+    /// Whether the limit is reached or standard output is closed.
     pub(crate) fn is_over(&self) -> bool {
         self.console.is_closed || self.limit.is_some_and(|limit| self.count >= limit)
     }
 
-    /// Waits for records, which are this consumer's for a while.
+    /// Polls for records, which this consumer holds until their acquisition locks expire.
     pub(crate) async fn poll(
         &mut self,
         timeout: Duration,
@@ -40,7 +40,7 @@ impl Sharing<'_> {
         Ok(self.consumer.poll(timeout).await?)
     }
 
-    /// Writes records, as many as are still wanted.
+    /// Writes records up to the limit and releases the rest.
     pub(crate) async fn write(
         &mut self,
         records: &[ShareRecord],
@@ -73,7 +73,7 @@ impl Sharing<'_> {
         }
     }
 
-    /// Tells the group what became of the records, and leaves it.
+    /// Sends pending acknowledgements and leaves the group.
     pub(crate) async fn close(self) -> Outcome {
         Ok(self.consumer.close(Duration::from_secs(10)).await?)
     }

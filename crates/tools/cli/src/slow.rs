@@ -1,4 +1,4 @@
-//! The slowest requests of the last hour, as all brokers together tell of them.
+//! The slowest requests of the last hour, merged from all brokers.
 
 use keld_client::Admin;
 use keld_diagnostics::{Question, Subject};
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::failure::Failure;
 use crate::figures;
 
-/// JSON objects, the slowest first.
+/// Returns the requests as JSON objects, slowest first.
 pub(crate) async fn slowest(admin: &Admin) -> Result<Vec<Value>, Failure> {
     let mut requests = Vec::new();
     for (broker, lines) in figures::ask(admin, &Question::Slow).await {
@@ -23,7 +23,7 @@ pub(crate) async fn slowest(admin: &Admin) -> Result<Vec<Value>, Failure> {
                         "let a super user give it: `keld acl add NAME describe-configs --cluster`",
                     ));
             }
-            // `keld cluster health` tells of nodes that do not answer.
+            // `keld cluster health` reports unreachable nodes.
             Err(_) => {}
         }
     }
@@ -32,7 +32,7 @@ pub(crate) async fn slowest(admin: &Admin) -> Result<Vec<Value>, Failure> {
     Ok(requests)
 }
 
-/// Whether a request was about something, or of somebody.
+/// Whether a request concerns the given topic, client or user.
 pub(crate) fn is_about(request: &Value, subject: &Subject) -> bool {
     match subject {
         Subject::Cluster => true,
@@ -46,7 +46,7 @@ pub(crate) fn is_about(request: &Value, subject: &Subject) -> bool {
     }
 }
 
-/// What its time went to, the longest part first.
+/// Formats a request's latency breakdown, longest phase first.
 pub(crate) fn spent(request: &Value) -> String {
     let parts = request["spent_ms"].as_object().into_iter().flatten();
     let mut parts: Vec<(&str, f64)> =

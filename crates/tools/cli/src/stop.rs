@@ -1,8 +1,8 @@
-//! Asked to end: by Ctrl-C, by SIGTERM, or because the terminal was closed.
+//! Graceful shutdown on Ctrl-C, SIGTERM or SIGHUP.
 //!
-//! Supervisors and wrappers often signal a process twice within milliseconds (once itself, once its
-//! group). That is one wish, which a clean end answers. Only a signal that comes later means that
-//! the end takes too long.
+//! Supervisors and wrappers often signal a process twice within milliseconds, once directly and
+//! once through its process group. That counts as one request for a clean shutdown. Only a later
+//! signal forces an exit.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,20 +14,20 @@ use keld_env::{Clock, Env, Monotonic};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-/// Signals that come this soon after the first repeat it.
+/// Signals within this period after the first count as duplicates.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// What asks a process to end.
+/// Handlers for the signals that stop a process.
 #[derive(Debug)]
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
-    /// `None` where it is ignored: the process shall outlive its terminal (`nohup`).
+    /// `None` if SIGHUP is ignored, as under `nohup`.
     hangup: Option<Signal>,
 }
 
 impl StopSignals {
-    /// From here on these signals do not end the process by themselves.
+    /// Installs the handlers. From then on these signals no longer terminate the process.
     pub fn catch() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -37,7 +37,7 @@ impl StopSignals {
     }
 
     fn poll_received(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        // Each is polled, so that each wakes.
+        // Poll all of them, so that each registers the waker.
         let mut has_come = false;
         for signal in [&mut self.terminate, &mut self.interrupt].into_iter().chain(&mut self.hangup)
         {
@@ -46,12 +46,12 @@ impl StopSignals {
         if has_come { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Completes when one of them comes.
+    /// Completes when any of the signals arrives.
     pub async fn received(&mut self) {
         poll_fn(|context| self.poll_received(context)).await;
     }
 
-    /// After the first signal: completes when another one comes that does not just repeat it.
+    /// Call after the first signal. Completes when another arrives after the grace period.
     pub async fn insisted(&mut self, clock: &dyn Clock) {
         insisted(clock, |context| self.poll_received(context)).await;
     }
@@ -59,12 +59,13 @@ impl StopSignals {
 
 async fn insisted(clock: &dyn Clock, mut signal: impl FnMut(&mut Context<'_>) -> Poll<()>) {
     clock.sleep_until(clock.monotonic() + GRACE).await;
-    // What has come until now.
+    // Drain the signals received during the grace period.
     while poll_fn(&mut signal).now_or_never().is_some() {}
     poll_fn(signal).await;
 }
 
-/// By the mask in `/proc`; where there is none, the signal keeps the effect it has.
+/// Reads the ignored-signal mask from `/proc`. Without it, returns `true` so that SIGHUP keeps its
+/// current disposition.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -74,15 +75,15 @@ fn is_hangup_ignored() -> bool {
 }
 
 tokio::task_local! {
-    /// What ends a command that runs in somebody else's process, whose signals are not for it.
+    /// The stop handle of an embedded command, which must not handle its host process's signals.
     static GIVEN: Stop;
 }
 
-/// The wish that a command ends, for whoever works for it.
+/// The receiving side of a request to stop a command.
 #[derive(Clone, Debug)]
 pub struct Stop(watch::Receiver<Option<Monotonic>>);
 
-/// Who may wish that.
+/// The sending side of a request to stop a command.
 #[derive(Debug)]
 pub struct Stopper(watch::Sender<Option<Monotonic>>);
 
@@ -94,18 +95,18 @@ impl Stopper {
 }
 
 impl Stop {
-    /// A wish that this process may have. A command goes on where the stopper is dropped.
+    /// Creates a manually triggered pair. Dropping the `Stopper` does not stop the command.
     pub fn by_wish() -> (Stopper, Self) {
         let (wished, stop) = watch::channel(None);
         (Stopper(wished), Self(stop))
     }
 
-    /// Carries out a command that this ends, and no signal.
+    /// Runs a command that is stopped by this handle instead of by signals.
     pub(crate) async fn ending<T>(self, command: impl Future<Output = T>) -> T {
         GIVEN.scope(self, command).await
     }
 
-    /// Catches the signals from here on. One that comes after the [`GRACE`] ends the process.
+    /// Installs signal handlers. A second signal after [`GRACE`] exits the process.
     pub(crate) fn on_signals(env: &Env) -> io::Result<Self> {
         if let Ok(given) = GIVEN.try_with(Clone::clone) {
             return Ok(given);
@@ -124,15 +125,15 @@ impl Stop {
         Ok(Self(stop))
     }
 
-    /// Completes when the command shall end.
+    /// Completes when a stop is requested.
     pub(crate) async fn wished(&mut self) {
         if self.0.wait_for(Option::is_some).await.is_err() {
-            // Its task goes with the runtime only.
+            // The sender was dropped, so no stop request can arrive.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Completes when so much time has passed since then.
+    /// Completes `patience` after the stop request.
     pub(crate) async fn overdue(&mut self, clock: &dyn Clock, patience: Duration) {
         self.wished().await;
         let since = self.0.borrow().unwrap_or_else(|| clock.monotonic());

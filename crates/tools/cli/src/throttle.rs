@@ -1,5 +1,5 @@
-//! Replication throttles of a reassignment, as `kafka-reassign-partitions` sets and removes them:
-//! a rate at each broker that takes part, and at each topic which replicas it is for.
+//! Replication throttles for reassignments, set and removed as `kafka-reassign-partitions` does: a
+//! rate on each participating broker and a list of throttled replicas on each topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,17 +15,18 @@ const DIRECTORIES_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
-/// Where a setting comes from, if it is the topic's own.
+/// The config source of a topic-level override.
 const SOURCE_TOPIC: i8 = 1;
 
-/// Who sends and who receives in a partition's reassignment.
+/// The source and destination brokers of a partition reassignment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Movement {
     sources: BTreeSet<BrokerId>,
     destinations: BTreeSet<BrokerId>,
 }
 
-/// The movements of reassignments under way, and of those that are proposed, which take their place.
+/// Computes the movements of ongoing and proposed reassignments. A proposed one replaces an ongoing
+/// one.
 pub(crate) fn movements(
     under_way: &BTreeMap<TopicPartition, Reassignment>,
     proposed: &BTreeMap<TopicPartition, Vec<BrokerId>>,
@@ -52,7 +53,7 @@ pub(crate) fn movements(
     movements
 }
 
-/// `partition:broker` pairs by topic, in the order of their text as Kafka has them.
+/// `partition:broker` pairs by topic, sorted as strings, as in Kafka.
 fn pairs(
     movements: &BTreeMap<TopicPartition, Movement>,
     of: impl Fn(&Movement) -> &BTreeSet<BrokerId>,
@@ -71,7 +72,7 @@ fn pairs(
 
 type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;
 
-/// Limits the movements to `rate` bytes a second at each broker.
+/// Throttles the movements to `rate` bytes per second on each broker.
 pub(crate) async fn limit(
     admin: &Admin,
     movements: &BTreeMap<TopicPartition, Movement>,
@@ -97,7 +98,7 @@ pub(crate) async fn limit(
     apply(admin, &at_brokers(&taking_part, &rates)).await
 }
 
-/// Limits moves between directories of these brokers.
+/// Throttles replica moves between log directories on these brokers.
 pub(crate) async fn limit_directories(
     admin: &Admin,
     brokers: &BTreeSet<BrokerId>,
@@ -107,7 +108,7 @@ pub(crate) async fn limit_directories(
     apply(admin, &at_brokers(brokers, &[(DIRECTORIES_RATE, rate)])).await
 }
 
-/// Topics that say of their own which replicas a throttle is for.
+/// Lists the topics that override a throttled-replicas config.
 pub(crate) async fn throttled_topics(admin: &Admin) -> Result<BTreeSet<TopicName>, Failure> {
     let topics = admin.list_topics(true).await?.into_iter();
     let resources: Vec<ConfigResource> = topics

@@ -1,4 +1,5 @@
-//! `keld`'s own verbs: tables or JSON, examples in the help, and a hint with every failure.
+//! The `keld` subcommands. Each has table or JSON output, examples in its help, and hints on
+//! errors.
 
 mod acl;
 mod apply;
@@ -38,7 +39,7 @@ use crate::output::Form;
 use crate::profiles;
 use crate::shared::{DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name};
 
-/// The verbs with what they do.
+/// The name and summary of each subcommand.
 pub(crate) const NAMES: [(&str, &str); 19] = [
     ("topic", "Create, list, describe, change and delete topics"),
     ("produce", "Write records from standard input or a file"),
@@ -70,83 +71,83 @@ struct Line {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create, list, describe, change and delete topics.
+    /// Create, list, describe, alter and delete topics.
     #[command(subcommand, after_help = topic::EXAMPLES)]
     Topic(topic::Topic),
-    /// Write records from standard input or a file.
+    /// Produce records from standard input or a file.
     #[command(after_help = produce::EXAMPLES)]
     Produce(produce::Produce),
-    /// Read records.
+    /// Consume records.
     #[command(after_help = consume::EXAMPLES)]
     Consume(consume::Consume),
-    /// Look at consumer groups, reset their offsets.
+    /// Inspect consumer groups and reset their offsets.
     #[command(subcommand, after_help = group::EXAMPLES)]
     Group(group::Group),
-    /// Look at transactions, end those that nobody ends.
+    /// Inspect transactions and abort hanging ones.
     #[command(subcommand, after_help = transaction::EXAMPLES)]
     Transaction(transaction::Transaction),
-    /// Show and change settings of topics, brokers and groups.
+    /// Show and change topic, broker and group configs.
     #[command(subcommand, after_help = config::EXAMPLES)]
     Config(config::Config),
-    /// Make topics, users, rights and schemas what a folder says.
+    /// Apply topics, users, ACLs and schemas from a directory.
     #[command(after_help = apply::EXAMPLES)]
     Apply(apply::Apply),
-    /// Show, give and take rights.
+    /// List, grant and revoke ACLs.
     #[command(subcommand, after_help = acl::EXAMPLES)]
     Acl(acl::AclVerb),
-    /// Look at schemas, register, check and delete them.
+    /// List, register, check and delete schemas.
     #[command(after_help = schema::EXAMPLES)]
     Schema(schema::Schema),
-    /// Rights under a name, for users and groups.
+    /// Manage roles: named sets of permissions for users and groups.
     #[command(subcommand, after_help = role::EXAMPLES)]
     Role(role::RoleVerb),
-    /// Say what is open to whom, and how to close it.
+    /// Audit the cluster's security and suggest fixes.
     #[command(after_help = secure::EXAMPLES)]
     Secure(secure::Secure),
-    /// Look at a cluster's health and parts, drain and rebalance brokers.
+    /// Inspect cluster health, drain and rebalance brokers.
     #[command(subcommand, after_help = cluster::EXAMPLES)]
     Cluster(cluster::Cluster),
-    /// Say what holds up a topic, a group or a client, and since when.
+    /// Diagnose what is slowing down or blocking a topic, group or client.
     #[command(after_help = why::EXAMPLES)]
     Why(why::Why),
-    /// Mirror topics of another cluster, fail over and back.
+    /// Mirror topics from another cluster, fail over and fail back.
     #[command(subcommand, after_help = link::EXAMPLES)]
     Link(link::Link),
-    /// Bring events in from programs, files and machines, and records out.
+    /// Manage pipes: built-in source and sink connectors.
     #[command(subcommand, after_help = pipe::EXAMPLES)]
     Pipe(pipe::PipeVerb),
-    /// Make certificates to try TLS with: an authority, nodes, clients.
+    /// Generate CA, node and client certificates for testing TLS.
     #[command(after_help = cert::EXAMPLES)]
     Cert(cert::Cert),
-    /// Look into the files of a partition.
+    /// Inspect a partition's log files.
     #[command(subcommand, after_help = log::EXAMPLES)]
     Log(log::Log),
-    /// Measure how fast a cluster is, or two side by side.
+    /// Benchmark a cluster, or compare two.
     #[command(subcommand, after_help = bench::EXAMPLES)]
     Bench(bench::Bench),
-    /// Keep clusters by name.
+    /// Manage named connection profiles.
     #[command(subcommand, after_help = profile::EXAMPLES)]
     Profile(profile::Profile),
 }
 
-/// Topics, as words behind the verb or each after `-t`.
+/// Topics, given as positional arguments or with `-t`.
 #[derive(Debug, Args)]
 struct Topics {
-    /// Topics.
+    /// Topic names.
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// A topic, too; may stand several times.
+    /// Topic (repeatable).
     #[arg(short, long = "topic", value_name = "TOPIC")]
     topic: Vec<String>,
 }
 
 impl Topics {
-    /// All of them; they may be none.
+    /// All given topics, possibly none.
     fn any(&self) -> Result<Vec<TopicName>, Failure> {
         self.topics.iter().chain(&self.topic).map(|name| topic_name(name)).collect()
     }
 
-    /// At least one.
+    /// All given topics. Fails if there are none.
     fn names(&self) -> Result<Vec<TopicName>, Failure> {
         let names = self.any()?;
         if names.is_empty() {
@@ -155,7 +156,7 @@ impl Topics {
         Ok(names)
     }
 
-    /// Just one.
+    /// The only given topic. Fails unless there is exactly one.
     fn one(&self) -> Result<TopicName, Failure> {
         let mut names = self.names()?;
         match names.pop() {
@@ -165,27 +166,27 @@ impl Topics {
     }
 }
 
-/// How to reach the cluster.
+/// Connection options.
 #[derive(Debug, Args)]
 struct Connect {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// A client setting by Kafka's name; may stand several times.
+    /// Kafka client property (repeatable).
     #[arg(short = 'X', value_name = "KEY=VALUE")]
     setting: Vec<String>,
     /// Properties file with client settings.
     #[arg(long, value_name = "FILE")]
     command_config: Option<String>,
-    /// A cluster that `keld profile` keeps.
+    /// Connection profile (see `keld profile`).
     #[arg(short = 'P', long, env = "KELD_PROFILE", value_name = "NAME")]
     profile: Option<String>,
-    /// The name of a cluster of production, where it would be asked for.
+    /// Confirm the name of a production cluster without prompting.
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     yes: Option<String>,
 }
 
 impl Connect {
-    /// The settings of the profile, of the file and of `-X`: each wins over those before.
+    /// Merges the profile, the properties file and `-X`. Later sources take precedence.
     fn settings(&self) -> Result<Properties, Failure> {
         let mut settings = match self.profile.as_deref() {
             None | Some("") => Properties::new(),
@@ -198,12 +199,12 @@ impl Connect {
         Ok(settings)
     }
 
-    /// What the settings amount to, with the cluster that is meant.
+    /// Builds the client config for the selected cluster.
     fn config(&self, settings: &Properties) -> Result<ClientConfig, Failure> {
         client_config(self.servers(settings)?, settings, "keld")
     }
 
-    /// The addresses of the cluster that is meant.
+    /// The bootstrap addresses of the selected cluster.
     fn servers<'a>(&'a self, settings: &'a Properties) -> Result<&'a str, Failure> {
         let by_setting = settings.get(BOOTSTRAP_SERVERS).map(str::trim);
         let typed = |pair: &String| {
@@ -227,7 +228,7 @@ impl Connect {
         self.admin_with(env, &[])
     }
 
-    /// The same with defaults of its own for some settings.
+    /// Like `admin`, with command-specific defaults for some properties.
     fn admin_with(&self, env: &Env, defaults: &[(&str, &str)]) -> Result<Admin, Failure> {
         let mut settings = self.settings()?;
         for (name, value) in defaults {
@@ -239,7 +240,7 @@ impl Connect {
     }
 }
 
-/// The settings that commands read, by Kafka's names.
+/// The Kafka client properties that commands read.
 const SETTINGS: [&str; 34] = [
     "bootstrap.servers",
     "client.id",
@@ -277,19 +278,18 @@ const SETTINGS: [&str; 34] = [
     "enable.auto.commit",
 ];
 
-/// Kafka's name of the addresses, in files and after `-X`.
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
 #[derive(Debug, Args)]
 struct BootstrapServer {
-    /// Brokers to ask first, host:port, comma separated; bootstrap.servers of a file or of -X wins
-    /// over the environment.
+    /// Bootstrap brokers as comma-separated host:port. bootstrap.servers from a file or -X
+    /// overrides the environment variable.
     #[arg(short, long, env = "KELD_BOOTSTRAP_SERVERS", default_value = DEFAULT_BOOTSTRAP)]
     bootstrap_server: String,
 }
 
-/// The same, and whether it stands on the command line: from the environment it is weaker than what
-/// the command names.
+/// The bootstrap servers and whether they were given on the command line. A value from the
+/// environment has lower precedence than client properties.
 #[derive(Debug)]
 struct Bootstrap {
     servers: String,
@@ -319,13 +319,13 @@ impl FromArgMatches for Bootstrap {
     }
 }
 
-/// How answers are shown.
+/// Output options.
 #[derive(Debug, Args)]
 struct Shown {
-    /// Columns for people or JSON for programs.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Form,
-    /// The same as `-o json`.
+    /// Same as `-o json`.
     #[arg(long)]
     json: bool,
 }
@@ -335,7 +335,7 @@ impl Shown {
         if self.json { Form::Json } else { self.output }
     }
 
-    /// Says what a command that changes something has done.
+    /// Reports the result of a command that changed something.
     fn done(&self, console: &mut Console, text: &str) {
         match self.form() {
             Form::Table => console.line(text),
@@ -344,12 +344,12 @@ impl Shown {
     }
 }
 
-/// The verbs with all their options, for completions.
+/// The clap definition of all subcommands, for shell completions.
 pub(crate) fn command() -> Command {
     Line::command()
 }
 
-/// Runs a verb: `words` with the program's name in front. Gives the exit code.
+/// Runs a subcommand and returns the exit code. `words` starts with the program name.
 pub(crate) async fn run(console: &mut Console, env: &Env, words: &[String], lent: Lent) -> i32 {
     let matches = Line::command().try_get_matches_from(words);
     let line = match matches.and_then(|matches| {
@@ -374,7 +374,7 @@ pub(crate) async fn run(console: &mut Console, env: &Env, words: &[String], lent
     finish(console, outcome)
 }
 
-/// Runs a verb for a program, which reads no help.
+/// Runs a subcommand for an in-process caller. Usage errors carry no help text.
 pub(crate) async fn answer(
     console: &mut Console,
     env: &Env,
@@ -414,14 +414,16 @@ async fn carry_out(console: &mut Console, env: &Env, verb: Verb, lent: Lent) -> 
     }
 }
 
-/// Kafka's names for TLS and logins, which are many; brokers have the same.
+/// Whether `name` is a TLS or SASL property. Checked against the broker's definitions, which use
+/// the same names.
 fn is_protection(name: &str) -> bool {
     let is_known = || keld_config::definition(Scope::Broker, name).is_some();
     name == "sasl.mechanism"
         || (name.starts_with("ssl.") || name.starts_with("sasl.")) && is_known()
 }
 
-/// Settings of `-X` that no command reads. Those of files are for other programs, too.
+/// Warnings for `-X` properties that no command reads. Files are not checked because other programs
+/// share them.
 fn unread_settings(matches: &ArgMatches) -> Vec<String> {
     let mut verb = matches;
     while let Some((_, inner)) = verb.subcommand() {

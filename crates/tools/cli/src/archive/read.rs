@@ -1,4 +1,5 @@
-//! Reading, also of what is damaged: each frame by itself, and what lies between whole ones by name.
+//! Reads archives, including damaged ones. Frames are validated individually and damaged ranges are
+//! reported.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,21 +14,21 @@ use keld_record::{RecordBatch, crc32c, stored_batches};
 
 use super::{HEAD, Head, Kind, MAGIC, SavedTopic};
 
-/// Bytes that are read at once.
+/// Read buffer size.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// A longer file does not stay in memory from its check to its load: it would take the place of what
-/// brokers on the same machine serve.
+/// A larger file is evicted from the page cache during verification, so that it does not displace
+/// data that brokers on the same machine serve.
 const KEPT_BYTES_MAX: u64 = 1 << 30;
 
-/// Something that cannot be read.
+/// An unreadable range of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Damage {
-    /// Where in the file.
+    /// Byte position in the file.
     pub(crate) at: u64,
-    /// What is lost, as far as the rest tells.
+    /// Partition, first offset, next offset and count of the lost records, if the header is intact.
     lost: Option<(i32, i64, i64, u32)>,
-    /// The file ends there, in the middle of something.
+    /// Whether the file is truncated here.
     pub(crate) is_cut: bool,
 }
 
@@ -43,7 +44,7 @@ impl fmt::Display for Damage {
     }
 }
 
-/// What a frame holds.
+/// The decoded contents of a frame.
 #[derive(Clone, Debug)]
 pub(crate) enum Entry {
     Topic(SavedTopic),
@@ -52,12 +53,12 @@ pub(crate) enum Entry {
         partition: i32,
         batches: Vec<RecordBatch>,
     },
-    /// All that was to be saved stands before it.
+    /// Marks the end of a completed save.
     End,
     Damage(Damage),
 }
 
-/// What a file has of a partition.
+/// The offset range and size of a partition in an archive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Stretch {
     pub(crate) first: i64,
@@ -66,16 +67,16 @@ pub(crate) struct Stretch {
     pub(crate) bytes: u64,
 }
 
-/// What a file has.
+/// A summary of an archive.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Contents {
-    /// As it was at the last save.
+    /// Topic metadata as of the last save.
     pub(crate) topic: Option<SavedTopic>,
     pub(crate) partitions: BTreeMap<i32, Stretch>,
-    /// Whether the last save came to its end.
+    /// Whether the last save completed.
     pub(crate) is_complete: bool,
     pub(crate) damages: Vec<Damage>,
-    /// Bytes up to the end of the last whole frame.
+    /// The byte position after the last intact frame.
     pub(super) whole: u64,
 }
 
@@ -100,16 +101,16 @@ impl Contents {
     }
 }
 
-/// Reads frames one after the other.
+/// Reads frames sequentially.
 #[derive(Debug)]
 pub(crate) struct Reader {
     file: BufReader<File>,
     /// Where the next frame begins.
     pub(crate) at: u64,
     pub(crate) length: u64,
-    /// The head of the last frame that was whole.
+    /// The header of the last intact frame.
     head: Option<Head>,
-    /// Memory for the next payload.
+    /// A buffer to reuse for the next payload.
     spare: Vec<u8>,
     passing: Passing,
 }
@@ -122,13 +123,14 @@ impl Reader {
         Ok(Self { file, at: 0, length, head: None, spare: Vec::new(), passing: Passing::default() })
     }
 
-    /// The next entry, for whoever reads the file for the last time; `None` at the end.
+    /// Returns the next entry, or `None` at the end. Meant for the final pass: it evicts what has
+    /// been read from the page cache.
     pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
         self.passing.passed(self.file.get_ref(), self.at);
         Ok(self.next_of()?.map(|(entry, _)| entry))
     }
 
-    /// The same with the payload that it is made of.
+    /// Returns the next entry with its raw payload.
     fn next_of(&mut self) -> io::Result<Option<(Entry, Bytes)>> {
         if self.at >= self.length {
             return Ok(None);
@@ -149,7 +151,7 @@ impl Reader {
         }
         let mut payload = std::mem::take(&mut self.spare);
         payload.clear();
-        // No more than the file has, as was just seen.
+        // The check above bounds this allocation by the file size.
         payload.reserve_exact(usize::try_from(head.length).unwrap_or(0));
         self.file.by_ref().take(head.length.into()).read_to_end(&mut payload)?;
         self.at = end;
@@ -159,7 +161,7 @@ impl Reader {
         Ok(Some((entry, payload)))
     }
 
-    /// Where there is no head: goes on at the next one that is whole, or at the end.
+    /// After an invalid header, skips to the next valid one or to the end of the file.
     fn skip(&mut self, at: u64) -> io::Result<Entry> {
         let mut next = at + 1;
         loop {
@@ -180,14 +182,14 @@ impl Reader {
     }
 }
 
-/// A whole head; `None` for anything else.
+/// Reads a header. Returns `None` if it is incomplete or invalid.
 fn head(file: &mut impl Read) -> io::Result<Option<Head>> {
     let mut bytes = Vec::with_capacity(HEAD);
     file.take(HEAD as u64).read_to_end(&mut bytes)?;
     Ok(bytes.first_chunk().and_then(Head::decode))
 }
 
-/// What a payload says; `None` when it is damaged.
+/// Decodes a payload. Returns `None` if it is corrupt.
 fn entry(head: &Head, payload: &Bytes) -> Option<Entry> {
     if crc32c(payload) != head.sum {
         return None;
@@ -202,7 +204,7 @@ fn entry(head: &Head, payload: &Bytes) -> Option<Entry> {
     })
 }
 
-/// How far on some bytes stand.
+/// Returns the distance from the current position to the next occurrence of `wanted`.
 fn find(file: &mut impl Read, wanted: &[u8]) -> io::Result<Option<u64>> {
     let (mut window, mut before) = (Vec::new(), 0);
     loop {
@@ -212,14 +214,15 @@ fn find(file: &mut impl Read, wanted: &[u8]) -> io::Result<Option<u64>> {
         if let Some(found) = window.windows(wanted.len()).position(|part| part == wanted) {
             return Ok(Some(before + found as u64));
         }
-        // The end of what was read may be the beginning of it.
+        // Keep the tail: a match may span two reads.
         let gone = window.len() - (wanted.len() - 1).min(window.len());
         window.drain(..gone);
         before += gone as u64;
     }
 }
 
-/// Reads everything and checks every sum; `tell` hears how far it is.
+/// Reads the whole file and verifies every checksum. `tell` receives the position and the file
+/// length.
 pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<Contents> {
     let mut reader = Reader::open(path)?;
     let mut contents = Contents::default();
@@ -242,14 +245,15 @@ pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<
         if reader.length > KEPT_BYTES_MAX {
             reader.passing.passed(reader.file.get_ref(), reader.at);
         }
-        // Nothing else holds it now, so that this is no copy.
+        // This is the only reference, so the conversion does not copy.
         reader.spare = Vec::from(payload);
         tell(reader.at, reader.length);
     }
     Ok(contents)
 }
 
-/// What a file has by its heads alone, and by its last payload: whether it was written to its end.
+/// Summarizes a file from its frame headers and topic frames. Also verifies the last payload to
+/// detect a torn write.
 pub(super) fn survey_heads(file: &mut File) -> io::Result<Contents> {
     let length = file.metadata()?.len();
     let mut contents = Contents::default();
@@ -259,7 +263,7 @@ pub(super) fn survey_heads(file: &mut File) -> io::Result<Contents> {
         reader.seek(SeekFrom::Start(at))?;
         let is_last = |end: u64| end >= length;
         let Some(head) = head(&mut reader)? else {
-            // Less than a head is the beginning of one; more must have been one.
+            // Fewer bytes than a header mean truncation; more mean a corrupt header.
             let is_cut = length - at < HEAD as u64 && at > 0;
             contents.damages.push(Damage { at, lost: None, is_cut });
             break;

@@ -1,4 +1,4 @@
-//! Files as they are written, cut anywhere, and with any byte changed.
+//! Tests of intact, truncated and corrupted archives.
 
 use std::fs;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn topic() -> SavedTopic {
     }
 }
 
-/// Three frames of records, of two partitions.
+/// Writes three record frames across two partitions.
 fn write(path: &Path) {
     let (mut writer, contents) = Writer::open(path).expect("opened");
     assert_eq!(contents, Contents::default());
@@ -39,7 +39,7 @@ fn write(path: &Path) {
     writer.end().expect("written");
 }
 
-/// The records of whole frames, and what is said of the others.
+/// Returns the record count of intact frames and the damage reports.
 fn read(path: &Path) -> (u64, Vec<String>) {
     let contents = survey(path, |_, _| {}).expect("a file");
     let mut reader = Reader::open(path).expect("a file");
@@ -93,7 +93,7 @@ fn a_file_that_is_cut_anywhere_is_gone_on_with() {
             writer.end().expect("written");
             assert_eq!(read(&path), (found + 1, Vec::new()), "{length}");
         } else {
-            // It may be any file that begins like one.
+            // Such a short file could be something other than an archive.
             assert!(Writer::open(&path).is_err(), "{length}");
         }
     }

@@ -1,4 +1,4 @@
-//! Writing: a new file, or more behind what one has.
+//! Creates an archive or appends to one.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
@@ -10,10 +10,10 @@ use keld_record::{RecordBatch, crc32c_of_parts};
 use super::read::{Contents, survey_heads};
 use super::{HEAD, Head, Kind, SavedTopic};
 
-/// Bytes that are written at once.
+/// Write buffer size.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// See the module's documentation.
+/// Appends frames to an archive.
 #[derive(Debug)]
 pub(crate) struct Writer {
     file: BufWriter<File>,
@@ -23,7 +23,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Opens a file and finds out what it has. A frame that was not written to its end is cut off.
+    /// Opens a file and summarizes its contents. Truncates an incomplete last frame.
     pub(crate) fn open(path: &Path) -> io::Result<(Self, Contents)> {
         let mut file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -60,7 +60,7 @@ impl Writer {
         self.frame(head, &[text.as_bytes()])
     }
 
-    /// Batches of a partition that follow each other, the last one up to `next`.
+    /// Writes consecutive batches of a partition. `next` is the offset at which to resume.
     pub(crate) fn records(
         &mut self,
         partition: i32,
@@ -75,7 +75,7 @@ impl Writer {
         self.frame(head, &parts)
     }
 
-    /// Everything that was to be saved is there, and on the disk.
+    /// Writes the end frame and syncs the file.
     pub(crate) fn end(&mut self) -> io::Result<()> {
         let head = Head {
             kind: Kind::End,

@@ -47,7 +47,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("force", "Ask nothing."),
 ];
 
-/// Resources as the options name them.
+/// A resource pattern from the options.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Resource {
     resource_type: ResourceType,
@@ -55,7 +55,7 @@ struct Resource {
     pattern: PatternFilter,
 }
 
-/// Who, from where, what, and whether he may.
+/// An access control entry: principal, host, operation and permission.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Entry {
     principal: String,
@@ -137,7 +137,7 @@ impl Resource {
 
 pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
     let action = check(options)?;
-    // What makes no sense is told before anybody is asked.
+    // Report usage errors before connecting.
     let wanted = if action == "list" { ByResource::new() } else { wanted(options)? };
     let file = properties(options.get("command-config"))?;
     let admin = admin_by_options(env, options, &file, "adminclient-1").await?;
@@ -176,7 +176,7 @@ fn check(options: &Options) -> Result<&'static str, Failure> {
     let entries = ["allow-host", "allow-principal", "deny-host", "deny-principal"];
     options.exclude("list", &["producer", "consumer"])?;
     options.exclude("list", &entries)?;
-    // Their operations are known, and nobody is denied them.
+    // These roles imply their operations and can only be allowed, not denied.
     for role in ["producer", "consumer"] {
         options.exclude(role, &["operation", "deny-principal", "deny-host"])?;
     }
@@ -309,7 +309,7 @@ fn operations(options: &Options) -> Result<Vec<AclOperation>, Failure> {
     operations.collect()
 }
 
-/// An operation as Kafka's tools write it, or as the log does.
+/// Parses an operation name, ignoring `_` and `-`.
 pub(crate) fn operation(text: &str) -> Result<AclOperation, Failure> {
     let name = text.trim().replace(['_', '-'], "");
     AclOperation::from_name(&name).ok_or_else(|| {
@@ -329,7 +329,7 @@ pub(crate) fn principal(text: &str) -> Result<String, Failure> {
     }
 }
 
-/// One entry for each of the principals, operations and hosts.
+/// Builds one entry for each combination of principal, operation and host.
 fn entries(options: &Options, operations: &[AclOperation]) -> Result<BTreeSet<Entry>, Failure> {
     let mut entries = BTreeSet::new();
     for (permission, principals, hosts) in [
@@ -354,7 +354,7 @@ fn entries(options: &Options, operations: &[AclOperation]) -> Result<BTreeSet<En
     Ok(entries)
 }
 
-/// One line an entry, indented as Kafka does it.
+/// Formats one entry per line, indented as in Kafka.
 fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
     joined(entries.into_iter().map(|entry| format!("\t{entry}")), "\n")
 }
@@ -428,7 +428,7 @@ async fn remove(
     Ok(())
 }
 
-/// The next line of the input is a yes.
+/// Reads a line and returns whether it is `y`.
 fn says_yes(input: &mut Option<Box<dyn BufRead + Send + Sync>>) -> Result<bool, Failure> {
     let Some(input) = input else { return Ok(false) };
     let mut line = String::new();

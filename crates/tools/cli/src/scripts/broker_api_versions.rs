@@ -42,10 +42,10 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     Ok(())
 }
 
-/// The APIs of a broker, or why it does not tell.
+/// A broker's API versions, or the request's error.
 type Answer = Result<Vec<ApiVersion>, ClientError>;
 
-/// The answers of all brokers.
+/// Queries the API versions of every broker.
 pub(crate) async fn of_all_brokers(
     admin: &Admin,
 ) -> Result<Vec<(DescribeClusterBroker, Answer)>, Failure> {
@@ -65,7 +65,8 @@ pub(crate) fn usable(api: &ApiVersion) -> Option<i16> {
     (usable >= ours.versions().min && usable >= api.min_version).then_some(usable)
 }
 
-/// One line an API, by its key; those that brokers could have and this one has not are named too.
+/// Formats one line per API, ordered by key. Broker APIs that this broker lacks are listed as
+/// unsupported.
 fn text(apis: &[ApiVersion]) -> String {
     let all = ApiKey::ALL.iter().filter(|api| api.is_served_by_broker());
     let mut lines: BTreeMap<i16, String> = all

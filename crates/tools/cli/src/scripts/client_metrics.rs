@@ -1,4 +1,4 @@
-//! `kafka-client-metrics`: which metrics clients push to the brokers.
+//! `kafka-client-metrics`: manage client metrics subscriptions.
 
 use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_env::Env;
@@ -27,7 +27,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 
 const ACTIONS: [&str; 4] = ["alter", "delete", "describe", "list"];
 
-/// What `--alter` sets: option and setting.
+/// The options of `--alter` and the configs that they set.
 const SETTINGS: [(&str, &str); 3] =
     [("interval", "interval.ms"), ("metrics", "metrics"), ("match", "match")];
 
@@ -101,7 +101,7 @@ async fn alter(console: &mut Console, env: &Env, admin: &Admin, options: &Option
     let drawn = env.random.uuid().to_string();
     let name = options.get("name").unwrap_or(&drawn);
     let changes = SETTINGS.into_iter().filter_map(|(option, setting)| {
-        // Given several times, they are one list.
+        // Repeated options form one list.
         let values = options.all(option);
         let value = if option == "interval" {
             options.get(option)?.to_owned()

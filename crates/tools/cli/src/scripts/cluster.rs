@@ -1,4 +1,4 @@
-//! `kafka-cluster`: the cluster's id and endpoints; forgetting a broker.
+//! `kafka-cluster`: show the cluster ID and endpoints, and unregister brokers.
 
 use keld_client::{Admin, ClientError};
 use keld_env::Env;

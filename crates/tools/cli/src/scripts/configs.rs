@@ -1,5 +1,5 @@
-//! `kafka-configs`: show and change settings of topics, brokers, groups and client metrics, quotas
-//! of users, clients and addresses, and passwords of users.
+//! `kafka-configs`: describe and alter topic, broker, group and client metrics configs, client
+//! quotas and SCRAM credentials.
 
 mod users;
 
@@ -77,13 +77,13 @@ const DEFAULT_FLAGS: [(&str, &str); 4] = [
 const TYPES: [&str; 8] =
     ["broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"];
 
-/// What is meant.
+/// The target of the command: a config resource or a quota entity.
 enum Meant {
     Resource(Entity),
     Clients(Whom),
 }
 
-/// A kind and perhaps a name, empty for defaults.
+/// An entity type and optional name. The empty name selects the defaults.
 struct Entity {
     kind: String,
     name: Option<String>,
@@ -237,7 +237,7 @@ impl Entity {
         }
     }
 
-    /// The kind of one thing: `topic` of `topics`.
+    /// The singular of the entity type: `topic` for `topics`.
     fn singular(&self) -> &str {
         let mut letters = self.kind.chars();
         letters.next_back();
@@ -315,7 +315,7 @@ async fn exists(admin: &Admin, entity: &Entity, name: &str) -> Result<bool, Fail
     Ok(every_name(admin, entity).await?.iter().any(|known| known == name))
 }
 
-/// The names of all things of a kind.
+/// Lists all entities of a type.
 async fn every_name(admin: &Admin, entity: &Entity) -> Result<Vec<String>, Failure> {
     Ok(match entity.resource_type() {
         ConfigResourceType::Topic => {
@@ -378,7 +378,7 @@ async fn alter(
         })?;
     }
     if let Some(hint) = hint {
-        // Brokers take names that they do not know.
+        // Brokers accept unknown config names.
         console.error(format!("warning: a name is not known and has no effect; {hint}"));
     }
     console.line(if name.is_empty() {

@@ -122,7 +122,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
         console.line("shutdown_complete");
     }
     match outcome {
-        // Told above; Kafka's consumer ends well all the same.
+        // Already reported above. Kafka's consumer also exits with 0 here.
         Err(Failure::Silent) => Ok(()),
         Err(failure) => Err(failure),
         Ok(()) => {
@@ -135,7 +135,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-/// Reads until the limit, or nothing comes for `timeout`, or nobody listens.
+/// Consumes until the limit is reached, nothing arrives for `timeout`, or standard output closes.
 async fn read(
     receiving: &mut Receiving<'_>,
     env: &Env,
@@ -167,7 +167,7 @@ async fn read(
     Ok(())
 }
 
-/// Tells of options that have another name now; an error when both are there.
+/// Warns about deprecated options. Fails if both the old and the new name are given.
 pub(super) fn tell_deprecated(
     console: &mut Console,
     options: &Options,
@@ -205,7 +205,7 @@ fn check_position(options: &Options, has_partition: bool) -> Outcome {
     Ok(())
 }
 
-/// Where an assigned partition is read from.
+/// The start position in an assigned partition.
 enum Start {
     At(Offset),
     Spec(OffsetSpec),
@@ -302,7 +302,7 @@ pub(crate) fn isolation_level(text: &str) -> Result<IsolationLevel, Failure> {
     }
 }
 
-/// A consumer's settings from properties by Kafka's names.
+/// Applies Kafka consumer properties to `config`.
 pub(crate) fn apply_settings(config: &mut ConsumerConfig, settings: &Properties) -> Outcome {
     for (name, field) in [
         ("session.timeout.ms", &mut config.session_timeout),
@@ -331,7 +331,7 @@ pub(crate) fn apply_settings(config: &mut ConsumerConfig, settings: &Properties)
     Ok(())
 }
 
-/// What the options say of how records are printed.
+/// Builds the record formatter from the options.
 pub(super) fn printer(options: &Options) -> Result<Printer, Failure> {
     let class = options.get("formatter").unwrap_or("DefaultMessageFormatter");
     let is_silent = class.ends_with("NoOpMessageFormatter");

@@ -1,4 +1,4 @@
-//! `kafka-console-producer`: a record a line of standard input.
+//! `kafka-console-producer`: produces one record per line of standard input.
 
 mod lines;
 
@@ -116,7 +116,7 @@ async fn send_all(
     }
 }
 
-/// Options win over properties, properties over the options' defaults.
+/// Options override properties, which override the options' defaults.
 fn merge(settings: &mut Properties, options: &Options) {
     for (option, name, default) in [
         ("timeout", "linger.ms", "1000"),
@@ -141,7 +141,7 @@ fn merge(settings: &mut Properties, options: &Options) {
     }
 }
 
-/// A producer's settings from properties by Kafka's names.
+/// Builds a producer config from Kafka producer properties.
 pub(crate) fn producer_config(settings: &Properties) -> Result<ProducerConfig, Failure> {
     let mut config = ProducerConfig::default();
     let get = |name: &str| settings.get(name).map(str::trim);

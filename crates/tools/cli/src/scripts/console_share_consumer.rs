@@ -1,4 +1,4 @@
-//! `kafka-console-share-consumer`: records that a group shares, to standard output.
+//! `kafka-console-share-consumer`: prints a share group's records to standard output.
 
 use std::time::Duration;
 
@@ -102,7 +102,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     outcome.and(closed)
 }
 
-/// Reads until the limit, or nothing comes for `timeout`, or nobody listens.
+/// Consumes until the limit is reached, nothing arrives for `timeout`, or standard output closes.
 async fn read(sharing: &mut Sharing<'_>, printer: &Printer, timeout: Option<Duration>) -> Outcome {
     let clock = sharing.env.clock.clone();
     let mut heard = clock.monotonic();
@@ -128,7 +128,7 @@ async fn read(sharing: &mut Sharing<'_>, printer: &Printer, timeout: Option<Dura
     Ok(())
 }
 
-/// Has others get what is not to be written.
+/// Acquires at most `limit` records per poll, leaving the rest to other members.
 pub(crate) fn take_no_more_than(config: &mut ShareConsumerConfig, limit: Option<u64>) {
     if let Some(limit) = limit {
         let limit = i32::try_from(limit).unwrap_or(i32::MAX).max(1);
@@ -148,7 +148,7 @@ fn group(options: &Options, settings: &Properties) -> Result<GroupId, Failure> {
     }
 }
 
-/// A share consumer's settings from properties by Kafka's names.
+/// Applies Kafka share consumer properties to `config`.
 pub(crate) fn apply_share_settings(
     config: &mut ShareConsumerConfig,
     settings: &Properties,

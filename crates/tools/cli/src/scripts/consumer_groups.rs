@@ -76,7 +76,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
         }
     };
     match outcome {
-        // Kafka's tool tells the failure on standard output and ends well.
+        // Kafka's tool prints the error on standard output and exits with 0.
         Err(Failure::Failed { message, hint }) => {
             print_error(
                 console,
@@ -242,7 +242,7 @@ impl Command<'_> {
         Ok(())
     }
 
-    /// Says what a group's state means for what follows; whether rows follow.
+    /// Prints any warning about the group's state. Returns whether rows should follow.
     fn introduce(&mut self, description: &GroupDescription, rows: usize) -> bool {
         let group = &description.group;
         match description.state.as_str() {
@@ -406,7 +406,7 @@ impl Command<'_> {
     }
 }
 
-/// What is wrong with a pattern in the words of RE2, where it has words for it.
+/// Translates a regex error to RE2's wording, where there is an equivalent.
 fn re2_reason(reason: &str) -> &str {
     match reason {
         "unclosed character class" => "missing closing ]",
@@ -432,7 +432,7 @@ const STATES: [&str; 7] = [
 ];
 const TYPES: [&str; 2] = ["Classic", "Consumer"];
 
-/// Names of states or types in any case, as the broker writes them.
+/// Parses state or type names case-insensitively into the broker's spelling.
 fn parse_names(text: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>, Failure> {
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     text.split(',')

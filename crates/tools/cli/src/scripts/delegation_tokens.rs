@@ -1,4 +1,4 @@
-//! `kafka-delegation-tokens`: make, renew, end and show delegation tokens.
+//! `kafka-delegation-tokens`: create, renew, expire and describe delegation tokens.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -82,7 +82,7 @@ fn principals(options: &Options, name: &str) -> Result<Vec<Principal>, Failure> 
         .collect()
 }
 
-/// As Java prints a list.
+/// Formats a list as Java does.
 fn listed(principals: &[Principal]) -> String {
     format!("[{}]", joined(principals, ", "))
 }
@@ -131,7 +131,7 @@ async fn describe(console: &mut Console, admin: &Admin, options: &Options) -> Ou
         let owners = listed(&owners);
         console.line(format!("Calling describe token operation for owners: {owners}"));
     }
-    // An empty list is none for the brokers, and everybody for Kafka's tool.
+    // An empty owner list means no owners to the broker, but all owners to Kafka's tool.
     let tokens = admin.describe_delegation_tokens(Some(&*owners).filter(|it| !it.is_empty()));
     let tokens = tokens.await?;
     console.print(format!("Total number of tokens : {}", tokens.len()));

@@ -10,10 +10,11 @@ use crate::console::Console;
 use crate::failure::Outcome;
 use crate::shared::{exception, words};
 
-/// Stands where a topic has no partitions.
+/// Placeholder in the partition column when a topic could not be described.
 const MISSING: &str = "-";
 
-/// Deletes a group's offsets of these partitions and of `named` ones, each as `topic` or `topic:0,1`.
+/// Deletes a group's offsets for `partitions` and for `named`, whose entries are `topic` or
+/// `topic:0,1`.
 pub(super) async fn delete_offsets(
     console: &mut Console,
     admin: &Admin,

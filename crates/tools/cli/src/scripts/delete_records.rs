@@ -1,4 +1,4 @@
-//! `kafka-delete-records`: deletes records of partitions up to offsets that a file names.
+//! `kafka-delete-records`: deletes records up to the offsets listed in a JSON file.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! `kafka-dump-log`: what stands in the files of a partition.
+//! `kafka-dump-log`: prints the contents of a partition's files.
 //!
-//! Reads the files itself and changes nothing, so it also works beside a running node and on
-//! damaged files: damage is reported, not repaired.
+//! It only reads the files, so it works next to a running node and on corrupt files. Corruption is
+//! reported, not repaired.
 
 mod control;
 mod decoders;
@@ -53,7 +53,7 @@ const DECODERS: [&str; 7] = [
     "value-decoder-class",
 ];
 
-/// What is found wrong on the way and told at the end.
+/// Inconsistencies collected during the dump and printed at the end.
 #[derive(Default)]
 struct Findings {
     /// By index file: offset in the index, offset in the log.
@@ -62,13 +62,13 @@ struct Findings {
     timestamps: BTreeMap<PathBuf, Vec<(i64, i64)>>,
     /// By time index: a timestamp and the one before it.
     disorder: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// By time index: an offset, and the batch's that was found instead.
+    /// By time index: the indexed offset and the last offset of the batch found instead.
     missing: BTreeMap<PathBuf, Vec<(i64, i64)>>,
     /// By log: an offset and the one that follows.
     gaps: BTreeMap<PathBuf, Vec<(i64, i64)>>,
 }
 
-/// What to show.
+/// Dump options.
 #[derive(Clone, Copy, Debug)]
 struct Choice {
     deep: bool,
@@ -199,7 +199,7 @@ fn base_offset(path: &Path) -> Result<i64, Failure> {
     })
 }
 
-/// The absolute path, as Kafka's tool names files in its findings.
+/// The absolute path, which Kafka's tool uses when it reports inconsistencies.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
 }

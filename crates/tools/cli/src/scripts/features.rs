@@ -67,7 +67,7 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
-    // Kafka's tool wants an address even where it asks nobody.
+    // Kafka's tool requires an address even for subcommands that never connect.
     let file = properties(options.get("command-config"))?;
     let kind = match options.command {
         "upgrade" => UPGRADE,
@@ -109,7 +109,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-/// What one node says of itself: during an upgrade they differ.
+/// Queries one node's supported features. Nodes differ during a rolling upgrade.
 async fn of_node(
     env: &Env,
     admin: &Admin,
@@ -198,7 +198,7 @@ fn disabled(features: &[String]) -> Result<BTreeMap<String, i16>, Failure> {
     Ok(updates)
 }
 
-/// The levels that an upgrade or downgrade shall set.
+/// The target feature levels of an upgrade or downgrade.
 fn levels(
     console: &mut Console,
     options: &Options,
@@ -215,7 +215,7 @@ fn levels(
         updates.insert(MetadataVersion::FEATURE_NAME.to_owned(), version.level());
         for feature in Feature::production() {
             let level = feature.default_level(version);
-            // An upgrade to 0 is none.
+            // Level 0 is never an upgrade.
             if kind != UPGRADE || level > 0 {
                 updates.insert(feature.name.to_owned(), level);
             }
@@ -250,7 +250,7 @@ async fn update(
     let results: BTreeMap<String, Result<(), ApiError>> =
         match admin.update_features(&asked, is_dry).await {
             Ok(results) => results,
-            // One refusal is about all of them.
+            // A top-level error applies to every feature.
             Err(ClientError::Api { error, .. }) => {
                 updates.keys().map(|name| (name.clone(), Err(error.clone()))).collect()
             }

@@ -1,4 +1,4 @@
-//! `kafka-get-offsets`: offsets of partitions, one `topic:partition:offset` a line.
+//! `kafka-get-offsets`: prints one `topic:partition:offset` line per partition.
 
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ async fn offsets(console: &mut Console, env: &Env, bootstrap: &str, options: &Op
         ));
     }
     let listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
-    // Kafka orders by the text of the partition's name: t-10 before t-2.
+    // Kafka sorts partition names as strings: t-10 before t-2.
     let mut lines: Vec<(String, String)> = Vec::new();
     for (partition, result) in listed {
         match result {
@@ -104,16 +104,16 @@ async fn offsets(console: &mut Console, env: &Env, bootstrap: &str, options: &Op
     Ok(())
 }
 
-/// A pattern of topics with a choice of their partitions.
+/// A topic pattern with a partition filter.
 struct Rule {
     topic: Regex,
     partitions: Partitions,
 }
 
 enum Partitions {
-    /// These; all when empty.
+    /// The listed partitions, or all if empty.
     Set(Vec<i32>),
-    /// From the first to before the last.
+    /// A range with an exclusive upper bound.
     Range(i32, i32),
 }
 
@@ -165,7 +165,7 @@ fn parse_set(text: &str) -> Result<Partitions, Failure> {
     })
 }
 
-/// The offset that a time means.
+/// Parses the value of `--time`.
 pub(crate) fn parse_time(text: &str) -> Result<OffsetSpec, Failure> {
     Ok(match text {
         "latest" | "-1" => OffsetSpec::Latest,

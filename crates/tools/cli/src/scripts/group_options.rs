@@ -1,4 +1,4 @@
-//! What the scripts for groups of consumers, of shares and of Streams take alike.
+//! Options shared by the consumer, share and streams group scripts.
 
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, maybe, value};
@@ -29,23 +29,23 @@ const ALIKE: [OptionSpec; 23] = [
     flag("to-current", "Reset to where the group is."),
 ];
 
-/// The topics of groups that read them as they are.
+/// The topic selector of the consumer and share group scripts.
 pub(super) const TOPIC: OptionSpec =
     value("topic", "topic", "A topic, or topic:0,1 for some partitions; may stand several times.");
 pub(super) const ALL_TOPICS: OptionSpec =
     flag("all-topics", "All topics that the group has offsets of.");
-/// Where offsets are committed one by one, they can be moved from where they are.
+/// A relative reset strategy, for groups that commit offsets (consumer and streams groups).
 pub(super) const BY_DURATION: OptionSpec =
     value("by-duration", "duration", "Reset to the records of so long ago: PnDTnHnMnS.");
 pub(super) const SHIFT_BY: OptionSpec =
     value("shift-by", "count", "Move forward, or back when negative.");
 
-/// How many options a script has with so many of its own.
+/// The total option count of a script with `own` options of its own.
 pub(super) const fn all(own: usize) -> usize {
     ALIKE.len() + own
 }
 
-/// The options of a script: these, and its own.
+/// Concatenates the shared options and a script's own.
 pub(super) const fn with<const OWN: usize, const ALL: usize>(
     own: [OptionSpec; OWN],
 ) -> [OptionSpec; ALL] {
@@ -58,7 +58,7 @@ pub(super) const fn with<const OWN: usize, const ALL: usize>(
     options
 }
 
-/// Fails where an option stands without an action that it is for.
+/// Fails if an option is given without one of the actions that it applies to.
 pub(super) fn check_places(options: &Options, places: &[(&str, &[&str])]) -> Outcome {
     let is_lost = |(option, with): &&(&str, &[&str])| {
         options.has(option) && !with.iter().any(|action| options.has(action))
@@ -81,7 +81,7 @@ pub(super) fn check_dry_run(options: &Options) -> Outcome {
     }
 }
 
-/// Fails where `--describe` is to show several things, or a state has a value there.
+/// Fails if `--describe` has more than one view, or `--state` has a value.
 pub(super) fn check_description(options: &Options) -> Outcome {
     if !options.has("describe") {
         return Ok(());

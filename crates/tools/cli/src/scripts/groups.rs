@@ -21,7 +21,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("streams", "Only streams groups."),
 ];
 
-/// Width of a column, unless something in the table is longer.
+/// Minimum column width.
 const WIDTH_MIN: usize = 20;
 
 const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
@@ -66,7 +66,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     Ok(())
 }
 
-/// Types as Kafka's tools write them.
+/// Capitalizes a group type, as Kafka's tools do.
 fn capital(name: &str) -> String {
     let mut letters = name.chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());

@@ -1,4 +1,4 @@
-//! `kafka-jmx`: says where the figures are, as there is no JVM to ask.
+//! `kafka-jmx`: points the user to the metrics endpoint, because Keld has no JVM.
 
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, flag, value};
@@ -6,7 +6,8 @@ use crate::options::{OptionSpec, flag, value};
 pub(super) const PURPOSE: &str = "This tool asks a JVM for its figures. Nodes of Keld have none: they \
     serve theirs at http://HOST:9464/metrics.";
 
-/// Those of the original, so that a command that was written for it gets the answer.
+/// The original tool's options, accepted so that existing command lines get the hint instead of a
+/// usage error.
 pub(super) const SPECS: &[OptionSpec] = &[
     value("object-name", "name", "No effect."),
     value("attributes", "name", "No effect."),

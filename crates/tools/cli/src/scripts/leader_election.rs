@@ -1,4 +1,4 @@
-//! `kafka-leader-election`: elects preferred leaders, or unclean ones.
+//! `kafka-leader-election`: triggers preferred or unclean leader elections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("all-topic-partitions", "Elect in every partition that can be elected in."),
 ];
 
-/// Defaults of this tool that differ from a client's.
+/// This tool's default timeouts, which differ from the client's.
 const PATIENCE: [(&str, &str); 2] =
     [("default.api.timeout.ms", "30000"), ("request.timeout.ms", "15000")];
 

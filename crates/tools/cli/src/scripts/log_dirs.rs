@@ -1,4 +1,4 @@
-//! `kafka-log-dirs`: what lies in the log directories of brokers, as one line of JSON.
+//! `kafka-log-dirs`: describes the brokers' log directories as one line of JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +57,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     Ok(())
 }
 
-/// An object with its keys in the order in which Java's hash map gives them.
+/// Builds an object with its keys in Java's `HashMap` iteration order.
 fn object(fields: Vec<(&str, Value)>) -> Value {
     let keys: Vec<&str> = fields.iter().map(|(key, _)| *key).collect();
     let in_order = java_hash_order(&keys).into_iter().filter_map(|at| fields.get(at));

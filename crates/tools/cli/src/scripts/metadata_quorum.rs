@@ -122,7 +122,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-/// A refusal in the controller's own words, as Kafka's tool has it.
+/// Reports an API error with the controller's message, as Kafka's tool does.
 fn refusal(error: ClientError) -> Failure {
     match error {
         ClientError::Api { error, .. } => Failure::failed(words(&error)),
@@ -259,7 +259,7 @@ fn url(endpoint: &VoterEndpoint) -> String {
     }
 }
 
-/// What of a controller's file is for a client, too. Its listeners' protection is not.
+/// The properties of a controller's config that apply to a client: all except `security.protocol`.
 fn client_part(file: &Properties) -> Properties {
     let is_ours = |(name, _): &(&str, &str)| *name != "security.protocol";
     file.iter().filter(is_ours).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
@@ -303,7 +303,7 @@ impl NewController {
         Ok(Self { id, metadata_directory, endpoints: endpoints(file)? })
     }
 
-    /// The id of its directory, drawn when it was formatted.
+    /// Reads the directory ID that was generated when the directory was formatted.
     fn directory_id(&self) -> Result<DirectoryId, Failure> {
         let directory = &self.metadata_directory;
         let path = Path::new(directory).join("meta.properties");
@@ -319,7 +319,7 @@ impl NewController {
     }
 }
 
-/// Where the controller's listeners are reached: as advertised, else where it listens.
+/// The controller's endpoints, from `advertised.listeners` or else from `listeners`.
 fn endpoints(file: &Properties) -> Result<Vec<VoterEndpoint>, Failure> {
     let names = file.get("controller.listener.names").ok_or_else(|| {
         Failure::failed("controller.listener.names was not found. Is this a valid controller configuration file?")

@@ -1,6 +1,6 @@
-//! `kafka-metadata-shell`: the metadata of a cluster as a file system, out of a snapshot or a log.
+//! `kafka-metadata-shell`: browses a metadata snapshot or log as a file system.
 //!
-//! It reads the file beside a running node, where Kafka's asks for the directory's lock.
+//! Unlike Kafka's tool it takes no directory lock, so it works next to a running node.
 
 mod tree;
 
@@ -24,7 +24,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command", "word", "A word of the command; also without this option in front."),
 ];
 
-/// Commands with what they do; the last ones make sense in a shell only.
+/// Commands and their descriptions. The later ones are only available interactively.
 const COMMANDS: [(&str, &str); 10] = [
     ("cat", "Show the contents of metadata files."),
     ("find", "Search for nodes in the directory hierarchy."),
@@ -38,10 +38,10 @@ const COMMANDS: [(&str, &str); 10] = [
     ("pwd", "Print the current working directory."),
 ];
 
-/// How many of them need no shell.
+/// The number of leading `COMMANDS` that are also available non-interactively.
 const FOR_ALL: usize = 4;
 
-/// Gives each word of the command its option.
+/// Rewrites each positional word as `--command=WORD`.
 pub(super) fn worded(arguments: &[String]) -> Vec<String> {
     let (mut words, mut is_command) = (Vec::new(), false);
     let mut arguments = arguments.iter();
@@ -94,7 +94,7 @@ pub(super) fn run(console: &mut Console, options: &Options) -> Outcome {
     }
 }
 
-/// The state after the last record of the file.
+/// Replays the file into a cluster image.
 fn load(path: &Path) -> Result<ClusterImage, Failure> {
     let mut batches = BatchReader::open(path, u64::MAX)?;
     let mut loader = ImageLoader::new(ClusterImage::empty());
@@ -114,11 +114,11 @@ fn load(path: &Path) -> Result<ClusterImage, Failure> {
     Ok(loader.image().clone())
 }
 
-/// Where somebody is in the tree.
+/// The shell's state.
 struct Shell {
     root: Node,
     place: Vec<String>,
-    /// What was typed, in a shell.
+    /// The command history. `None` in non-interactive mode.
     history: Option<Vec<String>>,
 }
 
@@ -158,7 +158,7 @@ impl Shell {
         }
     }
 
-    /// What a path with `*`, `?` and `{a,b}` in it names, by its path.
+    /// Expands a path that may contain `*`, `?` and `{a,b}` into the matching paths and nodes.
     fn matching(&self, path: &str) -> Vec<(Vec<String>, &Node)> {
         let mut parts = if path.starts_with('/') { Vec::new() } else { self.place.clone() };
         for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
@@ -279,7 +279,7 @@ fn walk(console: &mut Console, node: &Node, path: &str) {
     }
 }
 
-/// A part of a path with signs that stand for others; `None` where it is just a name.
+/// Compiles a glob path segment. Returns `None` for a plain name.
 fn pattern(part: &str) -> Option<Regex> {
     if !part.contains(['*', '?', '{']) {
         return None;

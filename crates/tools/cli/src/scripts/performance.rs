@@ -1,4 +1,4 @@
-//! Kafka's scripts that measure: `kafka-producer-perf-test`, `kafka-consumer-perf-test`,
+//! Kafka's performance tools: `kafka-producer-perf-test`, `kafka-consumer-perf-test`,
 //! `kafka-share-consumer-perf-test` and `kafka-e2e-latency`.
 
 mod consumer;

@@ -1,6 +1,6 @@
-//! `kafka-reassign-partitions`: moves replicas between brokers and directories.
+//! `kafka-reassign-partitions`: moves replicas between brokers and log directories.
 //!
-//! Everything is printed on standard output, refusals too, as Kafka's tool does.
+//! As in Kafka's tool, errors are also printed on standard output.
 
 mod assignment;
 mod execute;
@@ -61,7 +61,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 
 const ACTIONS: [&str; 5] = ["generate", "execute", "verify", "cancel", "list"];
 
-/// For each action: the options it needs, and those it may have beside the address.
+/// Each action with its required and optional options, apart from the connection options.
 const RULES: [(&str, &[&str], &[&str]); 5] = [
     ("generate", &["topics-to-move-json-file", "broker-list"], &["disable-rack-aware"]),
     (
@@ -186,7 +186,7 @@ async fn act(console: &mut Console, env: &Env, options: &Options, action: &str) 
     }
 }
 
-/// A rate; a negative one, Kafka's default, is none.
+/// Parses a throttle rate. A negative rate, Kafka's default, means no throttle.
 fn rate(options: &Options, name: &str) -> Result<Option<u64>, Failure> {
     let rate: Option<i64> = options.number(name)?;
     Ok(rate.and_then(|rate| u64::try_from(rate).ok()))
@@ -282,7 +282,7 @@ async fn replicas(admin: &Admin, topics: &[TopicName]) -> Result<Replicas, Failu
     Ok(found)
 }
 
-/// Where the brokers that answer have these replicas.
+/// Looks up the log directories of these replicas on live brokers.
 async fn places_of(
     admin: &Admin,
     replicas: &Replicas,
@@ -297,8 +297,7 @@ async fn places_of(
     verify::places(admin, replicas.collect()).await
 }
 
-/// What `--reassignment-json-file` takes: replicas in the directories where they are known to be,
-/// else in any.
+/// Formats replicas for `--reassignment-json-file`. An unknown log directory is written as `any`.
 fn as_json(replicas: &Replicas, places: &BTreeMap<file::Replica, verify::Place>) -> Value {
     let directory_of = |name: &TopicPartition, id: BrokerId| {
         let replica = file::Replica { broker: id, partition: name.clone() };
@@ -319,7 +318,7 @@ fn as_json(replicas: &Replicas, places: &BTreeMap<file::Replica, verify::Place>)
     json!({ "version": 1, "partitions": partitions })
 }
 
-/// The refusals among answers, as the lines that name them.
+/// Formats one line for each partition that failed.
 fn refusals(answers: &BTreeMap<TopicPartition, Result<(), ApiError>>) -> Vec<String> {
     let refused = answers.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().err()?)));
     refused.map(|(name, error)| format!("{name}: {}", words(error))).collect()
@@ -338,7 +337,7 @@ async fn clear_throttles(console: &mut Console, admin: &Admin, plan: &file::Plan
         plural(brokers.len()),
         joined(&brokers, ",")
     ));
-    // A broker that is not there cannot be asked, and copies nothing.
+    // An offline broker cannot be reconfigured, and it replicates nothing.
     throttle::clear_brokers(admin, &living).await?;
     let topics: BTreeSet<TopicName> =
         plan.partitions.iter().map(|(name, _)| name.topic.clone()).collect();

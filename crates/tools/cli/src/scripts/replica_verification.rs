@@ -1,7 +1,7 @@
-//! `kafka-replica-verification`: whether the replicas of partitions have the same records.
+//! `kafka-replica-verification`: checks that all replicas of a partition have the same records.
 //!
-//! Each round asks every broker for what its own replicas have from the same offsets on, and compares
-//! the checksums of batches up to the high watermark.
+//! Each round fetches from every broker's local replicas at the same offsets and compares batch
+//! checksums up to the high watermark.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("report-interval-ms", "ms", "How often to tell of it; 30000."),
 ];
 
-/// What the brokers gave of a partition.
+/// One partition's fetch results, by broker.
 type Parts = BTreeMap<BrokerId, ReplicaPart>;
 
 /// The partition that is furthest behind.
@@ -131,7 +131,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-/// Asks every broker once. One that does not answer has nothing this time.
+/// Fetches once from every broker. A broker that fails is left out of this round.
 async fn round(
     admin: &Admin,
     replicas: &BTreeMap<BrokerId, Vec<TopicPartition>>,
@@ -142,7 +142,7 @@ async fn round(
         let from = partitions.iter().filter_map(|it| Some((it.clone(), *offsets.get(it)?)));
         let read = admin.read_replicas(*broker, &from.collect(), bytes_max, wait).await;
         if read.is_err() {
-            // It may be back the next time.
+            // Back off. The broker may be back for the next round.
             let clock = &admin.client().env().clock;
             clock.sleep_until(clock.monotonic() + wait).await;
         }
@@ -160,8 +160,8 @@ async fn round(
     parts
 }
 
-/// Compares batch by batch while all replicas have one below their high watermark, and moves the offset
-/// on behind them. Gives what differs, to stand behind the partition's name.
+/// Compares batches while every replica has one below its high watermark, and advances `offset`
+/// past them. Returns the mismatches as text to append to the partition name.
 fn compare(parts: &Parts, replicas: usize, offset: &mut Offset) -> Result<Vec<String>, Failure> {
     let mut differences = Vec::new();
     if parts.len() < replicas {

@@ -1,5 +1,5 @@
-//! Which offsets `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups` set with
-//! `--reset-offsets`, and how they are shown.
+//! Plans and prints `--reset-offsets` for `kafka-consumer-groups`, `kafka-share-groups` and
+//! `kafka-streams-groups`.
 
 mod file;
 
@@ -23,7 +23,7 @@ use crate::shared::words;
 /// New offsets by partition.
 pub(super) type Plan = BTreeMap<TopicPartition, i64>;
 
-/// The ways to choose offsets; exactly one is given.
+/// The reset strategies. Exactly one must be given.
 pub(super) const SCENARIOS: [&str; 8] = [
     "to-offset",
     "shift-by",
@@ -44,7 +44,7 @@ pub(super) struct Resetter<'a> {
     pub(super) kind: Kind,
 }
 
-/// What kind of group it is.
+/// The group type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Consumers,
@@ -53,7 +53,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// The options for all topics of the group, and for some.
+    /// The names of the options that select all topics and specific topics.
     const fn scopes(self) -> (&'static str, &'static str) {
         match self {
             Self::Consumers | Self::Shares => ("all-topics", "topic"),
@@ -63,7 +63,7 @@ impl Kind {
 }
 
 impl Resetter<'_> {
-    /// The offsets that `group` shall get.
+    /// Computes the new offsets of `group`.
     pub(super) async fn plan(&mut self, group: &GroupId) -> Result<Plan, Failure> {
         let partitions = self.partitions(group).await?;
         let options = self.options;
@@ -74,7 +74,7 @@ impl Resetter<'_> {
         } else if options.has("to-datetime") {
             let timestamp =
                 parse_datetime(options.required("to-datetime")?).map_err(|failure| {
-                    // Kafka's tool shows the exception within its own.
+                    // Kafka's tool prints the nested exception.
                     let reason = failure.message();
                     Failure::failed(format!("java.text.ParseException: {reason}"))
                 })?;
@@ -122,7 +122,7 @@ impl Resetter<'_> {
         }
     }
 
-    /// The partitions that are meant; all exist.
+    /// The selected partitions. Fails if one does not exist.
     async fn partitions(&mut self, group: &GroupId) -> Result<BTreeSet<TopicPartition>, Failure> {
         let (all, some) = self.kind.scopes();
         if self.options.has(all) {
@@ -160,7 +160,7 @@ impl Resetter<'_> {
             named.difference(&existing).map(TopicPartition::to_string).collect();
         if missing.is_empty() {
             if self.kind == Kind::Streams {
-                // An application goes on only with what it has begun to read.
+                // Only partitions with committed offsets can be reset for a Streams application.
                 let read = self.admin.list_group_offsets(group, None).await?;
                 if !named.iter().all(|partition| read.contains_key(partition)) {
                     self.console.line(format!(
@@ -229,7 +229,7 @@ impl Resetter<'_> {
         Ok(plan)
     }
 
-    /// Offsets outside a partition are moved to its nearest end.
+    /// Clamps offsets to each partition's start and end offsets.
     async fn within_range(&mut self, wanted: Plan) -> Result<Plan, Failure> {
         let partitions: BTreeSet<TopicPartition> = wanted.keys().cloned().collect();
         let start = self.at(&partitions, OffsetSpec::Earliest).await?;
@@ -285,7 +285,7 @@ pub(super) async fn commit(admin: &Admin, group: &GroupId, plan: &Plan) -> Outco
     Ok(())
 }
 
-/// Where a streams group is in the topics that others write for it.
+/// The committed offsets of a streams group's input topics.
 pub(super) async fn input_offsets(admin: &Admin, group: &GroupId) -> Result<Plan, Failure> {
     let described = admin.describe_streams_groups(std::slice::from_ref(group)).await?;
     let mut inputs = BTreeSet::new();
@@ -300,7 +300,7 @@ pub(super) async fn input_offsets(admin: &Admin, group: &GroupId) -> Result<Plan
     Ok(offsets.collect())
 }
 
-/// `topic:0,1`: some partitions of a topic.
+/// Parses `topic:0,1`.
 pub(super) fn parse_partitions(argument: &str) -> Result<Vec<TopicPartition>, Failure> {
     let parts: Vec<&str> = argument.split(':').collect();
     let [topic, partitions] = parts[..] else {
@@ -365,7 +365,8 @@ pub(super) fn csv(plans: &BTreeMap<GroupId, Plan>, single: bool) -> String {
     text
 }
 
-/// `YYYY-MM-DDThh:mm:ss.sss`, perhaps with a zone; UTC otherwise. Milliseconds.
+/// Parses `YYYY-MM-DDThh:mm:ss.sss` into epoch milliseconds. The zone is optional and defaults to
+/// UTC.
 pub(crate) fn parse_datetime(text: &str) -> Result<i64, Failure> {
     let hint = "write it as yyyy-MM-ddTHH:mm:ss.SSS, with Z or +HH:MM behind for another zone";
     if !text.contains('T') {

@@ -25,10 +25,10 @@ pub(super) const SPECS: &[OptionSpec] = &with::<2, { all(2) }>([TOPIC, ALL_TOPIC
 
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
 const STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
-/// The ways to choose offsets; exactly one is given.
+/// The reset strategies. Exactly one must be given.
 const SCENARIOS: [&str; 6] =
     ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
-/// The ways to choose partitions; exactly one is given.
+/// The reset scopes. Exactly one must be given.
 const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
 
 pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
@@ -53,7 +53,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
         _ => command.delete_offsets().await,
     };
     match outcome {
-        // Kafka's tool tells the failure on standard output and ends well.
+        // Kafka's tool prints the error on standard output and exits with 0.
         Err(Failure::Failed { message, hint }) => {
             let message = format!("Executing share group command failed due to {message}");
             print_error(console, &message);
@@ -217,7 +217,7 @@ impl Command<'_> {
         Ok(())
     }
 
-    /// Says what a group's state means for what follows; whether anything can.
+    /// Prints any warning about the group's state. Returns `false` if the group is dead.
     fn introduce(&mut self, description: &GroupDescription) -> bool {
         let group = &description.group;
         match description.state.as_str() {
@@ -291,7 +291,7 @@ impl Command<'_> {
                 self.console.error(format!("Share group '{group}' is not empty."));
                 return Err(Failure::Silent);
             }
-            // It is made with its first offsets.
+            // A missing group is no error: setting offsets creates it.
             Some(Err(error)) if error.code != ErrorCode::GROUP_ID_NOT_FOUND => {
                 self.console.error(words(&error));
                 return Err(Failure::Silent);

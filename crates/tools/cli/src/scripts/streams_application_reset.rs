@@ -1,6 +1,6 @@
-//! `kafka-streams-application-reset`: lets an application of Kafka Streams begin anew.
+//! `kafka-streams-application-reset`: resets a Kafka Streams application to reprocess its input.
 //!
-//! The group's offsets of its input go back, and the topics that Streams made for itself are deleted.
+//! It rewinds the group's input offsets and deletes the application's internal topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with settings of the client."),
 ];
 
-/// Names that Streams gives to topics of its own, behind the application's id.
+/// Matches the name of a Streams internal topic after the application ID.
 const INTERNAL: &str = "(-changelog|-repartition|-subscription-registration-topic|\
                         -subscription-response-topic|\
                         .-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-[0-9]+-topic)$";
@@ -85,7 +85,7 @@ async fn remove_members(
     let described = admin.describe_groups(std::slice::from_ref(group)).await?.remove(group);
     let members = match described {
         Some(Ok(found)) => found.members,
-        // It is made by its first offsets.
+        // Committing offsets creates the group.
         Some(Err(error)) if error.code == ErrorCode::GROUP_ID_NOT_FOUND => Vec::new(),
         Some(Err(error)) => return Err(Failure::failed(format!("ERROR: {}", exception(&error)))),
         None => Vec::new(),
@@ -115,7 +115,7 @@ async fn remove_members(
     Ok(())
 }
 
-/// Names of an option with commas between.
+/// Parses an option's comma-separated topic names.
 fn list(options: &Options, name: &str) -> Vec<TopicName> {
     let names = options.all(name).iter().flat_map(|names| names.split(','));
     names.filter(|name| !name.is_empty()).map(TopicName::new).collect()
@@ -134,7 +134,7 @@ struct Resetting<'a> {
 }
 
 impl Resetting<'_> {
-    /// Sets the group's offsets; whether all topics are there.
+    /// Resets the group's offsets. Returns whether all topics exist.
     async fn offsets(&mut self, topics: &BTreeSet<TopicName>) -> Result<bool, Failure> {
         let input = list(self.options, "input-topics");
         let intermediate = list(self.options, "intermediate-topics");
@@ -185,7 +185,7 @@ impl Resetting<'_> {
         Ok(are_all_there)
     }
 
-    /// Those that exist, and whether others do not.
+    /// Returns the topics that exist and whether any were missing.
     fn there(
         &mut self,
         what: &str,
@@ -202,7 +202,7 @@ impl Resetting<'_> {
         (there, !missing.is_empty())
     }
 
-    /// The offsets that `kafka-consumer-groups` would set, from the beginning unless told otherwise.
+    /// Plans offsets as `kafka-consumer-groups` would. Defaults to `--to-earliest`.
     async fn plan(
         &mut self,
         topics: &[TopicName],

@@ -1,5 +1,5 @@
-//! `kafka-streams-groups`: list, describe, delete streams groups; reset and delete their offsets, and
-//! delete the topics that their applications keep for themselves.
+//! `kafka-streams-groups`: list, describe and delete streams groups, reset and delete their
+//! offsets, and delete their internal topics.
 
 mod tables;
 
@@ -203,7 +203,7 @@ impl Command<'_> {
         Ok(())
     }
 
-    /// Where the group is in each partition that its tasks read.
+    /// The offsets and lag of each partition that the group's active tasks read.
     async fn places(
         &self,
         description: &StreamsGroupDescription,
@@ -300,7 +300,7 @@ impl Command<'_> {
         Ok(())
     }
 
-    /// The topics that the application keeps for itself, where their names say so.
+    /// The application's internal topics, limited to those that follow the naming convention.
     async fn internal_topics(&mut self, group: &GroupId) -> Result<Vec<TopicName>, Failure> {
         let description = self.described(group).await?;
         let parts = description.subtopologies.iter();
@@ -323,7 +323,7 @@ impl Command<'_> {
         Ok(internal)
     }
 
-    /// Whether all are gone.
+    /// Deletes topics and returns whether all deletions succeeded.
     async fn delete_topics(
         &mut self,
         group: &GroupId,
@@ -399,7 +399,7 @@ impl Command<'_> {
     }
 }
 
-/// Whether a topic's name is one that Kafka Streams gives to those that it keeps for itself.
+/// Whether a topic name follows the Kafka Streams convention for internal topics.
 fn is_internal(group: &GroupId, topic: &TopicName) -> bool {
     let Some(rest) = topic.as_str().strip_prefix(group.as_str()) else { return false };
     let ends = [

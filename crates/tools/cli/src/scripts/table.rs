@@ -1,8 +1,9 @@
-//! Tables as Kafka's tools print them: each column as wide as its widest cell, and a tab behind it.
+//! Tables in the style of Kafka's tools: each cell is padded to its column's width and followed by
+//! a tab.
 
 use crate::console::Console;
 
-/// Prints rows of equal length, the headers among them.
+/// Prints rows of equal length, including the header row.
 pub(super) fn print(console: &mut Console, rows: &[Vec<String>]) {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0)

@@ -63,7 +63,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
         _ => delete(&admin, options).await,
     };
     match outcome {
-        // Kafka's tool reads numbers only when it needs them.
+        // Kafka's tool parses numbers lazily, so this is an execution error.
         Err(Failure::Usage(message)) if message.starts_with("Cannot parse argument") => {
             console.line(format!("Error while executing topic command : {message}"));
             Err(Failure::Silent)
@@ -79,7 +79,8 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-/// The order in which a Java hash map gives different keys that were put in this order.
+/// Returns the indexes of distinct `keys` in the iteration order of a Java `HashMap` filled in this
+/// order.
 pub(super) fn java_hash_order(keys: &[&str]) -> Vec<usize> {
     let mut capacity = 16;
     while keys.len() > capacity / 4 * 3 {
@@ -218,7 +219,7 @@ async fn create(console: &mut Console, admin: &Admin, options: &Options) -> Outc
     Ok(())
 }
 
-/// `1:2,2:3`: brokers of partition 0, 1, ...
+/// Parses `1:2,2:3`: the brokers of partition 0, 1 and so on.
 fn parse_assignment(text: &str) -> Result<BTreeMap<PartitionIndex, Vec<BrokerId>>, Failure> {
     let mut assignment: BTreeMap<PartitionIndex, Vec<BrokerId>> = BTreeMap::new();
     for (index, part) in (0..).zip(text.split(',')) {
@@ -259,7 +260,7 @@ async fn names(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Failu
         .collect())
 }
 
-/// The topics that are meant, which must exist unless `--if-exists` says otherwise.
+/// The matching topics. Fails if there are none, unless `--if-exists` is given.
 async fn existing(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Failure> {
     let found = names(admin, options).await?;
     match options.get("topic") {
@@ -332,7 +333,8 @@ async fn describe(console: &mut Console, admin: &Admin, options: &Options) -> Ou
     for (name, description) in admin.describe_topics(&topics).await? {
         let mut description = description.map_err(|error| Failure::failed(words(&error)))?;
         if by_id {
-            // Kafka asks for ids in a way that does not tell eligible leaders.
+            // Kafka describes topics by ID with a request that does not return eligible leader
+            // replicas.
             for partition in &mut description.partitions {
                 partition.eligible_leader_replicas = None;
                 partition.last_known_eligible = None;
@@ -347,7 +349,7 @@ async fn describe(console: &mut Console, admin: &Admin, options: &Options) -> Ou
     Ok(())
 }
 
-/// What of the topics is to be shown.
+/// Filters and prints the output of `--describe`.
 struct Report<'a> {
     options: &'a Options,
     live: BTreeSet<BrokerId>,

@@ -1,4 +1,5 @@
-//! `kafka-transactions`: what is open, whose it is, and ending what hangs.
+//! `kafka-transactions`: list and describe transactions and producers, and abort hanging
+//! transactions.
 
 use keld_client::{
     AbortedTransaction, ActiveProducer, Admin, ApiError, ClientError, TransactionFilter,
@@ -30,7 +31,7 @@ const TOPIC: OptionSpec = value("topic", "topic", "The topic.");
 const PARTITION: OptionSpec = value("partition", "number", "The partition.");
 const BROKER: OptionSpec = value("broker-id", "id", "The broker whose replicas are looked at.");
 
-/// Minutes; Kafka's longest transaction timeout by default.
+/// Kafka's default maximum transaction timeout, in minutes.
 const TIMEOUT_MINUTES: i64 = 15;
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -98,12 +99,12 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-/// Kafka's words around a reason.
+/// Wraps a reason in Kafka's error message.
 fn failed(what: impl std::fmt::Display, reason: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("{what}: {reason}. Enable debug logging for additional detail."))
 }
 
-/// The same for a call of which nothing came back.
+/// Like `failed`, for a request that failed as a whole.
 fn unanswered(what: &str) -> impl Fn(ClientError) -> Failure {
     move |error| match error {
         ClientError::Api { error, .. } => failed(what, words(&error)),
@@ -115,7 +116,7 @@ fn headers<const N: usize>(names: [&str; N]) -> Vec<Vec<String>> {
     vec![names.map(str::to_owned).to_vec()]
 }
 
-/// A number, or the word for none.
+/// Formats a number, or `None`.
 fn or_none(number: Option<i64>) -> String {
     number.map_or_else(|| "None".to_owned(), |number| number.to_string())
 }
@@ -258,7 +259,7 @@ async fn abort(admin: &Admin, options: &Options) -> Outcome {
             producer_epoch: options
                 .number("producer-epoch")?
                 .ok_or_else(|| missing("producer-epoch"))?,
-            // A producer without a marker so far has −1, and no coordinator is older than 0.
+            // A producer with no marker yet reports -1, and coordinator epochs start at 0.
             coordinator_epoch: options
                 .number("coordinator-epoch")?
                 .map(|epoch: i32| epoch.max(0))

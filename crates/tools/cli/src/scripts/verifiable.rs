@@ -1,5 +1,6 @@
-//! `kafka-verifiable-producer`, `kafka-verifiable-consumer` and `kafka-verifiable-share-consumer`: what was
-//! sent and read, a JSON object a line, for programs that check whether it is the same.
+//! `kafka-verifiable-producer`, `kafka-verifiable-consumer` and `kafka-verifiable-share-consumer`.
+//! They print one JSON event per line, so that test harnesses can compare produced and consumed
+//! records.
 
 mod consumer;
 mod producer;
@@ -22,7 +23,7 @@ pub(super) use share_consumer::{
 
 use crate::console::Console;
 
-/// Prints an event of this name, with what else there is to say.
+/// Prints an event with the additional fields in `more`.
 fn tell(console: &mut Console, env: &Env, name: &str, more: Value) {
     let mut event = Map::new();
     event.insert("timestamp".to_owned(), json!(env.clock.wall_ms()));
@@ -31,7 +32,7 @@ fn tell(console: &mut Console, env: &Env, name: &str, more: Value) {
         event.extend(more);
     }
     console.line(Value::Object(event).to_string());
-    // Whoever reads it acts on it.
+    // The harness reacts to each event as it arrives.
     console.flush();
 }
 
@@ -39,7 +40,7 @@ fn place(partition: &TopicPartition) -> Value {
     json!({ "topic": partition.topic.as_str(), "partition": partition.partition.get() })
 }
 
-/// What `--verbose` tells of a record.
+/// The fields of a record's `--verbose` event.
 fn record_data(record: &ConsumerRecord) -> Value {
     let text = |bytes: &Option<bytes::Bytes>| {
         bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned())

@@ -1,4 +1,4 @@
-//! Whole batches looked through at once: records are decoded only of those that may have what is sought.
+//! Filters whole batches. Records are decoded only in batches that may contain a match.
 
 use std::ops::Range;
 
@@ -8,18 +8,18 @@ use keld_types::TopicPartition;
 
 use super::Search;
 
-/// What became of some batches.
+/// The result of scanning batches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Looked {
     pub(crate) found: Vec<ConsumerRecord>,
-    /// Records that were looked at.
+    /// The number of records scanned.
     pub(crate) records: u64,
-    /// Bytes that were, not compressed.
+    /// The number of bytes scanned.
     pub(crate) bytes: u64,
 }
 
 impl Search {
-    /// Looks through batches of a partition for records of these offsets.
+    /// Scans a partition's batches for matching records within `offsets`.
     pub(crate) fn look(
         &self,
         partition: &TopicPartition,

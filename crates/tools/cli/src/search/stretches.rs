@@ -1,8 +1,7 @@
-//! A partition looked through piece by piece.
+//! Scans a partition one fetch response at a time.
 //!
-//! Batches are fetched as they are stored, the next answer while the one before it is looked through,
-//! which happens on threads beside the one that waits for brokers. Brokers of Keld are told what is sought,
-//! and leave out batches that have nothing of it.
+//! Raw batches are scanned on blocking threads while the next fetch is in flight. Keld brokers
+//! receive the filter and omit batches without a match.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,14 +15,14 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 use super::{Looked, Search};
 use crate::failure::Failure;
 
-/// Answers of a partition that are looked through or wait for it: each is 8 MiB at most.
+/// Maximum responses per partition being scanned or queued. Each is at most 8 MiB.
 const AHEAD_MAX: usize = 2;
 
-/// Fetches that are not told what is sought after one that was told in vain: a broker without time to
-/// spare lets each of them wait first.
+/// The number of unfiltered fetches after a broker ignored the filter. A busy broker delays each
+/// filtered fetch before it declines.
 const UNTOLD: u32 = 32;
 
-/// What came of a stretch of a partition.
+/// The scan result of one fetch response.
 #[derive(Debug)]
 pub(crate) struct Stretch {
     pub(crate) partition: TopicPartition,
@@ -31,7 +30,7 @@ pub(crate) struct Stretch {
     pub(crate) looked: Looked,
 }
 
-/// The stretches of a partition in their order.
+/// Streams a partition's scan results in offset order.
 pub(crate) fn stretches(
     env: &Env,
     log: SharedLog,
@@ -53,7 +52,7 @@ pub(crate) fn stretches(
             if is_told && matches!(answer, Ok((_, None))) {
                 search.untold.store(UNTOLD, Relaxed);
             }
-            // Nothing comes behind a failure, nor where nothing came.
+            // Stop after an error or a fetch that made no progress.
             let next =
                 answer.as_ref().ok().map(|(read, _)| read.next.get()).filter(|next| *next > at);
             Some((answer, next))

@@ -1,4 +1,4 @@
-//! `keld acl`: who may do what.
+//! `keld acl`: list, grant and revoke ACLs.
 
 use clap::{Args, Subcommand};
 use keld_client::Admin;
@@ -29,9 +29,9 @@ READ, WRITE, DELETE and ALTER include DESCRIBE; ALTER_CONFIGS includes DESCRIBE_
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclVerb {
-    /// Show who may do what.
+    /// List ACLs.
     List {
-        /// Only what is about this principal: a user's name, or Type:name.
+        /// Filter by principal: a user name or Type:name.
         principal: Option<String>,
         #[command(flatten)]
         resources: Resources,
@@ -40,19 +40,19 @@ pub(super) enum AclVerb {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Allow somebody something, or deny it.
+    /// Allow or deny operations for a principal.
     Add {
-        /// Whom: a user's name, Type:name, or * for everybody.
+        /// Principal: a user name, Type:name, or * for all users.
         principal: String,
-        /// What: read, write, create, delete, alter, describe, ... or all; comma separated.
+        /// Comma-separated operations: read, write, create, delete, alter, describe, ... or all.
         #[arg(required = true, value_delimiter = ',')]
         operations: Vec<String>,
         #[command(flatten)]
         resources: Resources,
-        /// From where: an address or a range such as 10.0.0.0/8; may stand several times.
+        /// Client IP address or CIDR range, such as 10.0.0.0/8 (repeatable).
         #[arg(long, default_value = WILDCARD)]
         host: Vec<String>,
-        /// Deny it, whatever others allow.
+        /// Deny instead of allow. A deny overrides any allow.
         #[arg(long)]
         deny: bool,
         #[command(flatten)]
@@ -60,11 +60,11 @@ pub(super) enum AclVerb {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Remove what `list` shows.
+    /// Remove ACLs.
     Remove {
-        /// Whom it is about: a user's name, Type:name, or * for everybody.
+        /// Principal: a user name, Type:name, or * for all users.
         principal: String,
-        /// Only these operations; comma separated.
+        /// Comma-separated operations to remove (default: every operation).
         #[arg(value_delimiter = ',')]
         operations: Vec<String>,
         #[command(flatten)]
@@ -76,25 +76,25 @@ pub(super) enum AclVerb {
     },
 }
 
-/// What it is about. A name that ends in * is how names begin; * alone is every name.
+/// Resource selectors. A name that ends in * is a prefix; * alone matches every name.
 #[derive(Debug, Args)]
 pub(super) struct Resources {
-    /// The topic; may stand several times, as all of these.
+    /// Topic, or a prefix followed by * (repeatable).
     #[arg(short, long)]
     topic: Vec<String>,
-    /// The group.
+    /// Group, or a prefix followed by * (repeatable).
     #[arg(short, long)]
     group: Vec<String>,
-    /// The transactional id.
+    /// Transactional ID, or a prefix followed by * (repeatable).
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
-    /// The cluster.
+    /// The cluster resource.
     #[arg(long)]
     cluster: bool,
 }
 
 impl Resources {
-    /// The resources: type, how the name is read, name.
+    /// The selected resources as type, pattern type and name.
     fn named(&self) -> Vec<(ResourceType, PatternType, String)> {
         let named = [
             (ResourceType::Topic, &self.topic),
@@ -122,7 +122,7 @@ impl Resources {
     }
 }
 
-/// How a name is read: one that ends in * is how names begin, * alone is every name.
+/// Parses a resource name. A trailing `*` makes it a prefix; `*` alone matches every name.
 pub(super) fn pattern(name: &str) -> (PatternType, String) {
     match name.strip_suffix(WILDCARD) {
         Some(begins) if !begins.is_empty() => (PatternType::Prefixed, begins.to_owned()),
@@ -130,7 +130,7 @@ pub(super) fn pattern(name: &str) -> (PatternType, String) {
     }
 }
 
-/// A principal; a name alone is a user's.
+/// Parses a principal. A bare name means `User:name`.
 pub(super) fn whom(text: &str) -> Result<String, Failure> {
     if text.contains(':') { principal(text) } else { Ok(format!("User:{text}")) }
 }
@@ -201,7 +201,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: AclVerb) -> Outc
     }
 }
 
-/// The entries that say that somebody may, or must not, do all this to all that.
+/// Builds one ACL for each combination of resource, operation and host.
 pub(super) fn entries(
     principal: &str,
     permission: Permission,
@@ -227,8 +227,8 @@ pub(super) fn entries(
     Ok(acls)
 }
 
-/// What finds the entries that say something of somebody and these resources: of these operations, or
-/// where there are none, of any.
+/// Builds filters for a principal's ACLs on these resources. Empty `operations` matches any
+/// operation.
 pub(super) fn removal(
     principal: &str,
     operations: &[String],
@@ -253,7 +253,7 @@ pub(super) fn removal(
     Ok(filters)
 }
 
-/// Removes what the filters find: all of that.
+/// Deletes the ACLs that match and returns them.
 pub(super) async fn remove(admin: &Admin, filters: &[AclFilter]) -> Result<Vec<Acl>, Failure> {
     let mut removed = Vec::new();
     for deleted in admin.delete_acls(filters).await? {
@@ -262,7 +262,7 @@ pub(super) async fn remove(admin: &Admin, filters: &[AclFilter]) -> Result<Vec<A
     Ok(removed)
 }
 
-/// An operation that can be done to such a resource.
+/// Parses an operation and checks that it applies to the resource type.
 pub(super) fn fitting(text: &str, resource_type: ResourceType) -> Result<AclOperation, Failure> {
     let wanted = operation(text)?;
     if wanted == AclOperation::All || resource_type.operations().contains(&wanted) {

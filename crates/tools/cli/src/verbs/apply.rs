@@ -1,5 +1,5 @@
-//! `keld apply`: makes a cluster what a folder says: topics, settings, schemas, users with their
-//! passwords, rights and quotas.
+//! `keld apply`: reconciles a cluster's topics, configs, schemas, users, ACLs and quotas with a
+//! directory.
 
 mod change;
 mod cluster;
@@ -56,19 +56,19 @@ version control and editors.";
 
 #[derive(Debug, Args)]
 pub(super) struct Apply {
-    /// The folder.
+    /// Directory with the desired state.
     #[arg(short, long, value_name = "FOLDER")]
     folder: PathBuf,
-    /// Remove what no file names: settings, rights and quotas, and whole topics with their records.
+    /// Delete configs, ACLs, quotas and topics (with their records) that no file declares.
     #[arg(long)]
     prune: bool,
-    /// Also set secrets that are there: whether they are the same cannot be seen.
+    /// Also overwrite existing secrets, which cannot be read back for comparison.
     #[arg(long)]
     secrets: bool,
-    /// Only say what would change.
+    /// Show the changes without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// Change nothing unless it is what a dry run of this name told.
+    /// Apply only if the changes still match this plan ID from --dry-run.
     #[arg(long, value_name = "NAME")]
     plan: Option<String>,
     #[command(flatten)]
@@ -94,7 +94,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Le
     let admin = connect.admin(env)?;
     let registry = match wanted.subjects {
         Some(_) => {
-            // Tells at once if no broker answers.
+            // Fail fast if no broker is reachable.
             admin.describe_cluster(false).await?;
             Some((lent.registry)(env, admin.client().clone()))
         }
@@ -104,7 +104,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Le
     let pipes = is_about_pipes.then(|| (lent.pipes)(env, admin.client().clone()));
     let cluster = Cluster { admin, registry, pipes };
     let plan = plan(&wanted, &cluster.look(&wanted).await?, aim)?;
-    // What the brokers refuse is known before anything is changed.
+    // Validate every change with the brokers before applying any.
     for change in &plan.changes {
         cluster.carry(change, true).await?;
     }
@@ -128,7 +128,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Le
     Ok(())
 }
 
-/// Sees to it that everything is there, and asks where something would be lost.
+/// Checks that all passwords are readable and confirms destructive changes.
 async fn prepare(
     console: &mut Console,
     cluster: &Cluster,
@@ -145,7 +145,7 @@ async fn prepare(
         return Ok(());
     };
     connect.confirm(console, &change.to_string())?;
-    // The question may have taken a while.
+    // The cluster may have changed while the prompt was waiting.
     let now = self::plan::plan(wanted, &cluster.look(wanted).await?, aim)?;
     if now.id() == plan.id() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! `keld bench`: how fast a cluster takes and gives records, and how long one is under way; of two
-//! clusters by turns, so that both have the same machine and the same minutes.
+//! `keld bench`: measures throughput and latency. Two clusters are measured in alternating rounds,
+//! so that both see the same machine conditions.
 
 mod report;
 
@@ -35,28 +35,28 @@ Examples:
 
 A topic is made for the test and deleted at its end, unless -t names one.";
 
-/// How often each of two clusters has its turn.
+/// The number of rounds per cluster in a comparison.
 const TURNS: u32 = 3;
 
-/// Between two figures while it runs.
+/// Interval between progress updates.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long no record may come before there are no more.
+/// Timeout for receiving any record.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// Records a second where only their time is looked at.
+/// The default rate of the latency test, in records per second.
 const LATENCY_RATE: f64 = 1_000.0;
 
-/// Bytes in front of a record's value that say when it was sent.
+/// Size in bytes of the send timestamp that starts each value.
 const STAMP: usize = 8;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Bench {
-    /// Write records, and take the time until each is acknowledged.
+    /// Measure produce throughput and ack latency.
     Produce(Work),
-    /// Read records, which are written first unless -t names a topic that has some.
+    /// Measure consume throughput. Produces the records first unless -t names a topic.
     Consume(Work),
-    /// Take the time from sending a record until a consumer has it.
+    /// Measure end-to-end latency from producer to consumer.
     Latency(Work),
 }
 
@@ -69,22 +69,22 @@ enum Kind {
 
 #[derive(Debug, Args)]
 pub(super) struct Work {
-    /// Use this topic; records are added to it, but by `consume`.
+    /// Use an existing topic. `produce` and `latency` append records to it.
     #[arg(short, long)]
     topic: Option<String>,
-    /// Partitions of a topic that is made.
+    /// Partitions of the temporary topic.
     #[arg(short, long, default_value_t = 6, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
-    /// Bytes of a record.
+    /// Record size in bytes.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(8..=1_000_000))]
     size: u32,
-    /// How long it takes, for each cluster.
+    /// Test duration per cluster, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
-    /// Records a second; when left out as many as go, or 1,000 for `latency`.
+    /// Records per second (default: unlimited, or 1,000 for `latency`).
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// gzip, snappy, lz4, zstd or none.
+    /// Compression codec: gzip, snappy, lz4, zstd or none.
     #[arg(short = 'z', long, default_value = "none")]
     compression: String,
     /// Another cluster to compare with.
@@ -106,7 +106,7 @@ impl Kind {
     }
 }
 
-/// A cluster that is measured.
+/// A cluster under test.
 struct Subject {
     name: String,
     client: Client,
@@ -160,7 +160,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Bench) -> Outcom
         let course = Course { env, kind, work: &work, settings: &settings };
         outcome = tokio::select! {
             outcome = course.all(console, &mut subjects) => outcome,
-            // What was measured so far is shown.
+            // Report the partial results.
             () = stop.wished() => Ok(()),
         };
     }
@@ -183,7 +183,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Bench) -> Outcom
     Ok(())
 }
 
-/// Connects, and makes a topic.
+/// Connects and creates the temporary topic if none was given.
 async fn prepare(env: &Env, config: ClientConfig, work: &Work) -> Result<Subject, Failure> {
     let name = config.bootstrap.first().map(ToString::to_string).unwrap_or_default();
     let client = Client::connect(env.clone(), config).await?;
@@ -199,7 +199,7 @@ async fn prepare(env: &Env, config: ClientConfig, work: &Work) -> Result<Subject
             (topic, true)
         }
     };
-    // One that was made a moment ago is waited for.
+    // Wait for a newly created topic to appear in the metadata.
     client.topic(&topic, is_own_topic).await?;
     let (figures, elapsed) = (Figures::default(), Duration::ZERO);
     Ok(Subject { name, client, topic, is_own_topic, figures, elapsed })
@@ -249,7 +249,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Shows figures while something is measured.
+    /// Shows live statistics while `work` runs.
     async fn watched(
         &self,
         console: &mut Console,
@@ -305,7 +305,7 @@ impl Course<'_> {
     async fn write(&self, subject: &Subject, tally: &Tally, time: Duration) -> Outcome {
         let letters = Letters::new(&*self.env.random, self.work.size as usize);
         let producer = self.producer(subject, None)?;
-        // What `consume` reads is written as fast as it goes.
+        // The data for `consume` is written unthrottled.
         let rate = self.work.rate.filter(|_| self.kind == Kind::Produce).map(f64::from);
         let load = self.load(subject, rate, time);
         produce(self.env, &producer, &load, tally, |number, _| letters.value(number)).await
@@ -331,7 +331,7 @@ impl Course<'_> {
         consume(self.env, &mut consumer, tally, (all, until, SILENCE_MAX)).await
     }
 
-    /// Sends at a rate, and notes when each record is read.
+    /// Produces at a fixed rate and records the end-to-end latency of each record.
     async fn both(&self, subject: &Subject, tally: &Tally, time: Duration) -> Outcome {
         let clock = &*self.env.clock;
         let letters = Letters::new(&*self.env.random, self.work.size as usize - STAMP);

@@ -1,6 +1,7 @@
-//! `keld cert`: an authority to try TLS with, and certificates of it for nodes and clients.
+//! `keld cert`: generates a CA and node and client certificates for testing TLS.
 //!
-//! The authority's key lies beside the certificates: whoever has the folder can be anybody.
+//! The CA key is stored with the certificates, so anyone who can read the directory can impersonate
+//! any node or client.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -26,21 +27,21 @@ Examples:
 
 Kafka's own programs need ssl.truststore.type=PEM and ssl.keystore.type=PEM beside these files.";
 
-/// No certificate holds for longer: a hundred years.
+/// Maximum certificate validity: 100 years.
 const DAYS_MAX: u32 = 36_500;
 
 #[derive(Debug, Args)]
 pub(super) struct Cert {
-    /// Where they are put; the authority that is there already is used again.
+    /// Output directory. An existing CA in it is reused.
     #[arg(long, value_name = "FOLDER", default_value = "certs")]
     dir: PathBuf,
-    /// A name or address by which clients reach the node; may stand several times.
+    /// Host name or IP address of the node (repeatable).
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
-    /// A client, by the name that it will have; may stand several times.
+    /// Name to issue a client certificate for (repeatable).
     #[arg(long, value_name = "NAME")]
     client: Vec<String>,
-    /// For how many days they hold.
+    /// Validity in days.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(..=i64::from(DAYS_MAX)))]
     days: u32,
     #[command(flatten)]
@@ -54,7 +55,7 @@ pub(super) fn run(console: &mut Console, env: &Env, verb: Cert) -> Outcome {
     let random = SystemRandom::new();
     let signer = Signer::open(&dir, env.clock.wall_ms(), &random)?;
     let mut rows = vec![(dir.join("ca.pem"), "the authority", "ssl.truststore.location of all")];
-    // Another client's certificate leaves that of the node alone.
+    // Adding a client certificate does not replace the node's.
     if host.is_empty() && (client.is_empty() || !dir.join("node.pem").exists()) {
         host = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
     }
@@ -83,17 +84,17 @@ fn failed(path: &Path, error: &dyn std::fmt::Display) -> Failure {
     Failure::failed(format!("{}: {error}", path.display()))
 }
 
-/// The name of every authority that is made here.
+/// The subject name of every generated CA.
 const AUTHORITY: &str = "Keld development authority";
 
-/// Who signs.
+/// The CA that signs certificates.
 struct Signer<'a> {
     authority: Authority<'a>,
     now_ms: i64,
 }
 
 impl<'a> Signer<'a> {
-    /// The one in a folder, made if there is none.
+    /// Loads the directory's CA, or creates one.
     fn open(dir: &Path, now_ms: i64, random: &'a SystemRandom) -> Result<Self, Failure> {
         let (key_path, path) = (dir.join("ca.key"), dir.join("ca.pem"));
         let authority = if key_path.exists() {
@@ -120,11 +121,11 @@ impl<'a> Signer<'a> {
 
 fn request<'a>(name: &'a str, hosts: &'a [String], now_ms: i64, days: u32) -> Request<'a> {
     const DAY_MS: i64 = 86_400_000;
-    // Clocks differ.
+    // Backdate by a day to tolerate clock skew.
     Request { name, hosts, from_ms: now_ms - DAY_MS, until_ms: now_ms + i64::from(days) * DAY_MS }
 }
 
-/// Writes a file that only its owner reads.
+/// Writes a file, creating it with mode 0600.
 fn write(path: &Path, text: &str) -> Outcome {
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);

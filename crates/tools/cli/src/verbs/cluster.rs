@@ -1,5 +1,5 @@
-//! `keld cluster`: brokers, the quorum, features, directories; whether all is well; emptying and
-//! evening out brokers.
+//! `keld cluster`: brokers, quorum, features and log directories; health checks; draining and
+//! rebalancing.
 
 mod carry;
 mod drain;
@@ -43,16 +43,16 @@ Examples:
   keld cluster health --json | jq .findings
   until keld cluster health -b broker-1:9092 >/dev/null; do sleep 5; done";
 
-/// How long a broker or a controller may take to answer before its silence is the finding.
+/// Timeouts after which a broker or controller is reported as unresponsive.
 const HEALTH_PATIENCE: [(&str, &str); 2] =
     [("default.api.timeout.ms", "10000"), ("request.timeout.ms", "5000")];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Cluster {
-    /// Say what is wrong and what to do about it; exit status 0 means healthy.
+    /// Check cluster health and suggest fixes. Exit status 0 means healthy.
     #[command(after_help = HEALTH_EXAMPLES)]
     Health {
-        /// Warn of volumes with less than this part free, in percent
+        /// Warn when a volume has less than this percentage free.
         #[arg(long, value_name = "PERCENT", env = "KELD_FREE_MIN", default_value_t = 10)]
         #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
         free_min: u8,
@@ -63,13 +63,14 @@ pub(super) enum Cluster {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Move everything off a broker: leaders first, then replicas.
+    /// Move all leaders, then all replicas, off a broker.
     Drain(drain::Drain),
-    /// Move replicas and leaders until brokers hold about as much each.
+    /// Balance replicas and leaders across brokers.
     Rebalance(rebalance::Rebalance),
-    /// Show replicas that are on their way to other brokers, and how far they are; or stop them.
+    /// Show the progress of partition reassignments, or cancel them.
     Moves {
-        /// Leave partitions where they were: those named as TOPIC-PARTITION, or all.
+        /// Cancel the reassignments of these partitions (TOPIC-PARTITION), or of all if none is
+        /// given.
         #[arg(long, value_name = "PARTITION", num_args = 0.., conflicts_with = "watch")]
         cancel: Option<Vec<String>>,
         #[command(flatten)]
@@ -79,14 +80,14 @@ pub(super) enum Cluster {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Show the slowest requests of the last hour, and what they waited for.
+    /// Show the slowest requests of the last hour with their latency breakdown.
     Slow {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show the cluster's id and brokers.
+    /// Show the cluster ID and brokers.
     Info {
         #[command(flatten)]
         connect: Connect,
@@ -107,7 +108,7 @@ pub(super) enum Cluster {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show the versions of the protocol's APIs that each broker has.
+    /// Show the API versions that each broker supports.
     Apis {
         #[command(flatten)]
         connect: Connect,

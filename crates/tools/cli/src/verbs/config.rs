@@ -1,4 +1,4 @@
-//! `keld config`: settings of topics, brokers, groups and client metrics.
+//! `keld config`: configs of topics, brokers, groups and client metrics.
 
 use std::collections::BTreeMap;
 
@@ -26,11 +26,11 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Config {
-    /// Show settings.
+    /// Show a resource's configs.
     Get {
         /// topic:NAME, broker:ID, brokers, group:NAME or client-metrics:NAME.
         resource: String,
-        /// Defaults and static settings too.
+        /// Include defaults and static configs.
         #[arg(short, long)]
         all: bool,
         #[command(flatten)]
@@ -38,14 +38,14 @@ pub(super) enum Config {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Change settings.
+    /// Set configs.
     Set {
         /// topic:NAME, broker:ID, brokers, group:NAME or client-metrics:NAME.
         resource: String,
-        /// KEY=VALUE; KEY+=ITEM and KEY-=ITEM change lists.
+        /// KEY=VALUE, or KEY+=ITEM and KEY-=ITEM to edit a list.
         #[arg(required = true)]
         settings: Vec<String>,
-        /// Only check.
+        /// Validate without applying.
         #[arg(long)]
         validate_only: bool,
         #[command(flatten)]
@@ -53,11 +53,11 @@ pub(super) enum Config {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Remove settings, so that the next default applies.
+    /// Remove config overrides, restoring the defaults.
     Unset {
         /// topic:NAME, broker:ID, brokers, group:NAME or client-metrics:NAME.
         resource: String,
-        /// Names.
+        /// Config names.
         #[arg(required = true)]
         names: Vec<String>,
         #[command(flatten)]
@@ -65,9 +65,9 @@ pub(super) enum Config {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Say what a setting is, without asking a broker.
+    /// Show a config's documentation. Needs no broker.
     Explain {
-        /// The setting's name.
+        /// Config name.
         name: String,
         #[command(flatten)]
         shown: Shown,
@@ -144,7 +144,7 @@ async fn alter(
         })?;
     }
     if let Some(hint) = hint {
-        // Brokers take names that they do not know.
+        // Brokers accept unknown config names.
         console.error(format!("warning: a name is not known and has no effect; {hint}"));
     }
     let done = if validate_only { "valid" } else { "changed" };

@@ -1,4 +1,4 @@
-//! Asks for the name of a cluster of production before something that cannot be undone.
+//! Confirmation of destructive operations on a production cluster.
 
 use std::io::BufRead as _;
 
@@ -7,22 +7,22 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::profiles;
 
-/// Settings by which brokers delete records.
+/// Configs that control record deletion.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 
-/// Whether a setting may cost records.
+/// Whether changing this config can delete records.
 pub(super) fn deletes(name: &str) -> bool {
     let name = name.strip_prefix("log.").unwrap_or(name);
     DELETING.contains(&name) || name.starts_with("retention.")
 }
 
 impl Connect {
-    /// Goes on if the cluster is none of production, or if its name is given: by `--yes`, or typed
-    /// when asked.
+    /// Succeeds if the cluster is not marked as production, or if its profile name is confirmed
+    /// with `--yes` or at the prompt.
     pub(super) fn confirm(&self, console: &mut Console, what: &str) -> Outcome {
         let settings = self.settings()?;
         let servers = self.servers(&settings)?;
-        // Without a home there are no profiles.
+        // Without a home directory there are no profiles.
         let Ok(folder) = profiles::folder() else { return Ok(()) };
         let is_marked = settings.get(profiles::PRODUCTION) == Some("true");
         let by_profile = self.profile.clone().filter(|_| is_marked);

@@ -1,5 +1,5 @@
-//! `keld consume`: records of topics, as lines, in a format, or as JSON; from a place or a time on,
-//! the last ones, or those that somebody looks for.
+//! `keld consume`: prints records as lines, in a custom format or as JSON, selected by offset, time
+//! or filter.
 
 mod latest;
 mod pages;
@@ -62,97 +62,97 @@ they go on. --where knows key, value, topic, partition, offset, timestamp, size,
 Formats: %t topic, %p partition, %o offset, %k key, %K its length, %s value, %S its length,
 %R its length in 4 bytes, %T timestamp, %h headers, %% percent, \\n \\t \\r \\0 \\xNN.";
 
-/// Records handed out at once: each round costs what some thousand records cost.
+/// Records per poll. The fixed cost of a poll equals that of a few thousand records.
 const POLL_RECORDS: &str = "10000";
 
-/// Bytes of a partition in one answer when all there is shall be read.
+/// Per-partition fetch size in bytes when reading up to a fixed end.
 const READ_ALL_BYTES: &str = "8388608";
 
-/// Places that people name with `-o`, where other commands have the form of their answer.
+/// The `-o` value that selects JSON output, as in other commands. Any other value is an offset.
 const JSON_FORM: &str = "json";
 
 #[derive(Debug, Args)]
 pub(super) struct Consume {
     #[command(flatten)]
     topics: Topics,
-    /// One partition; all when left out.
+    /// Partition to consume (default: all).
     #[arg(short, long, conflicts_with = "group")]
     partition: Option<i32>,
-    /// beginning, end, stored, an offset, -N from the end of each partition, or s@TIME (milliseconds or
-    /// ISO, UTC) [default: end]
+    /// Start offset: beginning, end, stored, a number, -N from the end of each partition, or s@TIME
+    /// (epoch milliseconds or ISO 8601, UTC) [default: end]
     #[arg(short, long, allow_hyphen_values = true)]
     offset: Vec<String>,
-    /// From this time on: 10m, 2h30m or 3d ago, 14:30, yesterday, 2026-05-01; local unless it says
-    /// otherwise.
+    /// Start time: 10m, 2h30m or 3d (ago), 14:30, yesterday, 2026-05-01. Local time unless a zone
+    /// is given.
     #[arg(long, value_name = "TIME", conflicts_with = "group")]
     since: Option<String>,
-    /// Up to this time, then end.
+    /// Stop at this time.
     #[arg(long, value_name = "TIME", conflicts_with_all = ["group", "follow"])]
     until: Option<String>,
-    /// The last N of all partitions together, by their timestamps.
+    /// Print the last N records across all partitions, by timestamp.
     #[arg(long, value_name = "N", conflicts_with_all = ["group", "follow", "count"])]
     last: Option<usize>,
-    /// Only records with this pattern (a regular expression) in key, value or a header.
+    /// Print only records whose key, value or a header matches this regular expression.
     #[arg(long, value_name = "PATTERN")]
     grep: Vec<String>,
-    /// Only records for which this holds; see below.
+    /// Print only records that satisfy this condition (see below).
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
-    /// Patterns match capital and small letters alike.
+    /// Match patterns case-insensitively.
     #[arg(short, long)]
     ignore_case: bool,
-    /// Go on with what comes, also after looking for something.
+    /// Keep consuming new records, even with --grep or --where.
     #[arg(short = 'F', long, conflicts_with = "exit")]
     follow: bool,
-    /// Read as a member of this group and commit.
+    /// Join this consumer group and commit offsets.
     #[arg(short, long)]
     group: Option<String>,
-    /// Read as one of those who share the records of this share group; written ones are accepted.
+    /// Join this share group and accept each printed record.
     #[arg(long, value_name = "GROUP", conflicts_with_all = [
         "group", "partition", "exit", "since", "until", "last", "grep", "conditions", "follow",
     ])]
     share: Option<String>,
-    /// End when everything there is was read.
+    /// Exit at the current end of the partitions.
     #[arg(short, long)]
     exit: bool,
-    /// End after so many records.
+    /// Exit after this many records.
     #[arg(short, long)]
     count: Option<u64>,
-    /// Print like this (see below); a line with the value when left out.
+    /// Output format string (see below). Default: one value per line.
     #[arg(short, long, conflicts_with = "json")]
     format: Option<String>,
-    /// A JSON object a record, which `keld produce -J` reads again.
+    /// Print one JSON object per record, which `keld produce -J` can read.
     #[arg(short = 'J', long)]
     json: bool,
-    /// How -J adds bytes that are no text: value_base64 beside value, or value_hex.
+    /// Encoding that -J adds for non-UTF-8 bytes (value_base64 or value_hex).
     #[arg(long, value_enum, default_value_t)]
     binary: Binary,
-    /// raw: values as they are; avro: as JSON by their schemas; auto: as JSON where they name one.
+    /// Value decoding: raw bytes, avro as JSON, or auto for JSON if the value has a schema.
     #[arg(long, value_enum, default_value_t)]
     value_format: ValueFormat,
-    /// Records of transactions only once they are committed.
+    /// Skip records of aborted and open transactions.
     #[arg(long)]
     read_committed: bool,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// Which stretch of the partitions is read.
+/// The range of the partitions to read.
 struct Stretch {
     start: Start,
-    /// Before which time; then, or at the end of what there is, the command ends.
+    /// The exclusive end time. The command also stops at the current end offsets.
     until_ms: Option<i64>,
-    /// Whether the command ends by itself.
+    /// Whether the command exits at the end of the range.
     is_ending: bool,
 }
 
 impl Consume {
-    /// `-o json` is how other commands are asked for JSON.
+    /// Also accepts `-o json`, for consistency with other commands.
     fn is_json(&self) -> bool {
         self.json || self.offset.iter().any(|word| word == JSON_FORM)
     }
 
-    /// The place that was named.
+    /// The start offset given with `-o`, if any.
     fn offset(&self) -> Result<Option<&str>, Failure> {
         let mut places = self.offset.iter().filter(|word| *word != JSON_FORM);
         match (places.next(), places.next()) {
@@ -290,7 +290,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Consume) -> Outc
         scan,
         progress,
     };
-    // Values that are shown by their schemas are sought as they are shown.
+    // With a schema, filters apply to the decoded value, so raw batches cannot be scanned.
     let is_scan = reading.search.is_some() && stretch.is_ending && reading.schemas.is_none();
     let work = async {
         match verb.last {
@@ -313,7 +313,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Consume) -> Outc
     Ok(closed?)
 }
 
-/// Where to end: at the first record of that time, or behind what there is now.
+/// The end offsets: the first record at or after `until_ms`, or else the current end.
 async fn ends(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -327,13 +327,13 @@ async fn ends(
     }
 }
 
-/// What was looked at.
+/// Scan statistics.
 struct Scan {
-    /// Somebody looks for something, and wants to know how much was looked through.
+    /// Whether to report the statistics. True when a filter is set.
     is_told: bool,
     records: u64,
     bytes: u64,
-    /// Offsets that are left, by partition, and how many there were.
+    /// Remaining offsets by partition. `all` is the initial total.
     left: BTreeMap<TopicPartition, u64>,
     all: u64,
 }
@@ -343,7 +343,7 @@ struct Reading<'a> {
     format: &'a Format,
     verb: &'a Consume,
     is_ending: bool,
-    /// Where to end, by partition.
+    /// End offsets by partition.
     ends: BTreeMap<TopicPartition, i64>,
     schemas: Option<Schemas>,
     search: Option<Arc<Search>>,
@@ -362,7 +362,8 @@ impl Reading<'_> {
             let records = self.poll().await?;
             let Self { receiving, format, verb, ends, search, .. } = self;
             let print = |record: &ConsumerRecord| {
-                // A group gets all that it was given: what is not written is not committed.
+                // In a group, print records past the end too: only printed records may be
+                // committed.
                 let end = ends.get(&record.partition).filter(|_| verb.group.is_none());
                 let is_shown = end.is_none_or(|end| record.offset.get() < *end)
                     && search.as_ref().is_none_or(|search| search.finds(record));
@@ -373,7 +374,7 @@ impl Reading<'_> {
         }
     }
 
-    /// Records with their values as they are shown.
+    /// Polls records and decodes their values.
     async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, Failure> {
         let mut records = self.receiving.consumer.poll(Duration::from_millis(500)).await?;
         self.scan.records += records.len() as u64;
@@ -397,7 +398,7 @@ impl Reading<'_> {
         let consumer = &mut *self.receiving.consumer;
         let assigned = consumer.assignment();
         if assigned.is_empty() {
-            // A group has not shared its partitions out yet, or there is nothing to read.
+            // The group has not assigned partitions yet, or there is nothing to read.
             return Ok(self.ends.is_empty());
         }
         let (mut done, count) = (Vec::new(), assigned.len());
@@ -437,7 +438,7 @@ impl Reading<'_> {
         });
     }
 
-    /// How much was looked through, for whoever looked for something.
+    /// Prints the final scan statistics if a filter is set.
     fn tell_result(&mut self) {
         self.receiving.console.clear_status();
         if !self.scan.is_told || self.receiving.console.is_closed {
@@ -454,7 +455,7 @@ impl Reading<'_> {
     }
 }
 
-/// A group goes on where it was: a place named beside it is not looked for.
+/// Warns that `-o` is ignored, because a group resumes from its committed offsets.
 fn unused(group: Option<&str>, offset: Option<&str>, start: Start) -> Option<String> {
     let is_used = matches!(start, Start::Beginning | Start::End);
     let (group, offset) = (group.filter(|_| !is_used)?, offset?);

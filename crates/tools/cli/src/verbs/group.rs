@@ -1,4 +1,4 @@
-//! `keld group`: groups of every kind, their members, offsets and lag, and why they do not get on.
+//! `keld group`: members, offsets, lag and diagnosis for all group types.
 
 mod describe;
 mod explain;
@@ -46,11 +46,11 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Group {
-    /// List groups with their states, and how far they are behind.
+    /// List groups with their state and, optionally, their lag.
     List {
-        /// Only these groups; all when left out.
+        /// Groups to list (default: all).
         groups: Vec<String>,
-        /// Also lag in records and seconds, and whether it grows.
+        /// Include lag in records and seconds, and its trend.
         #[arg(long)]
         lag: bool,
         #[command(flatten)]
@@ -60,9 +60,9 @@ pub(super) enum Group {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show how far a group is behind, by partition, in records and seconds, and whether it grows.
+    /// Show a group's lag per partition in records and seconds, and its trend.
     Describe {
-        /// The group.
+        /// Group ID.
         group: String,
         #[command(flatten)]
         measure: Measure,
@@ -71,9 +71,9 @@ pub(super) enum Group {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Say why a group does not get on, with the next command to type.
+    /// Diagnose why a group is not making progress and suggest the next command.
     Explain {
-        /// The group.
+        /// Group ID.
         group: String,
         #[command(flatten)]
         measure: Measure,
@@ -82,9 +82,9 @@ pub(super) enum Group {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show offsets and lag by partition; where nothing is committed yet, all records count.
+    /// Show offsets and lag per partition. Without a committed offset, all records count as lag.
     Lag {
-        /// The group.
+        /// Group ID.
         group: String,
         #[command(flatten)]
         connect: Connect,
@@ -93,29 +93,29 @@ pub(super) enum Group {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Show members and what they read.
+    /// Show members and their assignments.
     Members {
-        /// The group.
+        /// Group ID.
         group: String,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Set the offsets of a group without members; shows them unless `--execute` is there.
+    /// Reset the offsets of an inactive group. Only a preview without `--execute`.
     Reset(Reset),
-    /// Show share groups that keep dead letters, and how many wait.
+    /// List share groups that have a dead-letter queue, with their pending record counts.
     Letters {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Write records again that a share group gave up, from its dead letters.
+    /// Republish records from a share group's dead-letter queue.
     Redrive(redrive::Redrive),
-    /// Delete groups without members.
+    /// Delete inactive groups.
     Delete {
-        /// The groups.
+        /// Group IDs.
         #[arg(required = true)]
         groups: Vec<String>,
         #[command(flatten)]
@@ -127,18 +127,18 @@ pub(super) enum Group {
 
 #[derive(Debug, Args)]
 pub(super) struct Reset {
-    /// The group.
+    /// Group ID.
     group: String,
     #[command(flatten)]
     topics: Topics,
-    /// Only this partition; may stand several times.
+    /// Reset only this partition (repeatable).
     #[arg(short, long)]
     partition: Vec<i32>,
-    /// earliest, latest, an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), or so long ago
-    /// (2h, 3d).
+    /// Target: earliest, latest, an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), or
+    /// a duration ago (2h, 3d).
     #[arg(long, allow_hyphen_values = true)]
     to: String,
-    /// Set the offsets.
+    /// Apply the new offsets.
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
@@ -207,7 +207,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Group) -> Outcom
     }
 }
 
-/// All groups, or some; with a measure also how far each is behind, where it has offsets.
+/// Lists all or the `wanted` groups. With `measure`, includes the lag of groups that have offsets.
 async fn list(
     console: &mut Console,
     admin: &Admin,
@@ -266,7 +266,8 @@ async fn lag(console: &mut Console, admin: &Admin, group: &GroupId, shown: &Show
     let committed = committed(admin, group, &described).await?;
     let members = described.as_ref().ok();
     let members = members.map_or(&[][..], |description| &description.members);
-    // A consumer that has not committed yet may be just the one that is looked for.
+    // Include assigned partitions without a commit: that consumer may be the one being
+    // investigated.
     let assigned = members.iter().flat_map(|member| &member.assignment).cloned();
     let uncommitted: BTreeSet<TopicPartition> =
         assigned.filter(|partition| !committed.contains_key(partition)).collect();
@@ -286,8 +287,7 @@ async fn lag(console: &mut Console, admin: &Admin, group: &GroupId, shown: &Show
     Ok(())
 }
 
-/// How far a group is behind the `ends`: from what it has committed, else from the `starts` of its
-/// partitions.
+/// Computes the lag behind `ends`, from the committed offsets or else from `starts`.
 fn lag_rows(committed: &Offsets, starts: &Offsets, ends: &Offsets) -> Rows {
     let mut rows = Rows::new(&["topic", "partition", "committed", "end", "lag"]);
     let partitions: BTreeSet<&TopicPartition> = committed.keys().chain(starts.keys()).collect();
@@ -385,7 +385,7 @@ async fn run_reset(console: &mut Console, env: &Env, admin: &Admin, reset: &Rese
     Ok(())
 }
 
-/// Where each partition stands that a place names.
+/// Resolves the `--to` target to an offset in each partition.
 pub(super) async fn target(
     env: &Env,
     admin: &Admin,
@@ -418,12 +418,12 @@ pub(super) async fn target(
     Ok(found)
 }
 
-/// Where a group shall go on.
+/// The target of an offset reset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Target {
-    /// A place as `keld consume -o` names it.
+    /// A position in the syntax of `keld consume -o`.
     Place(Start),
-    /// So many milliseconds ago.
+    /// This many milliseconds ago.
     Ago(i64),
 }
 
@@ -435,7 +435,7 @@ impl Target {
             return Ok(Self::Ago(ago.abs()));
         }
         match Start::parse(text) {
-            // What is stored is what shall change.
+            // `stored` is not a target: the stored offset is the one being reset.
             Ok(place) if text != "stored" => Ok(Self::Place(place)),
             _ => Err(Failure::usage(format!(
                 "`{text}` is no place to reset to: write earliest, latest, an offset, -N from the \

@@ -1,4 +1,4 @@
-//! `keld log`: what stands in the files of a partition.
+//! `keld log`: inspects a partition's files.
 
 use clap::Subcommand;
 
@@ -15,12 +15,12 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Log {
-    /// Show segments, indexes, producer snapshots and metadata snapshots; changes nothing.
+    /// Dump segments, indexes, producer snapshots and metadata snapshots (read-only).
     Dump {
         /// Files: .log, .index, .timeindex, .txnindex, .snapshot, .checkpoint.
         #[arg(required = true)]
         files: Vec<String>,
-        /// Keys and values of records too.
+        /// Also print record keys and values.
         #[arg(short, long)]
         print: bool,
         #[command(flatten)]

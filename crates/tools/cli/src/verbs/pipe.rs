@@ -1,4 +1,4 @@
-//! `keld pipe`: what brings events in from programs, files and machines, and records out.
+//! `keld pipe`: manages pipes, the built-in source and sink connectors.
 
 mod look;
 mod trial;
@@ -46,38 +46,38 @@ A file has a line for each setting:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PipeVerb {
-    /// Declare a pipe; the cluster's nodes run it from then on.
+    /// Create a pipe that runs on the cluster's nodes.
     #[command(after_help = CREATE_EXAMPLES)]
     Create(Create),
-    /// List pipes with how they do.
+    /// List pipes and their status.
     List {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Say how a pipe does on each node and what is wrong, or what a source or sink can be told.
+    /// Show a pipe's status and errors on each node, or the settings of a source or sink type.
     Explain {
-        /// The pipe, source or sink.
+        /// Pipe name, source type or sink type.
         name: String,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Stop a pipe until `resume`.
+    /// Pause a pipe until `resume`.
     Pause(One),
-    /// Let a pipe go on where it stopped.
+    /// Resume a paused pipe.
     Resume(One),
-    /// Forget a pipe; its topics stay.
+    /// Delete a pipe. Its topics are kept.
     Delete(One),
-    /// Show what a pipe makes of a sample, step by step. Needs a cluster only for what `enrich` looks up.
+    /// Run a pipe on sample input and show each transform's output. Only `enrich` needs a cluster.
     Test(Box<trial::Trial>),
-    /// Run pipes here instead of on the brokers: where files are that they follow.
+    /// Run pipes in this process instead of on the brokers, for example to tail local files.
     Run(Run),
-    /// Show the classes of criticality, or make them what a file says.
+    /// Show the criticality classes, or set them from a file.
     Classes {
-        /// The file, with lines such as critical.levels=fatal,error and debug.overload=shed.
+        /// Properties file with lines such as critical.levels=fatal,error and debug.overload=shed.
         file: Option<String>,
         #[command(flatten)]
         connect: Connect,
@@ -88,16 +88,16 @@ pub(super) enum PipeVerb {
 
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// A file with the pipe's settings, by whose name it goes; or a name, with -c.
+    /// Properties file, which also names the pipe, or a pipe name with -c.
     #[arg(value_name = "FILE|NAME")]
     pipe: String,
-    /// A setting, over those of the file; may stand several times.
+    /// Pipe setting that overrides the file (repeatable).
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// The word is a name, even where there is a file that is called so.
+    /// Treat the argument as a name even if such a file exists.
     #[arg(long, hide_short_help = true)]
     named: bool,
-    /// Change the pipe if there is one of the name.
+    /// Replace an existing pipe of the same name.
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -106,10 +106,10 @@ pub(super) struct Create {
     shown: Shown,
 }
 
-/// A pipe.
+/// Arguments that select one pipe.
 #[derive(Debug, Args)]
 pub(super) struct One {
-    /// The pipe.
+    /// Pipe name.
     pipe: String,
     #[command(flatten)]
     connect: Connect,
@@ -119,10 +119,10 @@ pub(super) struct One {
 
 #[derive(Debug, Args)]
 pub(super) struct Run {
-    /// Files with the pipes' settings.
+    /// Pipe properties files.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// The name under which positions are kept [default: this machine's].
+    /// Name under which source positions are stored (default: the host name).
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     #[command(flatten)]
@@ -131,11 +131,11 @@ pub(super) struct Run {
     shown: Shown,
 }
 
-/// How long a new pipe may take to run or to fail before that is not waited for.
+/// How long `create` waits for a new pipe to start or fail.
 const PATIENCE: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(100);
 
-/// A pipe's name and settings, as they are typed.
+/// Resolves the arguments to a pipe name and its settings.
 fn declared(
     file: &str,
     settings: &[String],
@@ -164,7 +164,7 @@ fn declared(
     Ok((name, all))
 }
 
-/// Reads a pipe's file; what is wrong is told with its name.
+/// Parses a pipe's file. Errors include the file name.
 fn read(
     pipes: &dyn Pipes,
     file: &str,
@@ -219,7 +219,7 @@ pub(super) async fn run(
         PipeVerb::Test(trial) => trial::run(console, env, *trial, open).await,
         PipeVerb::Run(run) => {
             let (pipes, admin) = known(&run.connect)?;
-            // Tells at once if no broker answers.
+            // Fail fast if no broker is reachable.
             admin.describe_cluster(false).await?;
             self::run_here(console, env, pipes, run).await
         }
@@ -294,7 +294,7 @@ async fn create(console: &mut Console, env: &Env, pipes: &dyn Pipes, create: Cre
         create.shown.done(console, &format!("pipe {name} is as it was"));
         return Ok(());
     }
-    // What is wrong mostly shows at once.
+    // Most errors appear right after the start.
     let until = env.clock.monotonic() + PATIENCE;
     while env.clock.monotonic() < until {
         let state = pipes.state().await?;

@@ -43,50 +43,51 @@ converted to UTF-8. With -J nothing depends on it.";
 pub(super) struct Produce {
     #[command(flatten)]
     topics: Topics,
-    /// The partition; the key decides when left out.
+    /// Partition to write to (default: chosen by key).
     #[arg(short, long)]
     partition: Option<i32>,
-    /// The key of all records.
+    /// Key for all records.
     #[arg(short, long, conflicts_with = "key_delimiter")]
     key: Option<String>,
-    /// What separates key and value in a line, such as : or \t.
+    /// Separator between key and value in a line, such as : or \t.
     #[arg(short = 'K', long)]
     key_delimiter: Option<String>,
-    /// What ends a record: one byte, a line feed when left out.
+    /// Single-byte record delimiter (a newline by default).
     #[arg(short = 'D', long, default_value = "\n")]
     delimiter: String,
-    /// A header; may stand several times.
+    /// Record header (repeatable).
     #[arg(short = 'H', long, value_name = "KEY=VALUE")]
     header: Vec<String>,
-    /// gzip, snappy, lz4, zstd or none.
+    /// Compression codec: gzip, snappy, lz4, zstd or none.
     #[arg(short = 'z', long, default_value = "none")]
     compression: String,
-    /// Empty values and keys are null.
+    /// Send empty keys and values as null.
     #[arg(short = 'Z', long)]
     null_empty: bool,
     /// Read this file instead of standard input.
     #[arg(short, long)]
     file: Option<String>,
-    /// Each line is a JSON object as `keld consume -J` writes it: key, value, headers, timestamp.
+    /// Read JSON lines as written by `keld consume -J`: key, value, headers, timestamp.
     #[arg(short = 'J', long, conflicts_with_all = ["key", "key_delimiter", "delimiter", "null_empty"])]
     json: bool,
-    /// With -J: write each record to the partition with the number of the one it was in.
+    /// With -J, keep each record's original partition number.
     #[arg(long, requires = "json", conflicts_with = "partition")]
     same_partitions: bool,
-    /// raw: values as they are; avro, auto: JSON, written by the latest schema of TOPIC-value.
+    /// Value encoding: raw bytes, or avro or auto to encode JSON with the latest schema of
+    /// TOPIC-value.
     #[arg(long, value_enum, default_value_t)]
     value_format: ValueFormat,
-    /// Wait for each record before the next.
+    /// Wait for each record's ack before sending the next.
     #[arg(long)]
     sync: bool,
-    /// Write all records in one transaction of this name, or none; as long as it may be open
-    /// (-X transaction.timeout.ms, a minute).
+    /// Write all records in one transaction with this ID. It must finish within -X
+    /// transaction.timeout.ms (default: one minute).
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
-    /// Say how many records were written.
+    /// Print the number of records written to standard error.
     #[arg(short, long)]
     verbose: bool,
-    /// The same on standard output, as columns or JSON.
+    /// Print the number of records written to standard output, in this format.
     #[arg(short, long, value_enum)]
     output: Option<Form>,
     #[command(flatten)]

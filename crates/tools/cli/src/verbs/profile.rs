@@ -1,4 +1,4 @@
-//! `keld profile`: clusters by name.
+//! `keld profile`: manages named connection profiles.
 
 use clap::Subcommand;
 use keld_config::Properties;
@@ -12,7 +12,7 @@ use crate::output::Rows;
 use crate::profiles::{self, PRODUCTION};
 use crate::shared::add_pairs;
 
-/// In the names of secrets, as Java's clients and librdkafka have them.
+/// Substrings that mark a property as secret, in the Java clients and librdkafka.
 const SECRET_WORDS: [&str; 7] =
     ["password", "passphrase", "jaas", "secret", "keystore.key", "key.pem", "user.info"];
 
@@ -28,23 +28,23 @@ production its name is asked for before anything that loses records, groups or t
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Profile {
-    /// Keep a cluster's address and settings under a name.
+    /// Save a cluster's address and client properties under a name.
     Add {
-        /// The name.
+        /// Profile name.
         name: String,
-        /// Brokers to ask first, host:port, comma separated.
+        /// Bootstrap brokers as comma-separated host:port.
         #[arg(short, long)]
         bootstrap_server: Option<String>,
-        /// A client setting by Kafka's name; may stand several times.
+        /// Kafka client property (repeatable).
         #[arg(short = 'X', value_name = "KEY=VALUE")]
         setting: Vec<String>,
-        /// Take the settings of this properties file.
+        /// Import client properties from this file.
         #[arg(long, value_name = "FILE")]
         from: Option<String>,
-        /// Ask before anything destructive.
+        /// Require confirmation for destructive commands.
         #[arg(long)]
         production: bool,
-        /// Write it anew if it is there.
+        /// Overwrite an existing profile.
         #[arg(long)]
         replace: bool,
         #[command(flatten)]
@@ -55,16 +55,16 @@ pub(super) enum Profile {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show the settings of one; passwords are left out.
+    /// Show a profile's properties, with secrets hidden.
     Show {
-        /// The name.
+        /// Profile name.
         name: String,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Forget one.
+    /// Remove a profile.
     Remove {
-        /// The name.
+        /// Profile name.
         name: String,
         #[command(flatten)]
         shown: Shown,

@@ -1,4 +1,4 @@
-//! `keld role`: rights under a name, for users and groups. All of it stands in ACLs.
+//! `keld role`: named sets of permissions for users and groups. Roles are stored entirely as ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,25 +30,25 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RoleVerb {
-    /// Show roles: what they may do, and who has them.
+    /// List roles with their permissions and members.
     List {
-        /// Only this one.
+        /// Show only this role.
         role: Option<String>,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Allow a role something; it is made by that.
+    /// Grant permissions to a role, creating it if needed.
     Allow {
-        /// The role.
+        /// Role name.
         role: String,
-        /// What: read, write, create, delete, alter, describe, ... or all; comma separated.
+        /// Comma-separated operations: read, write, create, delete, alter, describe, ... or all.
         #[arg(required = true, value_delimiter = ',')]
         operations: Vec<String>,
         #[command(flatten)]
         resources: Resources,
-        /// From where: an address or a range such as 10.0.0.0/8; may stand several times.
+        /// Client IP address or CIDR range, such as 10.0.0.0/8 (repeatable).
         #[arg(long, default_value = WILDCARD)]
         host: Vec<String>,
         #[command(flatten)]
@@ -56,11 +56,11 @@ pub(super) enum RoleVerb {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Take rights away from a role.
+    /// Revoke permissions from a role.
     Revoke {
-        /// The role.
+        /// Role name.
         role: String,
-        /// Only these operations; comma separated.
+        /// Comma-separated operations to revoke (default: every operation).
         #[arg(value_delimiter = ',')]
         operations: Vec<String>,
         #[command(flatten)]
@@ -70,11 +70,11 @@ pub(super) enum RoleVerb {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Give a role to users and groups.
+    /// Assign a role to users and groups.
     Give {
-        /// The role.
+        /// Role name.
         role: String,
-        /// Whom: names of users, Group:name, or * for everybody.
+        /// User names, Group:name, or * for all users.
         #[arg(required = true)]
         members: Vec<String>,
         #[command(flatten)]
@@ -82,11 +82,11 @@ pub(super) enum RoleVerb {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Take a role away from users and groups.
+    /// Unassign a role from users and groups.
     Take {
-        /// The role.
+        /// Role name.
         role: String,
-        /// Whom: names of users, Group:name, or *.
+        /// User names, Group:name, or *.
         #[arg(required = true)]
         members: Vec<String>,
         #[command(flatten)]
@@ -94,9 +94,9 @@ pub(super) enum RoleVerb {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Delete a role: its rights, and that anybody has it.
+    /// Delete a role with its permissions and assignments.
     Delete {
-        /// The role.
+        /// Role name.
         role: String,
         #[command(flatten)]
         connect: Connect,
@@ -105,7 +105,7 @@ pub(super) enum RoleVerb {
     },
 }
 
-/// What is known of a role.
+/// A role's members and permissions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Role {
     members: BTreeSet<String>,
@@ -165,7 +165,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: RoleVerb) -> Out
     }
 }
 
-/// A role as a principal.
+/// Validates a role name and returns its principal.
 fn principal_of(role: &str) -> Result<String, Failure> {
     if role.is_empty() || role.contains(':') {
         return Err(Failure::usage(format!("`{role}` is no name of a role: it has no colon")));
@@ -181,7 +181,7 @@ fn member_of(text: &str) -> Result<String, Failure> {
     Ok(member)
 }
 
-/// The entries that give a role.
+/// A filter for the ACLs that assign a role.
 fn given(role: &str) -> Result<AclFilter, Failure> {
     Ok(AclFilter {
         resource_type: Some(ResourceType::User),
@@ -221,7 +221,7 @@ fn told(console: &mut Console, shown: &Shown, acls: &[Acl], before: &str) {
     }
 }
 
-/// What entries say of roles.
+/// Extracts the roles from a list of ACLs.
 fn roles(acls: &[Acl]) -> BTreeMap<String, Role> {
     let mut roles = BTreeMap::<String, Role>::new();
     for acl in acls {

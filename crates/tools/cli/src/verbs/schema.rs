@@ -1,4 +1,4 @@
-//! `keld schema`: look at the schemas of a cluster and change them.
+//! `keld schema`: manages the schema registry.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ Examples:
   keld schema check orders-value order.avsc     # may it follow? exit code 1 if not
   keld schema list -o json";
 
-// The options may stand before the verb, too.
+// Global, so that the options are also accepted before the subcommand.
 #[derive(Debug, Args)]
 #[command(mut_args(|option| option.global(true)))]
 pub(super) struct Schema {
@@ -34,7 +34,7 @@ pub(super) struct Schema {
     verb: Verb,
 }
 
-/// What a schema's file holds.
+/// A schema format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(super) enum Format {
     Avro,
@@ -43,7 +43,7 @@ pub(super) enum Format {
 }
 
 impl Format {
-    /// By the end of a file's name.
+    /// Detects the format from the file extension.
     pub(super) fn of(file: &Path) -> Option<Self> {
         match file.extension()?.to_str()? {
             "avsc" => Some(Self::Avro),
@@ -53,7 +53,7 @@ impl Format {
         }
     }
 
-    /// As the registry calls it.
+    /// The registry's `schemaType` name.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",
@@ -65,32 +65,32 @@ impl Format {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Show every subject with its latest version.
+    /// List subjects with their latest versions.
     List {
-        /// Also deleted ones.
+        /// Include soft-deleted subjects.
         #[arg(long)]
         deleted: bool,
     },
     /// Show the versions of a subject.
     Versions {
-        /// The subject.
+        /// Subject name.
         subject: String,
     },
     /// Print a schema.
     Get {
-        /// The subject, or an id.
+        /// Subject name or schema ID.
         subject: String,
-        /// The version.
+        /// Schema version.
         #[arg(default_value = "latest")]
         version: String,
     },
-    /// Register a schema and print its id.
+    /// Register a schema and print its ID.
     Register(Sent),
-    /// Say whether a schema may follow those of a subject, and if not, where and why.
+    /// Check a schema's compatibility with a subject and list any incompatibilities.
     Check(Sent),
-    /// Say what keeps two versions from reading each other's data.
+    /// List the incompatibilities between two versions.
     Diff {
-        /// The subject.
+        /// Subject name.
         subject: String,
         /// The earlier version.
         from: String,
@@ -98,27 +98,28 @@ enum Verb {
         #[arg(default_value = "latest")]
         to: String,
     },
-    /// Delete a subject or a version of it.
+    /// Delete a subject or one of its versions.
     Delete {
-        /// The subject.
+        /// Subject name.
         subject: String,
-        /// A single version.
+        /// Delete only this version.
         version: Option<String>,
-        /// For good: the ids mean nothing any more. Delete without it first.
+        /// Hard-delete, so that the schema IDs no longer resolve. Requires a prior soft delete.
         #[arg(long)]
         permanent: bool,
     },
-    /// Show or set what may follow what: BACKWARD, FORWARD, FULL, each also _TRANSITIVE, or NONE.
+    /// Show or set the compatibility level: BACKWARD, FORWARD, FULL (each also _TRANSITIVE) or
+    /// NONE.
     Config {
-        /// The subject; without one, all that have no level of their own.
+        /// Subject name (default: the global level).
         #[arg(long)]
         subject: Option<String>,
-        /// The level to set.
+        /// Compatibility level to set.
         level: Option<String>,
     },
-    /// Show or set who may write: READWRITE, READONLY or IMPORT.
+    /// Show or set the registry mode: READWRITE, READONLY or IMPORT.
     Mode {
-        /// The subject; without one, all that have no mode of their own.
+        /// Subject name (default: the global mode).
         #[arg(long)]
         subject: Option<String>,
         /// The mode to set.
@@ -128,14 +129,14 @@ enum Verb {
 
 #[derive(Debug, Args)]
 struct Sent {
-    /// The subject: TOPIC-value or TOPIC-key for most clients.
+    /// Subject name. Most clients use TOPIC-value or TOPIC-key.
     subject: String,
-    /// The schema's file; - is standard input.
+    /// Schema file, or - for standard input.
     file: PathBuf,
-    /// What the file holds [default: by its name: .avsc, .json, .proto].
+    /// Schema format (default: from the extension .avsc, .json or .proto).
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// A schema that it refers to: NAME=SUBJECT:VERSION; may be repeated.
+    /// Reference to another schema (repeatable).
     #[arg(long, value_name = "NAME=SUBJECT:VERSION")]
     reference: Vec<String>,
 }
@@ -148,7 +149,7 @@ impl Sent {
             if let Some(mut input) = console.take_input() {
                 input.read_to_end(&mut bytes)?;
             }
-            // Some shells hand on UTF-16, or a mark in front.
+            // Some shells pipe UTF-16 or add a byte-order mark.
             let text = Text::decode(bytes).and_then(Text::certain);
             text.map_err(|error| Failure::failed(format!("standard input: {error}")))?
         } else {
@@ -285,7 +286,7 @@ async fn carry_out(
     Ok(())
 }
 
-/// Sets what a subject or all of them have, or shows it.
+/// Sets the subject's or the global `config` or `mode` if `body` is given. Otherwise reads it.
 async fn setting(
     registry: &dyn SchemaRegistry,
     what: &str,
@@ -299,7 +300,7 @@ async fn setting(
     }
 }
 
-/// Whether a schema may follow those of a subject, with the reasons why not.
+/// Checks a schema's compatibility with a subject and returns the reasons for a failure.
 pub(super) async fn may_follow(
     registry: &dyn SchemaRegistry,
     subject: &str,
@@ -328,7 +329,7 @@ fn rows(schemas: &Value) -> Rows {
     rows
 }
 
-/// A schema's text, in lines where it is JSON.
+/// The schema text, pretty-printed if it is JSON.
 fn readable(schema: &Value) -> String {
     let text = schema["schema"].as_str().unwrap_or_default();
     match serde_json::from_str::<Value>(text) {

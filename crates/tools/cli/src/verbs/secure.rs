@@ -1,7 +1,7 @@
-//! `keld secure`: what is open to whom, in words, and how to close it.
+//! `keld secure`: audits what is exposed to whom and suggests fixes.
 //!
-//! A running cluster is asked for the options of its brokers and for its ACLs; a `server.properties` is
-//! read. [`judge`] does the rest and asks nobody.
+//! The input is either a running cluster's broker configs and ACLs, or a `server.properties` file.
+//! [`judge`] evaluates it without any I/O.
 
 mod judge;
 
@@ -33,7 +33,7 @@ The exit status is 0 where nothing is open that should not be, else 1.";
 
 #[derive(Debug, Args)]
 pub(super) struct Secure {
-    /// A node's server.properties; without it the cluster is asked.
+    /// Audit this server.properties instead of the running cluster.
     file: Option<String>,
     #[command(flatten)]
     connect: Connect,
@@ -80,9 +80,9 @@ async fn of_cluster(admin: &Admin) -> Result<(String, Findings), Failure> {
     let cluster = admin.describe_cluster(false).await?;
     let acls = match admin.describe_acls(&AclFilter::ALL).await {
         Ok(acls) => Some(acls),
-        // There is no authorizer, which the options say, too.
+        // There is no authorizer, which the broker configs also show.
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Some(Vec::new()),
-        // What they say is told as far as it can be seen.
+        // Without permission to list ACLs, audit the configs alone.
         Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => None,
         Err(error) => return Err(error.into()),
     };

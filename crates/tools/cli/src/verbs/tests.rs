@@ -28,7 +28,7 @@ fn the_definition_of_the_command_line_is_consistent() {
 #[test]
 fn every_command_answers_in_json_where_that_is_asked_for() {
     let mut command = Line::command();
-    // Options of a verb are those of its verbs only then.
+    // `build` propagates global options to the subcommands.
     command.build();
     for verb in command.get_subcommands() {
         let leaves: Vec<&Command> =

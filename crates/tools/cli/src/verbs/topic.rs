@@ -1,4 +1,4 @@
-//! `keld topic`: create, list, describe, change and delete topics; keep them in files.
+//! `keld topic`: create, list, describe, alter, delete, save and load topics.
 
 mod load;
 mod readers;
@@ -39,19 +39,19 @@ Examples:
 pub(super) enum Topic {
     /// Create topics.
     Create {
-        /// Names.
+        /// Topic names.
         #[arg(required = true)]
         names: Vec<String>,
-        /// Partitions; the broker's `num.partitions` when left out.
+        /// Number of partitions (default: the broker's `num.partitions`).
         #[arg(short, long)]
         partitions: Option<i32>,
-        /// Replicas; the broker's `default.replication.factor` when left out.
+        /// Replication factor (default: the broker's `default.replication.factor`).
         #[arg(short, long)]
         replicas: Option<i16>,
-        /// A setting; may stand several times.
+        /// Topic config (repeatable).
         #[arg(short, long, value_name = "KEY=VALUE")]
         config: Vec<String>,
-        /// Do not fail if a topic is there already.
+        /// Do not fail if a topic already exists.
         #[arg(long)]
         if_not_exists: bool,
         #[command(flatten)]
@@ -61,7 +61,7 @@ pub(super) enum Topic {
     },
     /// List topics.
     List {
-        /// Internal topics too.
+        /// Include internal topics.
         #[arg(short, long)]
         all: bool,
         #[command(flatten)]
@@ -71,7 +71,7 @@ pub(super) enum Topic {
     },
     /// Show partitions with leaders, replicas and offsets.
     Describe {
-        /// Names.
+        /// Topic names.
         #[arg(required = true)]
         names: Vec<String>,
         #[command(flatten)]
@@ -79,11 +79,11 @@ pub(super) enum Topic {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Raise the number of partitions.
+    /// Increase the number of partitions.
     Grow {
-        /// Name.
+        /// Topic name.
         name: String,
-        /// Partitions the topic shall have.
+        /// New total number of partitions.
         #[arg(short, long)]
         partitions: i32,
         #[command(flatten)]
@@ -93,10 +93,10 @@ pub(super) enum Topic {
     },
     /// Delete topics with all their records.
     Delete {
-        /// Names.
+        /// Topic names.
         #[arg(required = true)]
         names: Vec<String>,
-        /// Do not fail if a topic is not there.
+        /// Do not fail if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
         #[command(flatten)]
@@ -104,19 +104,19 @@ pub(super) enum Topic {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show what topics take of the disks, and how fast they grow.
+    /// Show disk usage and growth rates per topic.
     Usage(usage::Usage),
-    /// Show which groups read a topic, and how far behind they are.
+    /// Show the groups that consume a topic and their lag.
     Readers(readers::Readers),
-    /// Give a topic without traffic another name.
+    /// Rename a topic that has no active producers or consumers.
     Rename(rename::Rename),
-    /// Make another topic with the same records and settings.
+    /// Copy a topic's records and configs to a new topic.
     Copy(rename::Copy),
-    /// Delete the oldest records; shows them unless `--execute` is there.
+    /// Delete a topic's oldest records. Only a preview without `--execute`.
     Trim(trim::Trim),
-    /// Keep a topic in a file: records with offsets, timestamps and headers, and settings.
+    /// Save a topic to a file: configs and records with their offsets, timestamps and headers.
     Save(save::Save),
-    /// Bring back a topic that was saved.
+    /// Restore a topic from a saved file.
     Load(load::Load),
 }
 
@@ -290,7 +290,7 @@ async fn describe(
     Ok(())
 }
 
-/// Settings that are not defaults, below the table.
+/// Prints the topic-level config overrides below the table.
 async fn print_settings(console: &mut Console, admin: &Admin, topics: &[TopicName]) -> Outcome {
     let resources: Vec<ConfigResource> = topics
         .iter()

@@ -1,4 +1,4 @@
-//! `keld transaction`: what is open, whose it is, and ending what nobody ends.
+//! `keld transaction`: inspects transactions and aborts open or hanging ones.
 
 use clap::{Args, Subcommand};
 use keld_client::{Admin, TransactionFilter};
@@ -26,9 +26,9 @@ A transaction hangs when no coordinator will end it. Readers of committed record
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Transaction {
-    /// List transactional ids with their states.
+    /// List transactional IDs with their states.
     List {
-        /// Only in this state, such as Ongoing; may stand several times.
+        /// Filter by state, such as Ongoing (repeatable).
         #[arg(short, long)]
         state: Vec<String>,
         #[command(flatten)]
@@ -36,9 +36,9 @@ pub(super) enum Transaction {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show who writes under transactional ids, since when, and where.
+    /// Show a transaction's producer, duration and partitions.
     Describe {
-        /// The transactional ids.
+        /// Transactional IDs.
         #[arg(required = true)]
         ids: Vec<String>,
         #[command(flatten)]
@@ -46,14 +46,14 @@ pub(super) enum Transaction {
         #[command(flatten)]
         shown: Shown,
     },
-    /// Abort the open transaction of a transactional id, or one that hangs in a partition.
+    /// Abort a transactional ID's open transaction, or a hanging transaction in a partition.
     Abort(Abort),
-    /// Show open transactions that no coordinator will end.
+    /// List hanging transactions, which no coordinator will complete.
     FindHanging {
         #[command(flatten)]
         topics: Topics,
-        /// Minutes without a record before one is looked at: what is younger than the brokers'
-        /// transaction.max.timeout.ms may still end by itself.
+        /// Minimum idle time in minutes. A transaction younger than the brokers'
+        /// transaction.max.timeout.ms may still complete by itself.
         #[arg(long, value_name = "MINUTES", default_value_t = 15)]
         older_than: u32,
         #[command(flatten)]
@@ -65,16 +65,16 @@ pub(super) enum Transaction {
 
 #[derive(Debug, Args)]
 pub(super) struct Abort {
-    /// The transactional id.
+    /// Transactional ID.
     #[arg(required_unless_present = "topic", conflicts_with = "topic")]
     id: Option<String>,
-    /// The topic in which it hangs.
+    /// Topic of the hanging transaction.
     #[arg(short, long, requires = "partition", requires = "start_offset")]
     topic: Option<String>,
-    /// The partition in which it hangs.
+    /// Partition of the hanging transaction.
     #[arg(short, long, requires = "topic")]
     partition: Option<i32>,
-    /// Where it begins, as `find-hanging` shows it.
+    /// First offset of the hanging transaction, as shown by `find-hanging`.
     #[arg(long, requires = "topic")]
     start_offset: Option<i64>,
     #[command(flatten)]
@@ -187,7 +187,8 @@ fn unknown(id: &TransactionalId, error: &keld_client::ApiError) -> Failure {
         .with_hint("`keld transaction list` shows them all")
 }
 
-/// Aborts what a living coordinator has open. Only a known name: asking for another would make it.
+/// Aborts an ID's open transaction by fencing its producer. Checks first that the ID exists,
+/// because fencing would create it.
 async fn fence(admin: &Admin, id: &TransactionalId) -> Result<String, Failure> {
     let described = admin.describe_transactions(std::slice::from_ref(id)).await?.remove(id);
     let found = match described {

@@ -1,4 +1,4 @@
-//! `--watch`: the same answer again and again, until somebody has seen enough.
+//! `--watch`: repeats a command until it is interrupted.
 
 use std::io;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use crate::failure::{Failure, Outcome};
 use crate::moment;
 use crate::stop::Stop;
 
-/// Clears a terminal and goes to its first line.
+/// Clears the terminal and moves the cursor to the top.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 #[derive(Debug, Args)]
 pub(super) struct Watch {
-    /// Look again every so many seconds (2), until Ctrl-C.
+    /// Refresh every SECONDS (default: 2) until Ctrl-C.
     #[arg(
         short,
         long,
@@ -30,14 +30,14 @@ pub(super) struct Watch {
     watch: Option<u64>,
 }
 
-/// Somebody who watches, or just asks once.
+/// The refresh loop of a command. Without `--watch` it runs once.
 pub(super) struct Watching {
     again: Option<(Duration, Stop)>,
     clock: Arc<dyn Clock>,
 }
 
 impl Watch {
-    /// Before the first answer.
+    /// Starts the loop and prints the first header.
     pub(super) fn start(&self, console: &mut Console, env: &Env) -> Result<Watching, Failure> {
         let seconds = self.watch.map(Duration::from_secs);
         let again = seconds.map(|every| Ok((every, Stop::on_signals(env)?)));
@@ -57,12 +57,12 @@ impl Watching {
         console.line(format!("{time}, every {} s", every.as_secs()));
     }
 
-    /// What the command ends with after this answer; nothing when it shall answer again.
+    /// Call after each run. Returns the command's outcome, or `None` when it is time to run again.
     pub(super) async fn end(&mut self, console: &mut Console, answer: Outcome) -> Option<Outcome> {
         let Some((every, stop)) = &mut self.again else { return Some(answer) };
         match answer {
             Ok(()) | Err(Failure::Silent) => {}
-            // A cluster that does not answer now may do so the next time.
+            // The cluster may be reachable again at the next refresh.
             Err(failure) => console.error(failure.message()),
         }
         console.flush();

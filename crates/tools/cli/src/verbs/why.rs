@@ -1,7 +1,8 @@
-//! `keld why`: what a topic, a group or a client waits for now, in words, since when, and what to do.
+//! `keld why`: diagnoses what a topic, group or client is waiting for, since when, and how to fix
+//! it.
 //!
-//! [`seen`] asks nodes for what they saw, [`judge`] concludes and does nothing else, [`day`] tells since
-//! when. Groups are judged by `keld group explain`.
+//! [`seen`] collects live samples from the nodes, [`judge`] draws conclusions without any I/O, and
+//! [`day`] provides the 24-hour history. Groups are diagnosed by `keld group explain`.
 
 mod day;
 mod judge;
@@ -39,23 +40,23 @@ Examples:
   keld why loader --is client        # a client, by its client.id or its user
   keld why                           # the cluster's last 24 hours";
 
-/// Groups that are asked about at the same time.
+/// Maximum number of groups described concurrently.
 const ASKED_MAX: usize = 16;
 
-/// Slow requests that are told of.
+/// Maximum number of slow requests reported.
 const SLOW_MAX: usize = 5;
 
-/// How much longer than the look a broker may take to answer.
+/// Seconds added to the sampling time to get the request timeout.
 const PATIENCE_S: u32 = 3;
 
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// A topic, a group, or a client by its client.id or user; the whole cluster when left out.
+    /// Topic, group, client.id or user (default: the whole cluster).
     name: Option<String>,
-    /// What it is, where several things have the name.
+    /// Resource type, if the name is ambiguous.
     #[arg(long, value_enum, value_name = "KIND")]
     is: Option<Kind>,
-    /// How long it is looked at; 0 for its last 24 hours only.
+    /// Sampling time in seconds. 0 shows only the 24-hour history.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u32).range(..=10))]
     watch: u32,
     #[command(flatten)]
@@ -71,23 +72,23 @@ enum Kind {
     Client,
 }
 
-/// One thing that is waited for, and what to do.
+/// A cause of delay and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Cause {
-    /// For programs.
+    /// A machine-readable category.
     kind: &'static str,
     what: String,
     next: String,
-    /// Since when, in milliseconds since 1970, as far as anybody knows.
+    /// The start of the condition in epoch milliseconds, if known.
     since_ms: Option<i64>,
 }
 
-/// What there is to say.
+/// The diagnosis.
 #[derive(Debug)]
 struct Answer {
     about: Subject,
     causes: Vec<Cause>,
-    /// How it does where nothing holds it up.
+    /// The status shown when no cause is found.
     summary: String,
     days: Days,
     /// The slowest requests of the last hour.
@@ -95,7 +96,7 @@ struct Answer {
 }
 
 pub(super) async fn run(console: &mut Console, env: &Env, why: Why) -> Outcome {
-    // A node that stands still is no reason to wait for it.
+    // Use short timeouts, so that a stalled node does not stall the diagnosis.
     let patience = ((why.watch + PATIENCE_S) * 1_000).to_string();
     let patience = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*patience));
     let admin = why.connect.admin_with(env, &patience)?;
@@ -109,7 +110,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, why: Why) -> Outcome {
     Ok(())
 }
 
-/// What a name stands for.
+/// Resolves the name to a topic, a group or a client.
 async fn subject(admin: &Admin, why: &Why) -> Result<Subject, Failure> {
     let Some(name) = why.name.clone() else { return Ok(Subject::Cluster) };
     if let Some(kind) = why.is {
@@ -126,7 +127,7 @@ async fn subject(admin: &Admin, why: &Why) -> Result<Subject, Failure> {
     };
     let (is_topic, groups) = join(is_topic, admin.list_groups(&[], &[])).await;
     let (is_topic, groups) = match (is_topic?, groups) {
-        // A broker that does not answer may be the very reason.
+        // An unresponsive broker may be the very cause being diagnosed.
         (true, Err(_)) => (true, Vec::new()),
         (is_topic, groups) => (is_topic, groups?),
     };
@@ -143,7 +144,7 @@ async fn subject(admin: &Admin, why: &Why) -> Result<Subject, Failure> {
 async fn answer(admin: &Admin, about: Subject, watch: u32) -> Result<Answer, Failure> {
     let seen = async {
         match &about {
-            // Whoever may see a group need not see brokers.
+            // Diagnosing a group must not require permission to describe brokers.
             Subject::Group(_) => Ok(Seen::default()),
             about => Seen::take(admin, about, watch).await,
         }
@@ -154,7 +155,7 @@ async fn answer(admin: &Admin, about: Subject, watch: u32) -> Result<Answer, Fai
             _ => Days::default(),
         }
     };
-    // Whoever may not see them is told of the rest.
+    // Without permission to see slow requests, report the rest.
     let slow = async { slow::slowest(admin).await.unwrap_or_default() };
     let (days, cluster, seen, mut slow) =
         join4(Days::take(admin, &about), cluster, seen, slow).await;
@@ -230,7 +231,7 @@ async fn of_group(
     Ok((causes.collect(), summary))
 }
 
-/// A client is held up by its quotas, by the topics that it writes to, and by the groups it is in.
+/// Diagnoses a client through its quotas, the slowest topic that it writes to, and its groups.
 async fn of_client(
     admin: &Admin,
     name: &str,

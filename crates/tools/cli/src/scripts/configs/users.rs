@@ -1,4 +1,4 @@
-//! `kafka-configs` for users, clients and addresses: quotas, and passwords of users.
+//! `kafka-configs` for users, clients and IPs: quotas and SCRAM credentials.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -20,12 +20,12 @@ pub(crate) const OF_CLIENTS: [&str; 4] =
     ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
 const OF_ADDRESSES: [&str; 1] = ["connection_creation_rate"];
 
-/// Whether these are such things.
+/// Whether this module handles the entity type.
 pub(super) fn are_these(kind: &str) -> bool {
     matches!(kind, USERS | CLIENTS | IPS)
 }
 
-/// The protocol's word for a kind, and that of what is printed.
+/// An entity type's name in the protocol and in the output.
 fn names_of(kind: &str) -> (&'static str, &'static str) {
     match kind {
         USERS => ("user", "user-principal"),
@@ -34,7 +34,7 @@ fn names_of(kind: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// Whom a command is about: kinds, and names in the same order; an empty one is the default.
+/// A quota entity: types and names in matching order. An empty name selects the default entity.
 pub(super) struct Whom {
     pub(super) kinds: Vec<String>,
     pub(super) names: Vec<String>,
@@ -113,7 +113,7 @@ pub(super) async fn describe(console: &mut Console, admin: &Admin, whom: &Whom) 
     Ok(())
 }
 
-/// A number as Java prints it.
+/// Formats a double as Java does.
 pub(in crate::scripts) fn in_java(value: f64) -> String {
     if (1e-3..1e7).contains(&value) {
         return format!("{value:?}");
@@ -207,7 +207,7 @@ pub(super) async fn alter(
 /// Reads `iterations=8192,password=secret`.
 fn password(hash: ScramHash, text: &str) -> Result<ScramChange, Failure> {
     let mechanism = hash.mechanism();
-    // Kafka repeats what was given, which may be the password.
+    // Unlike Kafka, do not echo the input: it may contain the password.
     let invalid = || {
         let form = "expected [iterations=<number>,password=<password>]";
         Failure::failed(format!("Invalid credential property {mechanism}: {form}"))

@@ -5,10 +5,10 @@ use keld_config::Properties;
 
 use crate::failure::Failure;
 
-/// How bytes become text.
+/// A deserializer for display.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Decoding {
-    /// As they are.
+    /// Raw bytes.
     Bytes,
     Short,
     Integer,
@@ -18,7 +18,7 @@ enum Decoding {
     Boolean,
 }
 
-/// What is printed and how.
+/// The equivalent of Kafka's `DefaultMessageFormatter`.
 #[derive(Clone, Debug)]
 pub(in crate::scripts) struct Printer {
     is_silent: bool,
@@ -66,7 +66,7 @@ impl Printer {
         })
     }
 
-    /// The bytes of a record's line. A share group knows how often it was delivered.
+    /// Formats a record. `deliveries` is the delivery count, which only share groups have.
     pub(in crate::scripts) fn print(
         &self,
         record: &ConsumerRecord,
@@ -143,7 +143,7 @@ impl Printer {
             Decoding::Double => fixed(bytes).map(|b| format!("{:?}", f64::from_be_bytes(b))),
             Decoding::Boolean => fixed(bytes).map(|[byte]: [u8; 1]| (byte == 1).to_string()),
         };
-        // Bytes of another length are shown as they are.
+        // Bytes of the wrong length are printed raw.
         text.map_or_else(|| bytes.to_vec(), String::into_bytes)
     }
 }
@@ -152,7 +152,7 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     bytes.try_into().ok()
 }
 
-/// The decoding that a Java class stands for.
+/// Maps a Java deserializer class to its decoding.
 fn decoding(class: &str) -> Result<Decoding, Failure> {
     let name = class.rsplit('.').next().unwrap_or(class);
     Ok(match name {

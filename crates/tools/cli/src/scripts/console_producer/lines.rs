@@ -1,4 +1,4 @@
-//! Lines to records: headers, key and value in one line, with separators.
+//! Parses input lines into records, with separators between headers, key and value.
 
 use bytes::Bytes;
 use keld_client::ProducerRecord;
@@ -8,10 +8,10 @@ use keld_types::TopicName;
 
 use crate::failure::Failure;
 
-/// What stands before a separator and what follows it.
+/// The bytes before and after a separator.
 type Parts<'a> = (&'a [u8], &'a [u8]);
 
-/// How a line is taken apart.
+/// The equivalent of Kafka's `LineMessageReader`.
 #[derive(Clone, Debug)]
 pub(super) struct LineParser {
     topic: TopicName,
@@ -28,7 +28,7 @@ pub(super) struct LineParser {
 
 impl LineParser {
     pub(super) fn new(topic: TopicName, settings: &Properties) -> Result<Self, Failure> {
-        // Kafka takes anything else for false, and all keys become a part of the values.
+        // Kafka treats any other value as false, which silently makes the keys part of the values.
         let is_true = |name: &str| match settings.get(name).map(str::trim) {
             Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
             Some(text) if !text.eq_ignore_ascii_case("false") => Err(Failure::usage(format!(
@@ -83,7 +83,7 @@ impl LineParser {
         }
     }
 
-    /// The record of a line.
+    /// Parses a line into a record.
     pub(super) fn parse(&mut self, line: &[u8]) -> Result<ProducerRecord, Failure> {
         self.line_number += 1;
         let headers =
@@ -103,7 +103,8 @@ impl LineParser {
         Ok(record)
     }
 
-    /// Cuts at a separator, which must be there when the part is expected.
+    /// Splits at a separator if `is_expected`. A missing separator is an error unless
+    /// `ignore.error` is set.
     fn part<'a>(
         &self,
         is_expected: bool,

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use keld_client::{GroupDescription, GroupMember};
 use keld_types::TopicPartition;
 
-/// What stands for a value that there is not.
+/// Placeholder for a missing value.
 pub(super) const MISSING: &str = "-";
 
-/// A value, if there is one.
+/// Formats a value, or `MISSING`.
 pub(super) fn shown<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-/// A line of the table of offsets.
+/// A row of the offsets table.
 pub(super) struct OffsetRow {
     pub(super) group: String,
     pub(super) topic: String,

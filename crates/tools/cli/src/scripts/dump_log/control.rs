@@ -9,7 +9,7 @@ use keld_wire::quorum_records::{
 use keld_wire::{Decoder, Message};
 use serde_json::{Value, json};
 
-/// What stands behind a control record's metadata.
+/// Formats the text that follows a control record's metadata.
 pub(super) fn describe(record: &Record) -> String {
     let Ok(control) = ControlRecord::from_record(record) else {
         return " controlType: unreadable".to_owned();

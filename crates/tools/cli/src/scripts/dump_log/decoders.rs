@@ -1,4 +1,4 @@
-//! What the records of internal topics say, as Kafka's tool shows them.
+//! Decodes the records of internal topics in the format of Kafka's tool.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use super::java_json;
 use crate::failure::Failure;
 use crate::options::Options;
 
-/// How keys and values of records are shown.
+/// The decoder for record keys and values.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shown {
-    /// Each by its own type.
+    /// Primitive keys and values.
     Plain {
-        /// The key's.
+        /// The key type.
         key: Type,
-        /// The value's.
+        /// The value type.
         value: Type,
     },
     /// `__consumer_offsets`
@@ -52,7 +52,7 @@ impl Shown {
     /// Records as strings.
     pub(super) const STRINGS: Self = Self::Plain { key: Type::String, value: Type::String };
 
-    /// The decoder that the options name; the order of Kafka's tool decides between several.
+    /// The decoder that the options select. If there are several, Kafka's precedence applies.
     pub(super) fn of(options: &Options) -> Result<Self, Failure> {
         let decoders = [
             ("offsets-decoder", Self::Offsets),
@@ -70,7 +70,7 @@ impl Shown {
         }
     }
 
-    /// The contents of a record that is no control record.
+    /// Decodes a non-control record.
     pub(super) fn contents(self, record: &Record) -> Result<Contents, Failure> {
         match self {
             Self::Plain { key, value } => Ok(Contents {
@@ -154,7 +154,7 @@ fn coordinator(record: &Record, keys: &[Shape], values: &[Shape]) -> Result<Cont
             "Could not read record with version {version} from {name}'s buffer due to: {error}."
         ))
     };
-    // The type is the version that Kafka reads the key's own bytes at; all keys have version 0.
+    // The key's leading number is the record type. All key schemas have version 0.
     let data = match key_shape.read_json(&mut Decoder::new(key), 0) {
         Ok(data) => data,
         Err(error) => return Ok(unreadable(kind, "key", error)),
@@ -186,7 +186,7 @@ fn coordinator(record: &Record, keys: &[Shape], values: &[Shape]) -> Result<Cont
     Ok(Contents { key: Some(key), payload: Some(payload) })
 }
 
-/// The name of a transaction's state; its number where it has none.
+/// The name of a transaction state, or its number if unknown.
 fn transaction_state(number: &Value) -> String {
     const NAMES: [&str; 8] = [
         "Empty",
@@ -203,7 +203,7 @@ fn transaction_state(number: &Value) -> String {
     name.map_or_else(|| number.to_string(), |name| (*name).to_owned())
 }
 
-/// Puts what the bytes of a member's field say in their place; other bytes stay as they are.
+/// Replaces a member's embedded consumer protocol bytes with their decoded form, if they decode.
 fn read_inside(member: &mut Value, field: &str, name: &str) {
     let read = || {
         let bytes = bytes_of_base64(member[field].as_str()?)?;
@@ -216,13 +216,13 @@ fn read_inside(member: &mut Value, field: &str, name: &str) {
     }
 }
 
-/// The two bytes that begin keys and values, and the rest.
+/// Splits off the two-byte version that starts keys and values.
 fn versioned(bytes: &Bytes) -> Option<(i16, Bytes)> {
     let version = bytes.first_chunk::<2>()?;
     Some((i16::from_be_bytes(*version), bytes.slice(2..)))
 }
 
-/// Reads a record with the frame of metadata records.
+/// Decodes a record that uses the metadata record framing.
 fn framed(record: &Record, shapes: &[Shape]) -> Result<(Shape, i16, Value), String> {
     let mut input = Decoder::new(record.value.clone().unwrap_or_default());
     let frame = small(&mut input, "frame version")?;
@@ -277,7 +277,7 @@ fn constant(name: &str) -> String {
     out
 }
 
-/// What the classes of tiered storage refuse.
+/// Applies the validation of Kafka's remote log segment classes.
 fn check_segment(data: &Value) -> Result<(), String> {
     let offset = |name: &str| data[name].as_i64().unwrap_or_default();
     let (start, end) = (offset("startOffset"), offset("endOffset"));
@@ -298,7 +298,7 @@ fn check_segment(data: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// The records of tiered storage, as their Java classes describe themselves.
+/// Formats a tiered storage record like the `toString` of its Java class.
 fn remote_log_metadata(record: &Record) -> Result<String, String> {
     let (shape, _, data) = framed(record, shapes::REMOTE_LOG_METADATA)?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

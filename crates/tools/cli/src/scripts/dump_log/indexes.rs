@@ -1,4 +1,4 @@
-//! The lines of index, time index, producer snapshot and transaction index files.
+//! Dumps offset indexes, time indexes, producer snapshots and transaction indexes.
 
 use std::path::Path;
 
@@ -123,7 +123,7 @@ pub(super) fn times(
     Ok(())
 }
 
-/// A snapshot of producers: version (2), CRC (4), count (4), then 46 bytes a producer.
+/// Dumps a producer snapshot: version (2 bytes), CRC (4), count (4), then 46 bytes per producer.
 pub(super) fn producers(console: &mut Console, path: &Path) -> Outcome {
     let bytes = std::fs::read(path)?;
     if bytes.len() < 10 {
@@ -162,7 +162,7 @@ pub(super) fn producers(console: &mut Console, path: &Path) -> Outcome {
     Ok(())
 }
 
-/// A transaction index: version (2) and four numbers of 8 bytes an aborted transaction.
+/// Dumps a transaction index: a version (2 bytes) and four 8-byte numbers per aborted transaction.
 pub(super) fn transactions(console: &mut Console, path: &Path) -> Outcome {
     for entry in std::fs::read(path)?.chunks_exact(34) {
         let mut field = Fields(entry);
@@ -191,7 +191,7 @@ fn newest_timestamp(batch: &RecordBatch) -> Result<i64, Failure> {
     Ok(newest)
 }
 
-/// Takes big-endian numbers from the front; zeros past the end, which fixed entries never reach.
+/// Reads big-endian numbers. Returns zeros past the end, which fixed-size entries never reach.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {

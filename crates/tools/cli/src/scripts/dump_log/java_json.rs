@@ -1,10 +1,10 @@
-//! JSON as the library of Kafka's tools writes it, where it differs from the usual.
+//! Serializes JSON with the number formats and escapes of Kafka's tools.
 
 use std::fmt::Write;
 
 use serde_json::Value;
 
-/// The value on one line.
+/// Serializes a value on one line.
 pub(super) fn text(value: &Value) -> String {
     let mut out = String::new();
     write_value(&mut out, value);
@@ -52,7 +52,7 @@ fn write_text(out: &mut String, text: &str) {
             '\n' => *out += "\\n",
             '\u{c}' => *out += "\\f",
             '\r' => *out += "\\r",
-            // A String takes every write.
+            // Writing to a `String` cannot fail.
             control if control < ' ' => drop(write!(out, "\\u{:04X}", u32::from(control))),
             other => out.push(other),
         }

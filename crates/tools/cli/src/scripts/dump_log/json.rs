@@ -1,4 +1,5 @@
-//! The same as JSON, for `keld log dump -o json`: an object a line, each batch with its records.
+//! The JSON output of `keld log dump -o json`: one object per line, with a batch's records nested
+//! in it.
 
 use std::path::Path;
 
@@ -43,7 +44,7 @@ fn log(console: &mut Console, path: &Path, choice: Choice) -> Outcome {
     Ok(())
 }
 
-/// Indexes and snapshots have nothing but names and values in their lines.
+/// Dumps an index or snapshot by converting its text lines, which hold only name-value pairs.
 fn others(console: &mut Console, file: &str, choice: Choice) -> Outcome {
     let (mut lines, out, told) = Console::buffers("");
     let done = dump(&mut lines, std::iter::once(file), choice);

@@ -1,4 +1,4 @@
-//! The lines of a `.log` file or a metadata snapshot.
+//! Dumps a `.log` file or a metadata snapshot.
 
 use std::fs::File;
 use std::io::Read;
@@ -69,17 +69,17 @@ fn title(path: &Path) -> Result<String, Failure> {
     }
 }
 
-/// A segment that is being written may end in fewer zeros than this (`keld.disk.zeros.ahead`).
+/// Upper bound on the preallocated zeros at the end of an active segment (`keld.disk.zeros.ahead`).
 const ZEROS_AHEAD_MAX: u64 = 3 << 20;
 
-/// Reads batches one by one; what is left at the end is not a whole batch.
+/// Reads batches sequentially and stops before an incomplete one.
 pub(in crate::scripts) struct BatchReader {
     file: File,
-    /// Bytes to read at all.
+    /// The number of bytes to read.
     pub(super) length: u64,
-    /// Bytes of whole batches so far.
+    /// The position after the last complete batch.
     pub(super) position: u64,
-    /// What stood there, where the batch read last was made of a message of an old format.
+    /// The original header, if the last batch was converted from a legacy message.
     old: Option<Old>,
 }
 
@@ -97,7 +97,6 @@ impl BatchReader {
         Ok(Self { file, length, position: 0, old: None })
     }
 
-    /// Goes to a position, for reading from there.
     pub(super) fn seek(&mut self, position: u64) -> Outcome {
         use std::io::Seek;
         self.file.seek(std::io::SeekFrom::Start(position))?;
@@ -128,7 +127,7 @@ impl BatchReader {
         if size > left {
             return Ok(None);
         }
-        // Not more than the file still has: checked on the line above.
+        // The check above bounds this allocation by the file size.
         bytes.resize(header.size(), 0);
         self.file.seek(SeekFrom::Start(self.position))?;
         self.file.read_exact(&mut bytes)?;
@@ -147,7 +146,7 @@ impl BatchReader {
     }
 }
 
-/// The line of a message of an old format, whose checksum was found right.
+/// Formats a legacy message whose checksum has been verified.
 fn old_line(old: &Old, position: u64) -> String {
     let Old { header, magic } = old;
     format!(

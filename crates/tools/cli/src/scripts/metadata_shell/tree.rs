@@ -1,4 +1,4 @@
-//! The state of a cluster as folders and files, with Kafka's names and texts for them.
+//! Presents a cluster image as directories and files, with Kafka's names and contents.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::scripts::KAFKA_VERSION;
 use crate::scripts::configs::in_java;
 use crate::shared::joined;
 
-/// A folder or a file with one text.
+/// A directory or a text file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Node {
     Folder(BTreeMap<String, Node>),
@@ -34,7 +34,7 @@ fn text(text: impl ToString) -> Node {
     Node::Text(text.to_string())
 }
 
-/// The root: the image, and what this program is.
+/// Builds the root: the cluster image and this tool's version.
 pub(super) fn tree(image: &ClusterImage) -> Node {
     let local = folder([("version", text(KAFKA_VERSION)), ("commitId", text("unknown"))]);
     folder([("local", local), ("image", of_image(image))])
@@ -124,7 +124,7 @@ fn partition_text(partition: &PartitionRegistration) -> String {
     )
 }
 
-/// By name: where, port and the protocol's number.
+/// Formats listeners, given as name, host, port and security protocol ID, sorted by name.
 fn endpoints<'a>(known: impl Iterator<Item = (&'a str, &'a str, u16, i16)>) -> String {
     let mut known: Vec<_> = known.collect();
     known.sort_unstable();
@@ -237,7 +237,7 @@ fn token_text(token: &DelegationTokenRecord) -> String {
     )
 }
 
-/// `user(anna)_clientId(app)` in the order of Kafka's names; a default entity has no part.
+/// Formats an entity as `clientId(app)_user(anna)`, in Kafka's order. Default entities are omitted.
 fn entity_name(entity: &QuotaEntity) -> String {
     let kinds = [("client-id", "clientId"), ("ip", "ip"), ("user", "user")];
     let parts = kinds.into_iter().filter_map(|(kind, shown)| {

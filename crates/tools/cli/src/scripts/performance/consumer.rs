@@ -1,4 +1,4 @@
-//! `kafka-consumer-perf-test`: how fast records are read.
+//! `kafka-consumer-perf-test`: measures consumer throughput.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     flag("hide-header", "Leave the names of the columns out."),
 ];
 
-/// What was read, when, and how long the group took to share partitions out.
+/// Cumulative bytes, records and rebalance time at a point in time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Read {
     at_ms: i64,
@@ -47,7 +47,7 @@ struct Read {
 }
 
 impl Read {
-    /// The figures of the time since another reading.
+    /// Formats the statistics since an earlier sample.
     fn since(&self, before: &Self) -> String {
         let elapsed = self.at_ms - before.at_ms;
         let join = self.join_ms - before.join_ms;
@@ -126,7 +126,7 @@ pub(in crate::scripts) async fn run(
     };
     let start = Read { at_ms: env.clock.wall_ms(), ..Read::default() };
     let (mut read, mut told, mut heard_ms) = (start, start, start.at_ms);
-    // Since when the consumer has no partitions.
+    // The time since which the consumer has had no assignment.
     let mut idle_since = Some(start.at_ms);
     while read.records < records && read.at_ms - heard_ms <= patience {
         let found = consumer.poll(Duration::from_millis(100)).await?;

@@ -1,4 +1,4 @@
-//! `kafka-e2e-latency`: how long a record takes to a consumer, one after the other.
+//! `kafka-e2e-latency`: measures end-to-end latency, one record at a time.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("record-header-size", "bytes", "Size of a header's value; -1 for null."),
 ];
 
-/// The places of values that are given without their options, as releases before 4.2 had it.
+/// The order of the positional arguments that Kafka used before 4.2.
 const PLACES: [&str; 6] = [
     "--bootstrap-server",
     "--topic",
@@ -43,10 +43,10 @@ const PLACES: [&str; 6] = [
     "--command-config",
 ];
 
-/// How long a record may take.
+/// The timeout for receiving a record.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Gives values that stand alone their options.
+/// Converts positional arguments to named options.
 pub(in crate::scripts) fn named(console: &mut Console, arguments: &[String]) -> Vec<String> {
     if arguments.len() < 5 || arguments.iter().any(|word| word.starts_with("--")) {
         return arguments.to_vec();

@@ -1,4 +1,4 @@
-//! `kafka-producer-perf-test`: how fast records are acknowledged.
+//! `kafka-producer-perf-test`: measures producer throughput and ack latency.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
 /// Options that take all words up to the next option.
 const SEVERAL: [&str; 2] = ["--producer-props", "--command-property"];
 
-/// Gives each of several values its option: `--producer-props a=1 b=2`.
+/// Expands a multi-value option such as `--producer-props a=1 b=2` into one option per value.
 pub(in crate::scripts) fn single(arguments: &[String]) -> Vec<String> {
     let (mut words, mut of) = (Vec::new(), None);
     for word in arguments {
@@ -130,7 +130,7 @@ fn settings(options: &Options) -> Result<Properties, Failure> {
     Ok(settings)
 }
 
-/// What records hold.
+/// The source of record values.
 enum Payload {
     Letters(Letters),
     Numbers,
@@ -171,7 +171,7 @@ impl Payload {
             Self::Letters(letters) => letters.value(number),
             Self::Numbers => Bytes::from(number.to_string()),
             Self::File(lines, seed) => {
-                // Mixed well enough that neighbours are no neighbours.
+                // Hash the number so that consecutive records pick unrelated lines.
                 let mixed = (number ^ seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33;
                 let at = usize::try_from(mixed % lines.len() as u64).unwrap_or(0);
                 lines.get(at).cloned().unwrap_or_default()
@@ -180,7 +180,7 @@ impl Payload {
     }
 }
 
-/// Lines while it runs.
+/// Prints periodic progress lines.
 struct Shown<'a> {
     console: &'a mut Console,
     interval: Duration,
@@ -216,7 +216,7 @@ impl Shown<'_> {
     }
 }
 
-/// Records and mebibytes a second.
+/// Records and MiB per second.
 fn rates(figures: &Figures, elapsed: Duration) -> (f64, f64) {
     let seconds = elapsed.as_secs_f64().max(0.001);
     (figures.records as f64 / seconds, figures.bytes as f64 / seconds / f64::from(1 << 20))

@@ -1,4 +1,4 @@
-//! `kafka-share-consumer-perf-test`: how fast those who share a group's records get them.
+//! `kafka-share-consumer-perf-test`: measures share consumer throughput.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -39,14 +39,14 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     flag("hide-header", "Leave the names of the columns out."),
 ];
 
-/// What was read.
+/// Byte and record counts.
 #[derive(Clone, Copy, Debug, Default)]
 struct Read {
     bytes: u64,
     records: u64,
 }
 
-/// A line of figures between two moments.
+/// Formats the statistics of a time interval.
 fn figures(read: Read, all: Read, from_ms: i64, to_ms: i64) -> String {
     let megabytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
     let seconds = (to_ms - from_ms).max(1) as f64 / 1000.0;
@@ -136,7 +136,7 @@ pub(in crate::scripts) async fn run(
     Ok(())
 }
 
-/// One of those who share the records, until all together have as many as are wanted.
+/// Runs one share consumer until all of them together have read `wanted` records.
 async fn read(
     env: &Env,
     mut consumer: ShareConsumer,

@@ -1,12 +1,12 @@
-//! The placement that `--generate` proposes: round-robin over the brokers, or over a list of them
-//! that goes from rack to rack, with the followers shifted by one more in each round.
+//! The replica placement that `--generate` proposes: round-robin over the brokers, alternating
+//! racks if there are any. The followers shift by one more in each round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_env::Env;
 use keld_types::BrokerId;
 
-/// Where the first leader stands in the list, and how far behind it its first follower.
+/// The index of the first leader in the broker list, and the initial follower shift.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Starts {
     pub(super) leader: usize,
@@ -14,7 +14,7 @@ pub(super) struct Starts {
 }
 
 impl Starts {
-    /// Random ones, so that topics do not all begin at the same broker.
+    /// Picks random values, so that topics do not all start at the same broker.
     pub(super) fn drawn(env: &Env, brokers: usize) -> Self {
         let bound = u64::try_from(brokers).unwrap_or(0);
         let draw = || usize::try_from(env.random.below(bound)).unwrap_or(0);
@@ -22,7 +22,7 @@ impl Starts {
     }
 }
 
-/// Replicas for each partition: `factor` different brokers, which there must be.
+/// Assigns `factor` distinct brokers to each partition. There must be at least that many brokers.
 pub(super) fn assign(
     racks: &BTreeMap<BrokerId, Option<String>>,
     partitions: usize,
@@ -45,7 +45,7 @@ pub(super) fn assign(
             brokers.get((first + behind) % brokers.len()).copied()
         };
         let mut replicas: Vec<BrokerId> = brokers.get(first).copied().into_iter().collect();
-        // Each broker comes up once in as many tries as there are others.
+        // Every other broker is a candidate once in each `brokers.len() - 1` tries.
         let mut tried = 0;
         while replicas.len() < factor.min(brokers.len()) {
             let Some(candidate) = follower(tried) else { break };
@@ -64,7 +64,7 @@ pub(super) fn assign(
     assigned
 }
 
-/// The brokers one from each rack in turn, racks and brokers in order; those without racks last.
+/// Orders brokers by taking one from each rack in turn. Racks and brokers are sorted.
 fn alternated(racks: &BTreeMap<BrokerId, Option<String>>) -> Vec<BrokerId> {
     let mut by_rack: BTreeMap<&str, Vec<BrokerId>> = BTreeMap::new();
     for (id, rack) in racks {

@@ -1,4 +1,4 @@
-//! `--execute` and `--cancel`: starting a plan, and ending it early.
+//! `--execute` and `--cancel`: start or cancel a reassignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,23 +15,23 @@ use crate::failure::{Failure, Outcome};
 use crate::shared::{joined, words};
 use crate::throttle;
 
-/// How long moves between directories may take to begin.
+/// The default timeout for starting log directory moves.
 pub(super) const TIMEOUT_MS: u64 = 10_000;
 
-/// Between two tries to begin them: the replica must have come to the broker first.
+/// Backoff between attempts to start them. The replica must exist on the broker first.
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Bounds of a plan.
+/// Throttles and constraints for executing a plan.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Bytes a second at each broker.
+    /// Inter-broker throttle in bytes per second per broker.
     pub(super) between_brokers: Option<u64>,
-    /// Bytes a second within a broker.
+    /// Log directory throttle in bytes per second.
     pub(super) between_directories: Option<u64>,
     pub(super) timeout_ms: u64,
-    /// Other reassignments may be under way.
+    /// Whether other reassignments may be in progress.
     pub(super) is_additional: bool,
-    /// No partition may get more or fewer replicas than it has.
+    /// Whether to reject changes of the replication factor.
     pub(super) keep_factor: bool,
 }
 
@@ -90,7 +90,7 @@ pub(super) async fn execute(
     move_directories(console, env, admin, plan.directories, limits.timeout_ms).await
 }
 
-/// The brokers there are; fails when the plan names another.
+/// Returns the live brokers. Fails if the plan names any other.
 async fn check_brokers(admin: &Admin, proposed: &Replicas) -> Result<BTreeSet<BrokerId>, Failure> {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =
@@ -102,7 +102,7 @@ async fn check_brokers(admin: &Admin, proposed: &Replicas) -> Result<BTreeSet<Br
     }
 }
 
-/// The replicas of the plan's partitions; fails when one is not there.
+/// The current replicas of the plan's partitions. Fails if a partition does not exist.
 async fn present(admin: &Admin, proposed: &Replicas) -> Result<Replicas, Failure> {
     let topics: BTreeSet<TopicName> = proposed.keys().map(|name| name.topic.clone()).collect();
     let mut found = replicas(admin, &topics.into_iter().collect::<Vec<_>>()).await?;
@@ -118,7 +118,7 @@ async fn present(admin: &Admin, proposed: &Replicas) -> Result<Replicas, Failure
     )))
 }
 
-/// Asks brokers to move replicas to directories, again for those whose replicas are not there yet.
+/// Requests log directory moves, retrying for replicas that are not on their broker yet.
 async fn move_directories(
     console: &mut Console,
     env: &Env,
@@ -207,7 +207,7 @@ pub(super) async fn cancel(
         })
         .collect();
     if back.is_empty() {
-        // Kafka's tool ends no line here.
+        // Kafka's tool prints no newline here.
         console.print("None of the specified partition moves are active.");
     } else {
         move_directories(console, env, admin, back, timeout_ms).await?;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::shared::{joined, topic_name};
 
-/// A replica's directory when it does not matter.
+/// The `log_dirs` entry that allows any directory.
 pub(super) const ANY: &str = "any";
 
 /// A replica: a partition at a broker.
@@ -24,7 +24,7 @@ impl std::fmt::Display for Replica {
     }
 }
 
-/// Where partitions shall be.
+/// A reassignment plan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Plan {
     /// In the file's order.
@@ -37,7 +37,7 @@ fn error(message: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("Error: {message}"))
 }
 
-/// The file's list, of the only version there is.
+/// Parses the list `name` from a file. Only version 1 is supported.
 fn list(text: &str, name: &str) -> Result<Vec<Value>, Failure> {
     let json: Value = serde_json::from_str(text)
         .map_err(|reason| error(format!("The input string is not a valid JSON: {reason}")))?;
@@ -102,7 +102,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// What `--execute` demands of a plan.
+    /// Validates the plan for `--execute`.
     pub(super) fn check(&self) -> Result<(), Failure> {
         if self.partitions.is_empty() {
             return Err(error("Partition reassignment list cannot be empty"));

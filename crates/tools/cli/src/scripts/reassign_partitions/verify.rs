@@ -1,4 +1,4 @@
-//! `--verify`: how far a plan is, and whether its throttles can go.
+//! `--verify`: reports a plan's progress and removes the throttles once it is done.
 
 use std::collections::BTreeMap;
 
@@ -11,23 +11,23 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::shared::joined;
 
-/// Where a replica is that shall be in a certain directory.
+/// The state of a replica's move to a log directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum DirectoryMove {
-    /// The broker says nothing of it.
+    /// The broker does not report the replica.
     NowhereFound,
-    /// It is being copied.
+    /// The replica is being copied.
     Active { current: String, future: String },
-    /// It is elsewhere and nothing moves it.
+    /// The replica is in another directory and is not being moved.
     Cancelled { current: String },
-    /// It is there.
+    /// The replica is in the target directory.
     Completed,
 }
 
-/// The directory a replica is in, and the one it is being copied into.
+/// A replica's current and future log directories.
 pub(super) type Place = (Option<String>, Option<String>);
 
-/// Where replicas are, as their brokers say.
+/// Queries the brokers for the replicas' log directories.
 pub(super) async fn places(
     admin: &Admin,
     replicas: Vec<Replica>,
@@ -54,7 +54,7 @@ pub(super) async fn places(
     Ok(places)
 }
 
-/// Where the replicas are that a plan wants in certain directories.
+/// The state of each log directory move in a plan.
 pub(super) async fn directory_moves(
     admin: &Admin,
     plan: &Plan,
@@ -88,7 +88,7 @@ pub(super) async fn verify(
         .collect();
     let mut present = BTreeMap::new();
     for topic in resting {
-        // A topic that is not there has no replicas.
+        // A missing topic has no replicas.
         if let Ok(found) = replicas(admin, &[topic]).await {
             present.extend(found);
         }

@@ -1,14 +1,16 @@
-//! The file of `--from-file`: `topic,partition,offset`, or with the group in front.
+//! Parses the CSV file of `--from-file`: `topic,partition,offset`, optionally preceded by the
+//! group.
 //!
-//! People keep such lists in spreadsheets, which separate by semicolons or tabs, add quotes, empty
-//! rows and columns, and round large numbers: the first is read, the last refused.
+//! Spreadsheet exports are accepted: semicolons or tabs, quotes, and empty rows and columns.
+//! Offsets that a spreadsheet rounded are rejected.
 
 use keld_types::{GroupId, PartitionIndex, TopicName, TopicPartition};
 
 use super::Plan;
 use crate::failure::Failure;
 
-/// The offsets for `group`; with `single` the group may be left out. `None` when there are none.
+/// Returns the offsets of `group`, or `None` if it has none. With `single` the group column is
+/// optional.
 pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<Plan>, Failure> {
     let mut plan: Option<Plan> = None;
     let text = text.replace("\r\n", "\n");
@@ -40,8 +42,8 @@ pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<
     Ok(plan)
 }
 
-/// The fields of a line by the separator that makes three or four of them, without empty ones at the
-/// end; none for a line that says nothing.
+/// Splits a line at the separator that yields three or four fields, ignoring empty trailing fields.
+/// A blank line has no fields.
 fn fields(line: &str) -> Vec<String> {
     let split = |separator| {
         let mut fields = split(line, separator);
@@ -54,7 +56,7 @@ fn fields(line: &str) -> Vec<String> {
     [',', ';', '\t'].into_iter().map(split).find(fits).unwrap_or_else(|| vec![line.to_owned()])
 }
 
-/// Splits outside of quotes; two quotes within them are one.
+/// Splits at unquoted separators. A doubled quote inside quotes is a literal quote.
 fn split(line: &str, separator: char) -> Vec<String> {
     let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
     let mut letters = line.chars().peekable();
@@ -70,7 +72,7 @@ fn split(line: &str, separator: char) -> Vec<String> {
     fields.iter().map(|field| field.trim().to_owned()).collect()
 }
 
-/// The names of the columns, or the separator for a spreadsheet.
+/// Whether the line is a header row or a spreadsheet's `sep=` directive.
 fn is_heading(fields: &[String]) -> bool {
     let is_name = |field: &String| {
         let name = field.to_lowercase().replace(['-', '_', ' '], "");

@@ -1,4 +1,4 @@
-//! What `--list` and `--describe` print, as Kafka's tool does.
+//! The tables of `--list` and `--describe`, as Kafka's tool prints them.
 
 use std::collections::BTreeMap;
 

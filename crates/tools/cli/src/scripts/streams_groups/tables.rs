@@ -1,4 +1,4 @@
-//! What `--list`, `--describe` and `--reset-offsets` print, as Kafka's tool does.
+//! The tables of `--list`, `--describe` and `--reset-offsets`, as Kafka's tool prints them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::Plan;
 
 const LEAST: usize = 15;
 
-/// Where a group is in a partition.
+/// A group's offsets and lag in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Place {
     /// The next record to read, if one is committed.

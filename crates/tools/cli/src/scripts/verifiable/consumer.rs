@@ -1,4 +1,4 @@
-//! `kafka-verifiable-consumer`: a member of a group that says what it gets, reads and commits.
+//! `kafka-verifiable-consumer`: a group member that reports its assignments, records and commits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -131,7 +131,7 @@ pub(in crate::scripts) async fn run(
     Ok(closed?)
 }
 
-/// Tells what came, and gives where to go on.
+/// Reports consumed records and returns the offsets to commit.
 fn received(
     console: &mut Console,
     env: &Env,

@@ -1,4 +1,4 @@
-//! `kafka-verifiable-producer`: growing numbers into a topic.
+//! `kafka-verifiable-producer`: produces increasing integers and reports each result.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -32,14 +32,14 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("repeating-keys", "count", "Keys from 0 up to this, again and again; none without it."),
 ];
 
-/// A record on its way.
+/// An in-flight record.
 struct Sent {
     key: Option<String>,
     value: String,
     delivery: Delivery,
 }
 
-/// What was done.
+/// Counts of sent and acknowledged records.
 #[derive(Default)]
 struct Done {
     sent: u64,

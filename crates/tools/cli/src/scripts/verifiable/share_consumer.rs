@@ -1,5 +1,5 @@
-//! `kafka-verifiable-share-consumer`: one of those who share a group's records, who says what it gets
-//! and what became of it.
+//! `kafka-verifiable-share-consumer`: a share group member that reports its records and
+//! acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +40,8 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with settings of the consumer."),
 ];
 
-/// What becomes of records, and of which already a later turn is due: a renewed one comes again.
+/// The cycle of acknowledgement types. `next` holds the position in the cycle for renewed records,
+/// which are delivered again.
 struct Pattern {
     kinds: Vec<AcknowledgeType>,
     next: BTreeMap<(TopicPartition, i64), usize>,
@@ -187,7 +188,7 @@ fn summary(partition: &TopicPartition, offsets: &BTreeSet<i64>) -> Value {
     summary
 }
 
-/// Sets where a group without offsets begins.
+/// Sets the group's `share.auto.offset.reset`.
 async fn begin_at(client: &Client, group: &str, strategy: &str) -> Outcome {
     let of = ConfigResource::new(ConfigResourceType::Group, group);
     let operation = ConfigOperation::Set(strategy.to_lowercase());

@@ -1,5 +1,5 @@
-//! What `keld apply` does to a cluster, one thing at a time, and how it tells of it. No secret is in
-//! what it tells.
+//! The individual changes that `keld apply` makes, and their descriptions. Descriptions never
+//! contain secrets.
 
 use std::fmt;
 
@@ -16,17 +16,17 @@ use super::schemas::Schema;
 pub(super) use super::setting::Setting;
 use super::users::Password;
 
-/// Stands where a secret would.
+/// Placeholder for a secret.
 const HIDDEN: &str = "(hidden)";
 
-/// Whom quotas are for, by the protocol's word for its kind; `*` is everybody without an own.
+/// A quota entity. `kind` is the protocol's entity type, and the name `*` is the default entity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Entity {
     pub(super) kind: &'static str,
     pub(super) name: String,
 }
 
-/// One thing that changes.
+/// A single change to the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Change {
     Create(NewTopic),
@@ -44,7 +44,7 @@ pub(super) enum Change {
     Pipes(PipeChange),
 }
 
-/// How a person calls it.
+/// A config resource's display name.
 pub(super) fn name_of(resource: &ConfigResource) -> String {
     match resource.resource_type {
         ConfigResourceType::Topic => format!("topic {}", resource.name),
@@ -102,7 +102,7 @@ impl Change {
         }
     }
 
-    /// What changes in it; secrets are hidden.
+    /// The changed values, with secrets hidden.
     pub(super) fn details(&self) -> Vec<Setting> {
         let setting = |name: &str, from: Option<String>, to: Option<String>| Setting {
             name: name.to_owned(),
@@ -151,7 +151,7 @@ impl Change {
         }
     }
 
-    /// Whether something may go by it that does not come back by applying again.
+    /// Whether the change can destroy something that a later apply cannot restore.
     pub(super) fn is_destructive(&self) -> bool {
         match self {
             Self::Settings { settings, .. } => settings.iter().any(|each| deletes(&each.name)),
@@ -164,7 +164,7 @@ impl Change {
             | Self::Allow(_)
             | Self::Forget(_)
             | Self::Quotas { .. }
-            // Its topics stay, and its file brings it back.
+            // A deleted pipe keeps its topics and can be recreated from its file.
             | Self::Pipes(_) => false,
         }
     }

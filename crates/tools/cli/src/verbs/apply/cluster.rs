@@ -1,4 +1,4 @@
-//! The cluster that is to be as the folder says: what it has, and how it is changed.
+//! Reads the target cluster's current state and applies changes to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -27,17 +27,17 @@ use crate::shared::words;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// See the module's documentation.
+/// The clients through which the target cluster is read and changed.
 pub(super) struct Cluster {
     pub(super) admin: Admin,
-    /// Only where the folder has schemas.
+    /// Present only if the directory declares schemas.
     pub(super) registry: Option<Arc<dyn SchemaRegistry>>,
-    /// The same for pipes.
+    /// Present only if the directory declares pipes or classes.
     pub(super) pipes: Option<Arc<dyn Pipes>>,
 }
 
 impl Cluster {
-    /// What the cluster has of what the folder names.
+    /// Reads the current state of the resource types that the directory declares.
     pub(super) async fn look(&self, wanted: &Folder) -> Result<There, Failure> {
         let mut there = There::default();
         self.look_at_settings(wanted, &mut there).await?;
@@ -88,7 +88,7 @@ impl Cluster {
         }
         for (resource, entries) in self.admin.describe_configs(&resources, false, false).await? {
             let entries = entries.map_err(|error| told(&name_of(&resource), &error))?;
-            // A topic's own settings, or those that all brokers were given while they run.
+            // Config source 1 is a topic override; 3 is a dynamic cluster-wide broker default.
             let own = if resource.resource_type == ConfigResourceType::Topic { 1 } else { 3 };
             let entries =
                 entries.into_iter().filter(|it| it.source == own && !is_of_links(&it.name));
@@ -98,7 +98,8 @@ impl Cluster {
                 None => there.brokers = settings,
             }
         }
-        // Clusters with eligible leader replicas set it by themselves and do not let go of it.
+        // With eligible leader replicas, the cluster sets this config itself and refuses to delete
+        // it.
         let is_named =
             |settings: &BTreeMap<String, String>| settings.contains_key(MIN_INSYNC_REPLICAS);
         if !wanted.brokers.as_ref().is_some_and(is_named) {
@@ -110,7 +111,7 @@ impl Cluster {
     async fn acls(&self, users: &BTreeMap<String, User>) -> Result<BTreeSet<Acl>, Failure> {
         match self.admin.describe_acls(&AclFilter::ALL).await {
             Ok(acls) => Ok(acls.into_iter().collect()),
-            // Without an authorizer nobody has rights, and nobody needs any.
+            // Without an authorizer there are no ACLs, which is fine if none are declared.
             Err(ClientError::Api { error, .. })
                 if error.code == ErrorCode::SECURITY_DISABLED
                     && users.values().all(|user| user.rights.is_empty()) =>
@@ -121,7 +122,7 @@ impl Cluster {
         }
     }
 
-    /// Quotas by name; `*` is for those without their own.
+    /// Quotas by entity name. `*` is the default entity.
     async fn quotas(&self, kind: &'static str) -> Result<BTreeMap<String, Quotas>, Failure> {
         let known = self.admin.describe_client_quotas(&[(kind, QuotaMatch::Any)]).await?;
         let known = known.into_iter().map(|(entity, quotas)| {
@@ -144,7 +145,7 @@ impl Cluster {
         Ok(names.collect())
     }
 
-    /// Makes a change, or has it checked only.
+    /// Applies a change, or only validates it if `is_check`.
     pub(super) async fn carry(&self, change: &Change, is_check: bool) -> Outcome {
         let admin = &self.admin;
         let result = match change {
@@ -172,7 +173,7 @@ impl Cluster {
                     false => schema.register(registry, subject).await,
                 };
             }
-            // What follows is not checked by anybody but those who carry it out.
+            // The remaining changes have no validate-only mode.
             _unchecked if is_check => Ok(()),
             Change::Delete(topic) => {
                 let deleted = admin.delete_topics(std::slice::from_ref(topic)).await?;

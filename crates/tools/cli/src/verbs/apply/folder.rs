@@ -1,4 +1,4 @@
-//! A cluster as files.
+//! Reads the desired cluster state from a directory.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::files::properties;
 use crate::shared::topic_name;
 
-/// What a folder says; of a part that it does not have, it says nothing.
+/// The desired state. A part that is `None` is absent from the directory and left unmanaged.
 #[derive(Default, Debug)]
 pub(super) struct Folder {
     pub(super) topics: Option<BTreeMap<TopicName, Topic>>,
@@ -27,7 +27,7 @@ pub(super) struct Folder {
     pub(super) owned: Owned,
 }
 
-/// What a file says of a topic.
+/// A topic's declaration.
 #[derive(Default, Debug)]
 pub(super) struct Topic {
     pub(super) partitions: Option<usize>,
@@ -94,7 +94,7 @@ impl Folder {
     }
 }
 
-/// Reads each file of a folder; what is wrong is told with its name.
+/// Parses each properties file of a directory. Errors include the file name.
 fn each<K: Ord, V>(
     folder: &Path,
     read: impl Fn(&str, BTreeMap<String, String>) -> Result<(K, V), Failure>,

@@ -1,15 +1,16 @@
-//! Names of things as names of files. What cannot stand there is written as `%2F`.
+//! Maps file names to resource names. Characters that a file name cannot contain are
+//! percent-encoded, as in `%2F`.
 
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
 
-/// A file, by what its name says.
+/// A file with its parsed name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Named {
-    /// Of the thing.
+    /// The decoded resource name.
     pub(super) name: String,
-    /// Behind the last dot.
+    /// The file extension.
     pub(super) ending: String,
     pub(super) path: PathBuf,
 }
@@ -59,7 +60,7 @@ pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<Named>, Failu
     Ok(files)
 }
 
-/// Replaces `%2F` and its like; `None` where a `%` stands without two digits.
+/// Percent-decodes a name. Returns `None` for a malformed escape or invalid UTF-8.
 pub(super) fn decoded(text: &str) -> Option<String> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();

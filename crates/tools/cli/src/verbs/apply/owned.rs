@@ -1,4 +1,4 @@
-//! What a folder says that is its own: only that is deleted whole when no file names it.
+//! The `owned` file: the resources that `--prune` may delete entirely when no file declares them.
 //!
 //! ```text
 //! topic:orders.*
@@ -11,7 +11,7 @@ use std::path::Path;
 use crate::failure::Failure;
 use crate::files;
 
-/// What is deleted whole.
+/// A type of resource that can be pruned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Topic,
@@ -35,12 +35,12 @@ impl Kind {
     }
 }
 
-/// Names, and how names begin.
+/// The owned names and name prefixes.
 #[derive(Clone, Debug)]
 pub(super) struct Owned(Vec<(Kind, String)>);
 
 impl Default for Owned {
-    /// Where nothing says otherwise: every topic, as the folder of topics always had it.
+    /// Without an `owned` file every topic is owned, for backward compatibility.
     fn default() -> Self {
         Self(vec![(Kind::Topic, "*".to_owned())])
     }

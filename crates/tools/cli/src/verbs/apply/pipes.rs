@@ -14,13 +14,13 @@ use crate::failure::Failure;
 
 type Settings = BTreeMap<String, String>;
 
-/// What must change in pipes, or in the classes.
+/// A change to a pipe or to the criticality classes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PipeChange {
-    /// For people.
+    /// The display name.
     pub(super) what: String,
     pub(super) verb: &'static str,
-    /// What changes in it, without what nobody is to see.
+    /// The changed settings, with secrets hidden.
     pub(super) settings: Vec<Setting>,
     pub(super) change: Change,
 }
@@ -29,11 +29,11 @@ pub(super) struct PipeChange {
 #[derive(Default, Debug)]
 pub(super) struct Differences {
     pub(super) changes: Vec<PipeChange>,
-    /// Pipes that no file names.
+    /// Pipes that no file declares.
     pub(super) others: Vec<String>,
 }
 
-/// Compares files with what is there.
+/// Compares the declared pipes and classes with the cluster's.
 pub(super) fn differences(
     pipes: Option<&BTreeMap<String, Settings>>,
     classes: Option<&Settings>,
@@ -78,7 +78,7 @@ pub(super) fn differences(
     Ok(found)
 }
 
-/// The change by which a pipe goes that no file names.
+/// The change that deletes an undeclared pipe.
 pub(super) fn deletion(name: &str) -> PipeChange {
     let change = Change::Delete(name.to_owned());
     PipeChange { what: format!("pipe {name}"), verb: "delete", settings: Vec::new(), change }

@@ -1,4 +1,4 @@
-//! What must change, so that a cluster is as a folder says. Pure.
+//! Computes the changes that bring a cluster to the desired state. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,36 +17,36 @@ use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
 use crate::failure::Failure;
 
-/// Programs keep their topics and subjects under names with this in front, such as `_schemas`.
+/// The prefix of internal topics and subjects, such as `_schemas`. They are never pruned.
 const OF_PROGRAMS: char = '_';
 
-/// What a cluster has.
+/// The cluster's current state.
 #[derive(Default, Debug)]
 pub(super) struct There {
-    /// Topics that the folder names.
+    /// Existing topics that the directory declares.
     pub(super) topics: BTreeMap<TopicName, Present>,
-    /// Topics that it does not name.
+    /// Existing topics that the directory does not declare.
     pub(super) others: Vec<TopicName>,
-    /// Settings of all brokers; a secret has no value.
+    /// Cluster-wide broker configs. A secret's value is `None`.
     pub(super) brokers: BTreeMap<String, Option<String>>,
-    /// Subjects that the folder names.
+    /// The state of the declared subjects.
     pub(super) subjects: BTreeMap<String, schemas::Present>,
     /// All subjects.
     pub(super) all_subjects: Vec<String>,
-    /// Users with their kinds of passwords, and how often those are hashed.
+    /// Each user's SCRAM mechanisms and iteration counts.
     pub(super) passwords: BTreeMap<String, Vec<(i8, i32)>>,
     pub(super) acls: BTreeSet<Acl>,
-    /// Quotas by user; `*` is for those without their own.
+    /// Quotas by user. `*` is the default entity.
     pub(super) user_quotas: BTreeMap<String, Quotas>,
-    /// The same by client id.
+    /// Quotas by client ID.
     pub(super) client_quotas: BTreeMap<String, Quotas>,
     /// How pipes and classes differ from the files.
     pub(super) pipes: Differences,
-    /// Whom nodes cannot do without, such as `User:admin`.
+    /// The brokers' `super.users`, such as `User:admin`. They are never pruned.
     pub(super) super_users: BTreeSet<String>,
 }
 
-/// A topic as it is.
+/// A topic's current state.
 #[derive(Default, Debug)]
 pub(super) struct Present {
     pub(super) partitions: usize,
@@ -54,25 +54,25 @@ pub(super) struct Present {
     pub(super) settings: BTreeMap<String, Option<String>>,
 }
 
-/// How far a plan may go.
+/// Planning options.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Aim {
-    /// What no file names goes.
+    /// Whether to delete undeclared resources.
     pub(super) prune: bool,
-    /// Secrets that are there are set, too: whether they are the same cannot be seen.
+    /// Whether to overwrite existing secrets, which cannot be read back for comparison.
     pub(super) secrets: bool,
 }
 
-/// All changes, and what no file names and stays nevertheless.
+/// The changes to apply, and the undeclared resources that are left in place.
 #[derive(Default, Debug)]
 pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     pub(super) left: Vec<String>,
-    /// What applying cannot change, and somebody should know.
+    /// Warnings about differences that `apply` cannot fix.
     pub(super) notes: Vec<String>,
 }
 
-/// Compares; with `prune`, what no file names goes.
+/// Compares the desired state with the current state.
 pub(super) fn plan(wanted: &Folder, there: &There, aim: Aim) -> Result<Plan, Failure> {
     let mut plan = Plan::default();
     if let Some(settings) = &wanted.brokers {
@@ -99,7 +99,7 @@ pub(super) fn plan(wanted: &Folder, there: &There, aim: Aim) -> Result<Plan, Fai
 }
 
 impl Plan {
-    /// A name for just these changes: another plan has another one.
+    /// A short hash that identifies this list of changes.
     pub(super) fn id(&self) -> String {
         let lines: Vec<String> = self.changes.iter().map(ToString::to_string).collect();
         let sum = digest(&SHA256, lines.join("\n").as_bytes());
@@ -247,7 +247,7 @@ impl Plan {
             }
             self.quotas("user", name, &user.quotas, &there.user_quotas, aim);
         }
-        // Rights are given before others are taken, so that nobody is without both.
+        // Grant before revoking, so that a user never has neither the old nor the new ACL.
         self.changes.append(&mut forgotten);
     }
 
@@ -317,7 +317,7 @@ impl Plan {
         }
     }
 
-    /// What no file is about at all.
+    /// Prunes or lists the resources that no file declares.
     fn others(&mut self, wanted: &Folder, there: &There, aim: Aim) -> Result<(), Failure> {
         let goes = |kind, name: &str| match aim.prune && wanted.owned.has(kind, name) {
             true => check_not_misnamed(wanted, kind, name).map(|()| true),
@@ -362,7 +362,7 @@ impl Plan {
             let known: BTreeSet<&str> = known.map(String::as_str).chain(of_acls).collect();
             for user in known.into_iter().filter(|name| !users.contains_key(*name)) {
                 if there.super_users.contains(&principal(user)) {
-                    // Without him the nodes might not reach each other.
+                    // Keep super users: the nodes may need them to reach each other.
                 } else if goes(Kind::User, user)? {
                     self.users(&BTreeMap::from([(user.to_owned(), User::default())]), there, aim);
                 } else {

@@ -1,4 +1,4 @@
-//! Schemas as files: the latest of each subject, what it refers to, and what may follow it.
+//! Schema declarations: each subject's latest schema, references and compatibility level.
 //!
 //! ```text
 //! schemas/orders-value.avsc
@@ -17,47 +17,47 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
 
-/// What files say of a subject.
+/// A subject's declaration.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Subject {
     pub(super) schema: Option<Schema>,
     pub(super) compatibility: Option<String>,
 }
 
-/// A schema with what it refers to.
+/// A schema with its references.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Schema {
-    /// Its file's name.
+    /// The file name.
     pub(super) file: String,
     format: Format,
     text: String,
     references: Vec<Reference>,
 }
 
-/// A schema by the name that another one has for it.
+/// A named reference to another subject's schema.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Reference {
     name: String,
     subject: String,
-    /// The latest when nothing is said.
+    /// `None` means the latest version.
     version: Option<i32>,
 }
 
-/// A subject as it is.
+/// A subject's current state.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Present {
     /// The latest version, if there is any.
     pub(super) latest: Option<i64>,
-    /// Which of the versions is as the file has it.
+    /// The version that equals the declared schema, if any.
     pub(super) same: Option<i64>,
-    /// Its own level.
+    /// The subject-level compatibility override.
     pub(super) compatibility: Option<String>,
 }
 
-/// The names of files that only say more of a subject.
+/// The extension of a subject's settings file.
 const MORE: &str = "properties";
 
-/// Reads the files of a folder.
+/// Reads the `schemas` directory.
 pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> {
     let mut subjects: BTreeMap<String, Subject> = BTreeMap::new();
     let mut references = BTreeMap::new();
@@ -109,7 +109,7 @@ fn reference(name: &str, text: &str) -> Reference {
     Reference { name: name.to_owned(), subject: subject.to_owned(), version }
 }
 
-/// The subjects, each after those that it refers to.
+/// Sorts subjects topologically, so that each follows those whose latest version it references.
 pub(super) fn ordered(subjects: &BTreeMap<String, Subject>) -> Result<Vec<&String>, Failure> {
     let mut order: Vec<&String> = Vec::new();
     let mut left: Vec<&String> = subjects.keys().collect();
@@ -130,7 +130,7 @@ pub(super) fn ordered(subjects: &BTreeMap<String, Subject>) -> Result<Vec<&Strin
     Ok(order)
 }
 
-/// `None` for what is not there.
+/// Maps a not-found error to `None`.
 fn found(answer: Result<Value, RegistryRefusal>) -> Result<Option<Value>, Failure> {
     match answer {
         Err(refusal) if refusal.code / 100 == 404 => Ok(None),
@@ -145,7 +145,7 @@ pub(super) async fn names_of_all(registry: &dyn SchemaRegistry) -> Result<Vec<St
     Ok(names.map(str::to_owned).collect())
 }
 
-/// The subjects of the files as they are.
+/// Reads the current state of the declared subjects.
 pub(super) async fn look(
     registry: &dyn SchemaRegistry,
     subjects: &BTreeMap<String, Subject>,
@@ -164,7 +164,7 @@ pub(super) async fn look(
             compatibility: level,
         };
         if let Some(schema) = &subject.schema {
-            // What it refers to will be another one.
+            // A referenced subject gets a new version, so this schema needs one too.
             let follows = |it: &Reference| it.version.is_none() && changing.contains(&it.subject);
             if present.latest.is_some() && !schema.references.iter().any(follows) {
                 let body = schema.body(registry).await?;
@@ -207,7 +207,8 @@ impl Schema {
         }))
     }
 
-    /// Whether it could be registered now; what refers to others can only be told when they are there.
+    /// Checks compatibility. Schemas with references are skipped, because those may not be
+    /// registered yet.
     pub(super) async fn check(&self, registry: &dyn SchemaRegistry, subject: &str) -> Outcome {
         if !self.references.is_empty() {
             return Ok(());

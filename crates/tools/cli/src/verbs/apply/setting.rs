@@ -1,6 +1,6 @@
-//! A setting that changes.
+//! A change of one setting.
 
-/// A value before and afterwards; `None` is the default.
+/// A setting's old and new values. `None` is the default.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Setting {
     pub(super) name: String,

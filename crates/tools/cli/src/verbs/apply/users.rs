@@ -1,4 +1,4 @@
-//! Users as files: password, rights and quotas of one each.
+//! User declarations: one file per user, with a password source, ACLs and quotas.
 //!
 //! ```text
 //! password=env:ANNA_PASSWORD
@@ -19,10 +19,10 @@ use super::names::decoded;
 use crate::failure::Failure;
 use crate::scripts::QUOTAS_OF_CLIENTS;
 
-/// What an entity may do how fast, by Kafka's names.
+/// Quota values by Kafka's quota names.
 pub(super) type Quotas = BTreeMap<String, f64>;
 
-/// What a file says of a user.
+/// A user's declaration.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(super) struct User {
     pub(super) password: Option<Password>,
@@ -30,17 +30,17 @@ pub(super) struct User {
     pub(super) quotas: Quotas,
 }
 
-/// A password, which stands elsewhere.
+/// A SCRAM credential whose password is stored outside the user's file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Password {
     pub(super) secret: Secret,
-    /// How it is kept, at least one.
+    /// The SCRAM mechanisms. Never empty.
     pub(super) hashes: Vec<ScramHash>,
-    /// How often it is hashed, if that matters.
+    /// The iteration count, if specified.
     pub(super) iterations: Option<NonZeroU32>,
 }
 
-/// Where a secret is.
+/// The source of a secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Secret {
     Variable(String),
@@ -48,8 +48,8 @@ pub(super) enum Secret {
 }
 
 impl Secret {
-    /// Reads `env:NAME` or `file:PATH`, which begins at the folder. The text itself may be the secret:
-    /// it is not repeated.
+    /// Parses `env:NAME` or `file:PATH`, where the path is relative to `folder`. Invalid input may
+    /// be the secret itself and must not be echoed.
     fn parse(text: &str, folder: &Path) -> Option<Self> {
         match text.split_once(':')? {
             ("env", name) if !name.is_empty() => Some(Self::Variable(name.to_owned())),
@@ -65,7 +65,7 @@ impl Secret {
             }
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-                // The end of its line is an editor's.
+                // Strip the trailing newline that editors add.
                 let line = text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
                 (path.display().to_string(), line)
             }
@@ -80,13 +80,13 @@ impl Secret {
     }
 }
 
-/// The principal of a user's name; `*` is everybody.
+/// The principal of a user name. `*` matches all users.
 pub(super) fn principal(name: &str) -> String {
     format!("User:{name}")
 }
 
 impl User {
-    /// Reads what stands in a user's file.
+    /// Parses a user's file.
     pub(super) fn read(
         name: &str,
         settings: &BTreeMap<String, String>,
@@ -141,7 +141,7 @@ fn password(
     Ok(Password { secret, hashes, iterations: iterations.transpose()? })
 }
 
-/// A quota: a number above 0.
+/// Parses a quota, which must be positive.
 fn number(name: &str, text: &str) -> Result<f64, Failure> {
     let number = text.trim().parse::<f64>().ok();
     number
@@ -149,7 +149,7 @@ fn number(name: &str, text: &str) -> Result<f64, Failure> {
         .ok_or_else(|| Failure::failed(format!("{name}={text} is not a number above 0")))
 }
 
-/// Quotas alone, as clients have them.
+/// Parses a client's file, which contains only quotas.
 pub(super) fn quotas(settings: &BTreeMap<String, String>) -> Result<Quotas, Failure> {
     let read = |(name, value): (&String, &String)| {
         if !QUOTAS_OF_CLIENTS.contains(&name.as_str()) {

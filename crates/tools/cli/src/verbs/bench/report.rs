@@ -1,4 +1,4 @@
-//! What was measured: for people clusters side by side, for programs a row each.
+//! Prints benchmark results: clusters side by side in a table, or one JSON row each.
 
 use indicatif::HumanCount;
 use serde_json::{Value, json};
@@ -6,18 +6,17 @@ use serde_json::{Value, json};
 use crate::console::Console;
 use crate::output::{Form, Rows};
 
-/// Columns of a cluster's figures; a longer name has a line of its own.
+/// The width of a cluster's column. A longer cluster name is printed on its own line.
 const COLUMN: usize = 24;
 
-/// The figures of a cluster.
+/// The results for one cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Measured {
     pub(super) cluster: String,
     pub(super) records: u64,
     pub(super) bytes: u64,
     pub(super) seconds: f64,
-    /// What half of the records did not exceed, 99 %, 99.9 %, and the longest; none where no record
-    /// was timed.
+    /// The p50, p99, p99.9 and maximum latency. `None` if no latency was measured.
     pub(super) times_ms: Option<[f64; 4]>,
 }
 

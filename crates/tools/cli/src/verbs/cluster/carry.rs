@@ -1,8 +1,8 @@
-//! Carrying out a plan: a few moves at a time, with progress, a throttle that goes with the last
-//! move, and elections where the order of replicas says so.
+//! Executes a reassignment plan a few moves at a time. It reports progress, elects the new
+//! preferred leaders and removes the throttle at the end.
 //!
-//! All state is in the cluster: a run that was interrupted leaves reassignments that go on by
-//! themselves, and the next run plans from where they lead.
+//! All state is in the cluster. After an interruption the started reassignments continue, and the
+//! next run plans from their targets.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::IsTerminal;
@@ -20,44 +20,46 @@ use crate::shared::words;
 use crate::stop::Stop;
 use crate::throttle;
 
-/// Replicas that one broker receives at the same time: more would only share its disk and network.
+/// Maximum concurrent incoming replicas per broker. More would only compete for its disk and
+/// network.
 const MOVES_PER_BROKER: usize = 5;
 
-/// Between two looks at how far it is.
+/// Interval between progress polls.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long the broker that is asked may know less than the controller that said that all is done.
+/// How long to wait for a broker's metadata to reflect a reassignment that the controller has
+/// completed.
 const BEHIND_MAX: Duration = Duration::from_secs(5);
 
-/// Between two lines of progress where nobody watches a terminal.
+/// Interval between progress lines when standard error is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Partitions that are changed or elected in one request.
+/// Maximum number of partitions per reassignment or election request.
 const BATCH_MAX: usize = 500;
 
-/// What became of a plan.
+/// The result of executing a plan.
 #[derive(Debug, Default)]
 pub(super) struct Carried {
     pub(super) moved: usize,
     pub(super) bytes: u64,
     pub(super) took: Duration,
-    /// Partitions that are not as planned, and why.
+    /// Partitions that did not end up as planned, with the reason.
     pub(super) failed: BTreeMap<TopicPartition, String>,
 }
 
-/// Who carries out plans.
+/// Executes reassignment plans.
 #[derive(Debug)]
 pub(super) struct Carrier<'a> {
     pub(super) env: &'a Env,
     pub(super) admin: &'a Admin,
-    /// Brokers whose configuration can be changed.
+    /// Live brokers, on which throttles can be set.
     pub(super) living: BTreeSet<BrokerId>,
-    /// Bytes a second at each broker.
+    /// The throttle in bytes per second per broker.
     pub(super) throttle: Option<u64>,
 }
 
 impl Carrier<'_> {
-    /// Carries out the moves; ends early, with what goes on, when the user interrupts.
+    /// Executes the moves. On Ctrl-C it returns an error and the started reassignments continue.
     pub(super) async fn carry(
         &self,
         console: &mut Console,
@@ -125,7 +127,7 @@ impl Carrier<'_> {
         Ok(carried)
     }
 
-    /// Asks for the moves; gives those that were refused.
+    /// Starts the reassignments and returns those that were rejected.
     async fn begin(&self, moves: &[&Move]) -> Result<BTreeMap<TopicPartition, String>, Failure> {
         let mut refused = BTreeMap::new();
         for moves in moves.chunks(BATCH_MAX) {
@@ -141,7 +143,7 @@ impl Carrier<'_> {
         Ok(refused)
     }
 
-    /// What the new replicas of the moves under way have so far.
+    /// The bytes copied so far to the new replicas of the ongoing moves.
     async fn arrived(&self, under_way: &[&Move]) -> u64 {
         let mut expected: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for change in under_way {
@@ -151,7 +153,7 @@ impl Carrier<'_> {
         }
         let mut arrived = 0_u64;
         for (id, partitions) in expected {
-            // Progress is worth no failure: what a broker does not tell counts as nothing.
+            // Progress reporting must not fail the run, so an unresponsive broker counts as zero.
             let Ok(found) = self.admin.describe_log_dirs(&[id], Some(&partitions)).await else {
                 continue;
             };
@@ -164,7 +166,7 @@ impl Carrier<'_> {
         arrived
     }
 
-    /// Looks whether all is as planned, and elects the first replicas.
+    /// Verifies the resulting assignments and elects the preferred leaders.
     async fn settle(&self, moves: &[Move], carried: &mut Carried) -> Result<(), Failure> {
         let found = self.found(moves, carried).await?;
         let mut elections = Vec::new();
@@ -172,7 +174,7 @@ impl Carrier<'_> {
             if carried.failed.contains_key(&change.partition) {
                 continue;
             }
-            // A topic that was deleted meanwhile needs nothing any more.
+            // The topic was deleted in the meantime.
             let Some(found) = found.get(&change.partition) else {
                 continue;
             };
@@ -200,8 +202,8 @@ impl Carrier<'_> {
         Ok(())
     }
 
-    /// The partitions of the moves as the cluster knows them now. The last change may take a moment
-    /// to reach the broker that answers.
+    /// Describes the moved partitions, waiting briefly for the last change to reach the responding
+    /// broker.
     async fn found(
         &self,
         moves: &[Move],
@@ -240,13 +242,13 @@ impl Carrier<'_> {
         throttle::limit(self.admin, &movements, &self.living, rate).await
     }
 
-    /// Removes the throttles, but not under other reassignments, which they may be for.
+    /// Removes the throttles, unless other reassignments that may need them are in progress.
     async fn unlimit(&self, moves: &[Move]) -> Result<(), Failure> {
         if !self.admin.list_reassignments(None).await?.is_empty() {
             return Err(Failure::failed("other reassignments are under way, so the throttles stay")
                 .with_hint("when they are done: `kafka-reassign-partitions --verify` with their file, or this command with --throttle again"));
         }
-        // Also what an interrupted run has left.
+        // Also clear throttles left by an interrupted run.
         let mut topics = throttle::throttled_topics(self.admin).await?;
         topics.extend(moves.iter().map(|change| change.partition.topic.clone()));
         throttle::clear_brokers(self.admin, &self.living).await?;
@@ -259,7 +261,7 @@ fn is_as_planned(found: &PartitionDescription, change: &Move) -> bool {
     have == change.to.iter().collect()
 }
 
-/// Takes the moves that may begin: those whose new brokers have not too much to receive.
+/// Takes the waiting moves whose destination brokers are below `MOVES_PER_BROKER`.
 fn due<'a>(waiting: &mut VecDeque<&'a Move>, under_way: &[&'a Move]) -> Vec<&'a Move> {
     let mut receiving: BTreeMap<BrokerId, usize> = BTreeMap::new();
     for id in under_way.iter().flat_map(|change| change.added()) {
@@ -280,7 +282,7 @@ fn due<'a>(waiting: &mut VecDeque<&'a Move>, under_way: &[&'a Move]) -> Vec<&'a 
     begun
 }
 
-/// Progress: a bar where somebody watches, a line now and then elsewhere.
+/// Progress output: a bar on a terminal, otherwise periodic lines.
 struct Shown {
     bar: ProgressBar,
     is_watched: bool,
@@ -316,7 +318,7 @@ impl Shown {
     }
 }
 
-/// How long the rest takes if it goes on as so far; unknown before anything arrived.
+/// Estimates the remaining time from the rate so far. `None` until some bytes are copied.
 fn remaining(passed: Duration, arrived: u64, bytes: u64) -> Option<Duration> {
     let left = u128::from(bytes.saturating_sub(arrived));
     let millis = passed.as_millis().saturating_mul(left).checked_div(u128::from(arrived))?;

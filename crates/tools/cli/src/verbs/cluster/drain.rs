@@ -1,7 +1,7 @@
-//! `keld cluster drain NODE`: leaders away first, then replicas, until a broker holds nothing.
+//! `keld cluster drain NODE`: moves all leaders, then all replicas, off a broker.
 //!
-//! Everything that could make it fail halfway is checked before anything changes. The state of a
-//! drain is where the replicas are, so a second run goes on where the first one ended.
+//! Preconditions are checked before anything changes. The replica assignment is the only state, so
+//! a second run resumes an interrupted one.
 
 use std::collections::BTreeSet;
 
@@ -23,15 +23,15 @@ use crate::verbs::{Connect, Shown};
     after_help = "Examples:\n  keld cluster drain 3 --dry-run\n  keld cluster drain 3 --throttle 50000000\n  keld cluster drain 3 --leaders-only        # before maintenance\n\nRun it again after an interruption: it goes on where it was.\nThe broker gets new replicas again until it is stopped, unless `cordoned.log.dirs=*` is in its\nserver.properties. To fill it again: keld cluster rebalance --execute"
 )]
 pub(in crate::verbs) struct Drain {
-    /// The broker's id; it may be dead, then its replicas are made anew elsewhere.
+    /// Broker ID. If the broker is down, its replicas are rebuilt on others.
     node: i32,
-    /// Move the leaders only: nothing is copied, the replicas stay.
+    /// Move only the leaders. No data is copied.
     #[arg(long)]
     leaders_only: bool,
-    /// Copy at most so many bytes a second at each broker.
+    /// Replication throttle in bytes per second per broker.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     throttle: Option<u64>,
-    /// Show what would be done, and how long it may take.
+    /// Show the plan and its estimated duration without executing it.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -104,8 +104,8 @@ fn nothing_left(node: BrokerId, leaders_only: bool) -> String {
     }
 }
 
-/// Reassignments that an earlier run, or somebody else, has begun: as moves, so that they are
-/// waited for. Asking for what is already under way changes nothing.
+/// Converts ongoing reassignments to moves, so that they are awaited. Resubmitting an ongoing
+/// reassignment has no effect.
 pub(super) fn under_way(
     survey: &Survey,
     is_ours: impl Fn(&keld_client::Reassignment) -> bool,

@@ -1,6 +1,6 @@
-//! `keld cluster health`: what is wrong with a cluster, in words, and what to do about it.
+//! `keld cluster health`: reports a cluster's problems and how to fix them.
 //!
-//! [`gather`] asks, [`diagnose`] judges and does nothing else.
+//! [`gather`] queries the cluster and [`diagnose`] evaluates the result without any I/O.
 
 mod quorum;
 
@@ -23,17 +23,17 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, beside};
 
-/// Partitions named in a line for people; programs get all.
+/// Maximum partitions listed per finding in text output. JSON output lists all.
 const NAMED_MAX: usize = 5;
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Level {
-    /// Somebody cannot read or write now.
+    /// Some reads or writes are failing now.
     Critical,
-    /// All work, but less can fail than should.
+    /// The cluster works, but with reduced fault tolerance.
     Warning,
-    /// Worth knowing; the cluster is healthy.
+    /// Informational. The cluster is healthy.
     Note,
 }
 
@@ -47,13 +47,13 @@ impl Level {
     }
 }
 
-/// One thing to know, and what to do.
+/// A problem and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Finding {
     level: Level,
     what: String,
     remedy: String,
-    /// The partitions it is about.
+    /// The affected partitions.
     partitions: Vec<String>,
 }
 
@@ -68,14 +68,14 @@ impl Finding {
     }
 }
 
-/// What is judged.
+/// The input of the diagnosis.
 #[derive(Debug)]
 struct Symptoms {
     survey: Survey,
     /// `min.insync.replicas` by topic.
     min_isr: BTreeMap<TopicName, usize>,
     quorum: Result<DescribeQuorumResponse, ClientError>,
-    /// A volume with less than this part free, in percent, is about to be full.
+    /// The free-space percentage below which a volume is reported.
     free_min: u8,
 }
 
@@ -105,7 +105,7 @@ async fn gather(admin: &Admin, free_min: u8) -> Result<Symptoms, Failure> {
     Ok(Symptoms { min_isr: min_isr.collect(), survey, quorum, free_min })
 }
 
-/// Everything there is to say, the worst first.
+/// Returns all findings, most severe first.
 fn diagnose(symptoms: &Symptoms) -> Vec<Finding> {
     let mut findings = damaged(&symptoms.survey);
     findings.extend(quorum::judge(&symptoms.quorum, &symptoms.survey));
@@ -119,7 +119,7 @@ fn diagnose(symptoms: &Symptoms) -> Vec<Finding> {
     findings
 }
 
-/// Replicas whose files are damaged, gone, or not for the node's user.
+/// Reports replicas whose files are corrupt, missing or inaccessible to the node's user.
 fn damaged(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (id, directories) in &survey.directories {
@@ -172,7 +172,7 @@ fn list<T: ToString>(items: impl IntoIterator<Item = T>, last: &str) -> String {
     }
 }
 
-/// Partitions nobody leads, by who would have to come back.
+/// Reports offline partitions, grouped by the brokers that could restore them.
 fn without_leader(survey: &Survey) -> Vec<Finding> {
     let mut waiting: BTreeMap<BTreeSet<BrokerId>, Vec<TopicPartition>> = BTreeMap::new();
     for (name, partition) in partitions(survey).filter(|(_, found)| found.leader.is_none()) {
@@ -215,8 +215,8 @@ fn without_leader(survey: &Survey) -> Vec<Finding> {
         .collect()
 }
 
-/// Partitions that refuse acks=all, and topics that cannot have as many copies as they want: a
-/// broker asks for no more in-sync replicas than there are replicas.
+/// Reports partitions that reject `acks=all`, and topics whose `min.insync.replicas` exceeds the
+/// replication factor. Brokers cap the minimum at the replica count.
 fn below_min_isr(symptoms: &Symptoms) -> Vec<Finding> {
     let mut refusing = Vec::new();
     let mut wanting: Vec<(&TopicDescription, usize, usize)> = Vec::new();
@@ -273,8 +273,7 @@ fn below_min_isr(symptoms: &Symptoms) -> Vec<Finding> {
     findings
 }
 
-/// Replicas that should be in sync and are not: by broker, with partitions that are being added
-/// left out.
+/// Out-of-sync replicas by broker, excluding those that a reassignment is adding.
 fn lacking(survey: &Survey) -> BTreeMap<BrokerId, Vec<(TopicPartition, &PartitionDescription)>> {
     let mut lacking: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
     for (name, partition) in partitions(survey) {
@@ -321,7 +320,7 @@ fn missing_brokers(survey: &Survey) -> Vec<Finding> {
         .collect()
 }
 
-/// Replicas out of sync though their brokers live.
+/// Reports out-of-sync replicas on live brokers.
 fn out_of_sync(survey: &Survey) -> Vec<Finding> {
     let sizes = survey.sizes();
     let mut findings = Vec::new();
@@ -343,7 +342,7 @@ fn out_of_sync(survey: &Survey) -> Vec<Finding> {
                 .about(affected),
             );
         }
-        // Nobody can be behind a leader that is not there.
+        // Lag is undefined without a leader.
         let behind: Vec<_> =
             behind.into_iter().filter(|(_, partition)| partition.leader.is_some()).collect();
         if behind.is_empty() {
@@ -390,7 +389,7 @@ fn out_of_sync(survey: &Survey) -> Vec<Finding> {
     findings
 }
 
-/// Whether somebody may not know, so that nothing follows for the cluster.
+/// Whether the request failed on authorization, which says nothing about the cluster's health.
 fn is_hidden(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
 }
@@ -404,7 +403,7 @@ fn hidden(what: &str) -> Finding {
     )
 }
 
-/// Log directories that failed, are nearly full, or are cordoned, and brokers that do not tell.
+/// Reports failed, nearly full and cordoned log directories, and unresponsive brokers.
 fn directories(survey: &Survey, free_min: u8) -> Vec<Finding> {
     let mut findings = Vec::new();
     if survey.directories.values().any(|found| found.as_ref().is_err_and(is_hidden)) {
@@ -459,7 +458,7 @@ fn directories(survey: &Survey, free_min: u8) -> Vec<Finding> {
     findings
 }
 
-/// Reassignments and leaders that are not the preferred ones.
+/// Reports ongoing reassignments and non-preferred leaders.
 fn moving(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Ok(reassignments) = &survey.reassignments
@@ -501,7 +500,7 @@ fn moving(survey: &Survey) -> Vec<Finding> {
     findings
 }
 
-/// Figures for the head of the report.
+/// The broker, fenced broker, topic and partition counts for the report's header.
 fn figures(symptoms: &Symptoms) -> (usize, usize, usize, usize) {
     let survey = &symptoms.survey;
     let fenced = survey.brokers.values().filter(|broker| broker.is_fenced).count();

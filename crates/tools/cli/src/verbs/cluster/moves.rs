@@ -1,4 +1,4 @@
-//! `keld cluster moves`: replicas that are on their way, and how far they are.
+//! `keld cluster moves`: shows or cancels ongoing partition reassignments.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::verbs::Shown;
 pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Outcome {
     let moving = admin.list_reassignments(None).await?;
     let partitions: Vec<TopicPartition> = moving.keys().cloned().collect();
-    // Where nothing moves, nobody needs the sizes of all that stays.
+    // Skip the log directory query if nothing is being reassigned.
     let directories = match partitions.is_empty() {
         true => BTreeMap::new(),
         false => admin.describe_log_dirs(&[], Some(&partitions)).await?,
@@ -32,7 +32,7 @@ pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Out
     Ok(())
 }
 
-/// Ends reassignments: replicas are where they were, and what was copied of the new ones goes.
+/// Cancels reassignments. The original replicas remain and the partial copies are deleted.
 pub(super) async fn cancel(
     console: &mut Console,
     admin: &Admin,
@@ -56,14 +56,14 @@ pub(super) async fn cancel(
     }
     for (partition, answer) in admin.alter_reassignments(&ended).await? {
         match answer {
-            // It has arrived meanwhile.
+            // The reassignment completed in the meantime.
             Err(error) if error.code == ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => {}
             answer => answer
                 .map_err(|error| Failure::failed(format!("{partition}: {}", words(&error))))?,
         }
     }
     if admin.list_reassignments(None).await?.is_empty() {
-        // Whatever was interrupted has left its throttles.
+        // Clear throttles left by an interrupted run.
         let topics = throttle::throttled_topics(admin).await?;
         if !topics.is_empty() {
             let cluster = admin.describe_cluster(false).await?;
@@ -99,8 +99,8 @@ fn rows(
     rows
 }
 
-/// The size of the largest replica, and how much of it the new ones have, in percent; none where
-/// nothing is copied.
+/// The size of the largest replica, and the percentage of it that the new replicas have. The
+/// percentage is `None` if there is nothing to copy.
 fn copied(
     sizes: &BTreeMap<(TopicPartition, BrokerId), u64>,
     partition: &TopicPartition,

@@ -1,8 +1,8 @@
-//! Where replicas and leaders should be: pure functions over what is known of a cluster.
+//! Plans replica and leader placement. All functions are pure.
 //!
-//! A plan keeps the number of replicas of every partition, never puts two on one broker, never on a
-//! broker that takes none, and keeps replicas in as many racks as before wherever that is possible.
-//! What counts of a broker is its share of the replicas and its share of the bytes, equally.
+//! A plan keeps each partition's replication factor, never puts two replicas on one broker, and
+//! only adds replicas to eligible brokers. It preserves rack diversity where possible. A broker's
+//! load weighs its share of replicas and its share of bytes equally.
 
 mod even;
 
@@ -18,7 +18,7 @@ use keld_types::{BrokerId, TopicPartition};
 
 use super::survey::Survey;
 
-/// A partition where it is, or where a reassignment under way brings it.
+/// A partition's assignment, or its target if it is being reassigned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Placed {
     pub(super) replicas: Vec<BrokerId>,
@@ -28,12 +28,12 @@ pub(super) struct Placed {
     pub(super) bytes: u64,
 }
 
-/// What a plan is made from.
+/// The input of planning: brokers and partition assignments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
     /// Each registered broker's rack.
     pub(super) racks: BTreeMap<BrokerId, Option<String>>,
-    /// Brokers that may be given replicas.
+    /// Brokers that are eligible for new replicas.
     pub(super) takers: BTreeSet<BrokerId>,
     pub(super) partitions: BTreeMap<TopicPartition, Placed>,
 }
@@ -54,13 +54,13 @@ impl Move {
         self.to.iter().copied().filter(|id| !self.from.contains(id))
     }
 
-    /// What has to be copied.
+    /// The total bytes to copy.
     pub(super) fn bytes_copied(&self) -> u64 {
         self.bytes.saturating_mul(u64::try_from(self.added().count()).unwrap_or(u64::MAX))
     }
 }
 
-/// A broker cannot be emptied.
+/// The error when too few brokers remain to drain one.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "partition {partition} has {replicas} replicas, but only {brokers} other brokers can hold one"
@@ -72,7 +72,7 @@ pub(super) struct TooFewBrokers {
 }
 
 impl Layout {
-    /// The cluster as it will be once the reassignments under way are done.
+    /// Builds the layout that results once the ongoing reassignments complete.
     pub(super) fn of(survey: &Survey) -> Self {
         let sizes = survey.sizes();
         let racks = survey.brokers.iter().map(|(id, broker)| (*id, broker.rack.clone()));
@@ -109,7 +109,8 @@ impl Layout {
         layout
     }
 
-    /// In how many racks the brokers are; one without a rack counts as one of its own.
+    /// The number of distinct racks among `replicas`. A broker without a rack counts as its own
+    /// rack.
     pub(super) fn spread(&self, replicas: &[BrokerId]) -> usize {
         let rack = |id: &BrokerId| match self.racks.get(id) {
             Some(Some(rack)) => Ok(rack.as_str()),
@@ -119,12 +120,12 @@ impl Layout {
     }
 }
 
-/// What brokers hold.
+/// Replica, byte and leader counts per broker.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Loads {
     replicas: BTreeMap<BrokerId, u64>,
     bytes: BTreeMap<BrokerId, u64>,
-    /// As preferred leader.
+    /// The number of partitions for which each broker is the preferred leader.
     leaders: BTreeMap<BrokerId, u64>,
 }
 
@@ -174,7 +175,8 @@ impl Loads {
         self.bytes.get(&id).copied().unwrap_or(0)
     }
 
-    /// A broker's load: the two shares, of all brokers together, added on a common denominator.
+    /// A broker's load: its share of all replicas plus its share of all bytes, over a common
+    /// denominator.
     fn weight(&self, id: BrokerId) -> u128 {
         let total =
             |map: &BTreeMap<BrokerId, u64>| map.values().map(|n| u128::from(*n)).sum::<u128>();
@@ -210,7 +212,7 @@ pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFew
         };
         let mut to = with(taker);
         if to.first() == Some(&taker) {
-            // A replica that has the records leads until the new one has them, and after.
+            // Prefer an in-sync replica as leader over the new, still empty one.
             put_first(&mut to, |id| placed.in_sync.contains(&id) && id != taker, &loads);
         }
         loads.remove(&placed.replicas, placed.bytes);
@@ -225,8 +227,8 @@ pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFew
     Ok(moves)
 }
 
-/// Puts `node` last among the replicas of what it leads or would lead, behind an in-sync replica.
-/// What has no other in-sync replica stays.
+/// Moves `node` to the end of the replica list wherever it is the current or preferred leader.
+/// Partitions without another eligible in-sync replica are skipped.
 pub(super) fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
     let mut loads = Loads::of(layout);
     let mut moves = Vec::new();
@@ -252,7 +254,8 @@ pub(super) fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
     moves
 }
 
-/// Puts the one of those that fit first that leads least; the others keep their order.
+/// Moves the eligible replica with the fewest leaderships to the front. The others keep their
+/// order.
 fn put_first(replicas: &mut Vec<BrokerId>, fits: impl Fn(BrokerId) -> bool, loads: &Loads) {
     let candidates = replicas.iter().copied().filter(|id| fits(*id));
     if let Some(first) = candidates.min_by_key(|id| (loads.leaders(*id), *id)) {
@@ -261,8 +264,7 @@ fn put_first(replicas: &mut Vec<BrokerId>, fits: impl Fn(BrokerId) -> bool, load
     }
 }
 
-/// How long the copying takes when each broker receives and each sends at most `rate` bytes a
-/// second.
+/// Estimates the copy time if each broker sends and receives at most `rate` bytes per second.
 pub(super) fn estimate(moves: &[Move], layout: &Layout, rate: u64) -> Duration {
     let mut received: BTreeMap<BrokerId, u64> = BTreeMap::new();
     let mut sent: BTreeMap<BrokerId, u64> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! `keld cluster rebalance`: moves replicas and leaders until brokers hold about as much each.
+//! `keld cluster rebalance`: balances replicas and leaders across brokers.
 
 use std::collections::BTreeSet;
 
@@ -21,13 +21,13 @@ use crate::verbs::{Connect, Shown};
     after_help = "Examples:\n  keld cluster rebalance                       # shows what would be moved\n  keld cluster rebalance --execute --throttle 50000000\n\nReplicas go from brokers that hold much, by number and by bytes, to brokers that hold little, with\nas few moves as that takes; every partition keeps its number of replicas and of racks.\nRun it again after an interruption: it goes on where it was."
 )]
 pub(in crate::verbs) struct Rebalance {
-    /// Show what would be done; so it is when nothing is said.
+    /// Show the plan without executing it (the default).
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Do it.
+    /// Execute the plan.
     #[arg(long)]
     execute: bool,
-    /// Copy at most so many bytes a second at each broker.
+    /// Replication throttle in bytes per second per broker.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     throttle: Option<u64>,
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, rebalance: Rebalance) 
     let mut plan =
         Plan { layout: &layout, leaders: Vec::new(), moves: begun, throttle: rebalance.throttle };
     let moving: BTreeSet<_> = plan.moves.iter().map(|change| change.partition.clone()).collect();
-    // What moves already is moved again only by the next run.
+    // A partition that is already being reassigned is left to the next run.
     let fresh = plan::rebalance(&layout);
     plan.moves.extend(fresh.into_iter().filter(|change| !moving.contains(&change.partition)));
     if plan.is_empty() && form == Form::Table {

@@ -1,4 +1,4 @@
-//! Plans and their outcome, for people and for programs.
+//! Prints reassignment plans and their results as text or JSON.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 
-/// What a broker is taken to copy in a second where no throttle says.
+/// The copy rate assumed without a throttle, in bytes per second per broker.
 const RATE_ASSUMED: u64 = 100_000_000;
 
-/// A plan with what its figures are made from.
+/// A plan with the inputs of its time estimate.
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
     pub(super) layout: &'a Layout,
-    /// Changes of order, which copy nothing and come first.
+    /// Preferred leader changes. They copy no data and run first.
     pub(super) leaders: Vec<Move>,
     pub(super) moves: Vec<Move>,
     pub(super) throttle: Option<u64>,
@@ -42,7 +42,7 @@ impl Plan<'_> {
         estimate(&self.moves, self.layout, self.rate())
     }
 
-    /// One line: how much, how long.
+    /// A one-line summary of the data volume and estimated duration.
     pub(super) fn summary(&self) -> String {
         let copies = self.moves.iter().map(|change| change.added().count()).sum::<usize>();
         let assumed = if self.throttle.is_some() { "the throttle of" } else { "an assumed" };
@@ -60,7 +60,7 @@ impl Plan<'_> {
         all.filter(|change| change.added().next().is_none())
     }
 
-    /// The plan, row by row.
+    /// Prints one row per change.
     pub(super) fn print(&self, console: &mut Console, form: Form) {
         if form == Form::Json {
             console.json(self.as_json());
@@ -112,7 +112,7 @@ fn ids(ids: &[BrokerId]) -> Value {
     ids.iter().map(|id| id.get()).collect()
 }
 
-/// What became of a plan; a failure when some of it did not.
+/// Prints the result of a plan. Fails if any partition did not end up as planned.
 pub(super) fn outcome(console: &mut Console, form: Form, carried: &Carried) -> Outcome {
     if form == Form::Json {
         let failed: serde_json::Map<String, Value> = carried

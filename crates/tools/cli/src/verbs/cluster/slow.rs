@@ -1,4 +1,4 @@
-//! `keld cluster slow`: the slowest requests of the last hour, and what they waited for.
+//! `keld cluster slow`: the slowest requests of the last hour with their latency breakdown.
 
 use keld_client::Admin;
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! What the verbs that judge or change a cluster know of it: one look at everything, by the
-//! protocol only, so of Apache Kafka's brokers too.
+//! A snapshot of a cluster for health checks and planning. It uses only the Kafka protocol, so it
+//! also works with Apache Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use keld_client::{Admin, ClientError, Reassignment, TopicDescription};
 use keld_types::{BrokerId, TopicName, TopicPartition};
 use keld_wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-/// Topics that are described at once.
+/// Maximum number of topics per describe call.
 const TOPICS_MAX: usize = 500;
 
 /// A registered broker.
@@ -18,24 +18,24 @@ pub(super) struct BrokerSeen {
     pub(super) is_fenced: bool,
 }
 
-/// A cluster at about one moment.
+/// An approximate point-in-time snapshot of a cluster.
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) cluster_id: String,
     pub(super) brokers: BTreeMap<BrokerId, BrokerSeen>,
     pub(super) topics: BTreeMap<TopicName, TopicDescription>,
-    /// What moves; an error where no controller answers.
+    /// The ongoing reassignments, or an error if no controller responds.
     pub(super) reassignments: Result<BTreeMap<TopicPartition, Reassignment>, ClientError>,
     /// The log directories of each broker that is not fenced.
     pub(super) directories: BTreeMap<BrokerId, Result<Vec<DescribeLogDirsResult>, ClientError>>,
 }
 
 impl Survey {
-    /// Asks for everything. Fails when no broker answers.
+    /// Takes a snapshot. Fails if no broker responds.
     pub(super) async fn take(admin: &Admin) -> Result<Self, ClientError> {
         let cluster = match admin.describe_cluster(true).await {
             Ok(cluster) => cluster,
-            // Before Kafka 4.0 fenced brokers could not be asked for.
+            // Kafka before 4.0 cannot list fenced brokers.
             Err(ClientError::Protocol { .. } | ClientError::Unsupported { .. }) => {
                 admin.describe_cluster(false).await?
             }
@@ -57,7 +57,7 @@ impl Survey {
         let topics = async {
             let names = admin.list_topics(true).await?.into_iter().map(|topic| topic.name);
             let (names, mut topics) = (names.collect::<Vec<_>>(), BTreeMap::new());
-            // An answer has some partitions only, and is asked for with all names that may still come.
+            // Responses are paginated, and each page's request repeats all remaining topic names.
             for names in names.chunks(TOPICS_MAX) {
                 topics.extend(admin.describe_topics(names).await?);
             }
@@ -68,7 +68,7 @@ impl Survey {
         Ok(Self {
             cluster_id: cluster.cluster_id.to_string(),
             brokers,
-            // A topic that was deleted in between is no topic any more.
+            // Skip topics that were deleted since they were listed.
             topics: topics?
                 .into_iter()
                 .filter_map(|(name, topic)| Some((name, topic.ok()?)))
@@ -78,20 +78,19 @@ impl Survey {
         })
     }
 
-    /// The reassignment of a partition, if one is under way.
+    /// The partition's ongoing reassignment, if any.
     pub(super) fn reassignment(&self, partition: &TopicPartition) -> Option<&Reassignment> {
         self.reassignments.as_ref().ok()?.get(partition)
     }
 
-    /// How many bytes each broker has of each partition; copies that are being made in another
-    /// directory do not count.
+    /// The size in bytes of each replica, excluding future replicas in other log directories.
     pub(super) fn sizes(&self) -> BTreeMap<(TopicPartition, BrokerId), u64> {
         let told =
             self.directories.iter().filter_map(|(id, found)| Some((*id, found.as_ref().ok()?)));
         sizes(told)
     }
 
-    /// Brokers that may be given replicas: alive, with a directory that is neither failed nor
+    /// Brokers eligible for new replicas: unfenced, with a log directory that is neither failed nor
     /// cordoned.
     pub(super) fn takers(&self) -> BTreeSet<BrokerId> {
         let takes = |id: &BrokerId| match self.directories.get(id) {
@@ -107,7 +106,7 @@ impl Survey {
             .collect()
     }
 
-    /// Fails with what keeps a plan from being made on what is known.
+    /// Fails if the snapshot lacks data that planning needs.
     pub(super) fn check_for_planning(&self) -> Result<(), ClientError> {
         if let Err(error) = &self.reassignments {
             return Err(error.clone());
@@ -119,7 +118,7 @@ impl Survey {
     }
 }
 
-/// How many bytes brokers have of each partition.
+/// The size in bytes of each replica, by partition and broker.
 pub(super) fn sizes<'a>(
     brokers: impl Iterator<Item = (BrokerId, &'a Vec<DescribeLogDirsResult>)>,
 ) -> BTreeMap<(TopicPartition, BrokerId), u64> {

@@ -1,7 +1,7 @@
-//! The last records of a topic, of all partitions together.
+//! `keld consume --last`: the newest records across all partitions.
 //!
-//! Each partition is read backwards in stretches, each longer than the one before, until it has given
-//! as many records as are wanted or is at its beginning. The newest of all are shown, oldest first.
+//! Each partition is read backwards in growing offset ranges until it yields enough records or its
+//! start is reached. The newest records overall are printed, oldest first.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +12,16 @@ use keld_types::{Offset, TopicPartition};
 use super::Reading;
 use crate::failure::{Failure, Outcome};
 
-/// How much longer each stretch is than the one before.
+/// The growth factor between successive ranges.
 const GROWTH: i64 = 8;
 
-/// The second stretch is at least this long: what was sought was not among the newest.
+/// Minimum length of every range after the first, which did not yield enough matches.
 const STRETCH_MIN: i64 = 1_000;
 
-/// Records that are kept before the older ones of them are given up.
+/// Minimum number of buffered records before older ones are discarded.
 const KEPT_MIN: usize = 10_000;
 
-/// What is left to read of a partition.
+/// A partition's unread offset range and its match count so far.
 #[derive(Clone, Copy, Debug)]
 struct Left {
     from: i64,
@@ -30,7 +30,7 @@ struct Left {
 }
 
 impl Reading<'_> {
-    /// Shows the last `count` records of those that shall be seen.
+    /// Prints the last `count` matching records.
     pub(super) async fn read_latest(&mut self, count: usize) -> Outcome {
         let mut open = BTreeMap::new();
         for partition in self.receiving.consumer.assignment() {
@@ -54,7 +54,7 @@ impl Reading<'_> {
         self.receiving.write(&kept, None, print).await
     }
 
-    /// Reads the newest part of what is left of each partition.
+    /// Reads the last `length` offsets of each partition's unread range.
     async fn read_stretch(
         &mut self,
         open: &mut BTreeMap<TopicPartition, Left>,
@@ -108,7 +108,7 @@ impl Reading<'_> {
     }
 }
 
-/// Gives up all but the newest, which are in order then.
+/// Sorts by timestamp and keeps only the newest `count` records.
 fn keep_newest(kept: &mut Vec<ConsumerRecord>, count: usize) {
     kept.sort_by(|one, two| {
         let order = |record: &ConsumerRecord| (record.timestamp, record.offset);
@@ -117,7 +117,7 @@ fn keep_newest(kept: &mut Vec<ConsumerRecord>, count: usize) {
     kept.drain(..kept.len().saturating_sub(count));
 }
 
-/// A record by itself: as it came it would keep the whole answer that it was in.
+/// Copies a record's bytes, so that it does not keep the whole fetch response alive.
 pub(super) fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
     let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
     record.key.iter_mut().for_each(copy);

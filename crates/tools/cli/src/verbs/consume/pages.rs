@@ -1,9 +1,9 @@
-//! Records of a topic page by page, for those who look at them in a browser: from either end or from a
-//! place on, those that are sought, data by their schemas.
+//! Paginated record browsing for the web console: from either end or a given position, with filters
+//! and schema decoding.
 //!
-//! Partitions are looked through in windows that grow while nothing is found. A page takes the newest of
-//! what all of them have next, or the oldest, and says where each stands then: the next page neither
-//! repeats a record nor leaves one out.
+//! Partitions are scanned in windows that grow while nothing matches. A page merges the partitions
+//! by timestamp and returns a cursor with each partition's position, so the next page neither
+//! repeats nor skips a record.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -22,36 +22,36 @@ use crate::moment::{self, Moment};
 use crate::search::{Search, Stretch, stretches};
 use crate::shared::topic_name;
 
-/// Partitions that are looked through at the same time, each lane over a connection of its own.
+/// The number of partitions scanned concurrently, each on its own connection.
 const LANES: usize = 4;
 
-/// Bytes that one answer has where nothing is sought: a page needs few records of each partition.
+/// Fetch size in bytes without a filter. A page needs only a few records per partition.
 const LOOK_BYTES: i32 = 256 * 1024;
 
-/// The same where something is sought: a broker's other clients wait while it sends one.
+/// Fetch size in bytes with a filter. A larger response would delay the broker's other clients.
 const SEARCH_BYTES: i32 = 1 << 20;
 
-/// Bytes of a window, about: after each, people are told how far it is.
+/// Approximate maximum window size in bytes. Progress is reported after each window.
 const WINDOW_BYTES: u64 = 64 << 20;
 
-/// How much longer a window is than the one before.
+/// The growth factor between successive windows.
 const GROWTH: i64 = 8;
 
-/// Records that are decoded before others have their turn.
+/// The number of records decoded before yielding to other tasks.
 const TURN: usize = 200;
 
-/// Newest records by which is told whether data name their schemas.
+/// The number of newest records sampled to detect schema-encoded data.
 const SAMPLED: i64 = 5;
 
-/// A partition on the way of a page.
+/// The scan state of one partition.
 #[derive(Debug)]
 struct Part {
     name: TopicPartition,
-    /// The offsets that were not looked at.
+    /// The offsets not scanned yet.
     left: Range<i64>,
     /// The length of the next window.
     length: i64,
-    /// What was found and not shown yet, in order.
+    /// Matches not returned yet, in offset order.
     found: VecDeque<ConsumerRecord>,
 }
 
@@ -61,21 +61,21 @@ impl Part {
     }
 }
 
-/// What one look at a partition takes.
+/// The records and bytes scanned.
 #[derive(Clone, Copy, Debug, Default)]
 struct Effort {
     records: u64,
     bytes: u64,
 }
 
-/// By what all partitions are read.
+/// The connections and filters shared by all partitions.
 #[derive(Debug)]
 struct Source {
     lanes: Vec<Client>,
     is_backwards: bool,
-    /// What is looked for in records as they are stored.
+    /// The filter applied to raw records.
     search: Arc<Search>,
-    /// What is looked for in records as they are shown.
+    /// The filter applied to schema-decoded records.
     in_text: Option<Arc<Search>>,
     is_search: bool,
     count: usize,
@@ -89,7 +89,7 @@ impl Source {
         Some(SharedLog::sharing(self.lanes.get(lane)?, partition.clone(), bytes))
     }
 
-    /// Looks through the next window of a partition that has nothing to show.
+    /// Scans a partition's next window, unless it still has buffered matches.
     async fn look(&self, mut part: Part) -> Result<(Part, Effort), Failure> {
         let mut effort = Effort::default();
         let log = self.log(&part.name).filter(|_| part.found.is_empty() && !part.left.is_empty());
@@ -129,7 +129,7 @@ impl Source {
                 break;
             }
         }
-        // What was found and not kept is looked for again by a later page.
+        // Matches that did not fit are rescanned for a later page.
         let first = part.found.front().filter(|_| is_cut).map(|record| record.offset.get());
         let last = part.found.back().filter(|_| is_cut).map(|record| record.offset.get() + 1);
         match self.is_backwards {
@@ -140,7 +140,7 @@ impl Source {
         Ok((part, effort))
     }
 
-    /// Whether the newest records name schemas that are known.
+    /// Whether any of the newest records is encoded with a registered schema.
     async fn names_schemas(&self, parts: &[Part]) -> Result<bool, Failure> {
         for part in parts.iter().filter(|part| !part.left.is_empty()).take(LANES) {
             let end = part.left.end;
@@ -159,7 +159,7 @@ impl Source {
     }
 }
 
-/// How long the next window is after one of so many bytes.
+/// The length of the next window, given the size in bytes of this one.
 fn longer(window: &Range<i64>, bytes: u64) -> i64 {
     let length = (window.end - window.start).max(1);
     let each = (bytes / length.unsigned_abs()).max(1);
@@ -172,16 +172,16 @@ fn longer(window: &Range<i64>, bytes: u64) -> i64 {
 pub struct Records {
     source: Source,
     parts: Vec<Part>,
-    /// Partitions that cannot be read now.
+    /// Partitions without a leader.
     missing: Vec<TopicPartition>,
-    /// Records that may still be shown.
+    /// The number of records that still fit on the page.
     room: usize,
     effort: Effort,
     all: u64,
 }
 
 impl Records {
-    /// Finds out where the page begins.
+    /// Resolves the page's start offsets.
     pub async fn open(client: &Client, wanted: &Wanted) -> Result<Self, Refused> {
         Ok(Self::begin(client, wanted).await?)
     }
@@ -209,7 +209,8 @@ impl Records {
             let start = starts.get(&name).copied().unwrap_or(first);
             let left = match (after.as_ref().map(|after| after.get(&name.partition)), is_backwards)
             {
-                // A partition that the page before did not know has nothing before it.
+                // A partition that is missing from the cursor is newer than the previous page, so
+                // it has no older records.
                 (Some(None), true) => first..first,
                 (Some(Some(end)), true) => first..*end,
                 (Some(Some(start)), false) => (*start).max(first)..end,
@@ -228,7 +229,7 @@ impl Records {
             shown: Shown::new(client, wanted),
         };
         if let Some(search) = search.map(Arc::new) {
-            // Numbers of a value by a schema stand nowhere in its bytes.
+            // The raw bytes of a schema-encoded value do not contain its numbers as text.
             match !wanted.is_raw && source.names_schemas(&parts).await? {
                 true => source.in_text = Some(search),
                 false => source.search = search,
@@ -241,12 +242,13 @@ impl Records {
         Ok(Self { source, parts, missing, room: count, effort, all })
     }
 
-    /// Partitions that have no leader, so that their records are not there.
+    /// The partitions that are omitted because they have no leader.
     pub fn missing(&self) -> impl Iterator<Item = String> {
         self.missing.iter().map(ToString::to_string)
     }
 
-    /// The next records, or word of how far it is; nothing at the page's end.
+    /// Returns the next records with the scan progress, or `None` at the end of the page. The
+    /// records may be empty.
     pub async fn next(&mut self) -> Result<Option<Piece>, Refused> {
         let is_through = |part: &Part| part.left.is_empty() && part.found.is_empty();
         if self.room == 0 || self.parts.iter().all(is_through) {
@@ -274,12 +276,12 @@ impl Records {
         }))
     }
 
-    /// What can be shown now, the newest first or the oldest.
+    /// Takes the records that can be returned now, newest or oldest first.
     fn take(&mut self) -> Vec<ConsumerRecord> {
         let mut taken = Vec::new();
         while self.room > 0 {
-            // By time where nothing is sought: then each partition soon has its next record. Otherwise
-            // what is found is shown at once.
+            // Without a filter, wait for every partition's next record to merge in timestamp order.
+            // With a filter, return matches immediately.
             let has_next = |part: &Part| !part.found.is_empty() || part.left.is_empty();
             if !self.source.is_search && !self.parts.iter().all(has_next) {
                 break;
@@ -299,7 +301,7 @@ impl Records {
         taken
     }
 
-    /// Where each partition stands; nothing where nothing is left.
+    /// The cursor for the next page, or `None` if nothing is left.
     fn place(&self) -> Option<String> {
         let is_backwards = self.source.is_backwards;
         let stands = |part: &Part| match is_backwards {
@@ -312,7 +314,7 @@ impl Records {
     }
 }
 
-/// A place as `-o` names it, or a time as `--since` does.
+/// Parses a position in the syntax of `-o`, or a time in the syntax of `--since`.
 fn start(client: &Client, text: &str) -> Result<Start, Failure> {
     if let Ok(start) = Start::parse(text) {
         return Ok(start);

@@ -1,4 +1,4 @@
-//! Places in partitions: named, looked up, gone to.
+//! Parses start positions, resolves them to offsets and seeks to them.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,19 @@ use crate::failure::{Failure, Outcome};
 use crate::scripts::parse_datetime;
 use crate::shared::words;
 
-/// A place in partitions.
+/// A start position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::verbs) enum Start {
     Beginning,
     End,
     At(i64),
-    /// So many records before the end, as a negative number.
+    /// An offset relative to the end, as a negative number.
     FromEnd(i64),
     Timestamp(i64),
 }
 
 impl Start {
-    /// Reads the words that all verbs have for it.
+    /// Parses the position syntax that all subcommands share.
     pub(in crate::verbs) fn parse(text: &str) -> Result<Self, Failure> {
         let unreadable = || {
             Failure::usage(format!(
@@ -98,7 +98,7 @@ pub(super) async fn offsets(
         .collect()
 }
 
-/// Where each partition has its first record of a time or later; its end where none is so young.
+/// Each partition's first offset at or after time `ms`, or its end if there is none.
 pub(super) async fn at_time(
     admin: &Admin,
     mut ends: BTreeMap<TopicPartition, i64>,
@@ -111,14 +111,13 @@ pub(super) async fn at_time(
     Ok(ends)
 }
 
-/// The offset of a number, negative ones counted from the end, where there are records.
+/// Clamps an offset to `low..=high`. A negative number counts from the end.
 pub(in crate::verbs) fn within(number: i64, (low, high): (i64, i64)) -> i64 {
     let offset = if number < 0 { high.saturating_add(number) } else { number };
     offset.min(high).max(low)
 }
 
-/// The first and the next offset of each partition of a topic, as far as its leaders tell; nothing of a
-/// topic that is not there.
+/// The start and end offsets of a topic's available partitions. Empty if the topic does not exist.
 pub(in crate::verbs) async fn bounds(
     admin: &Admin,
     topic: &TopicName,
@@ -139,7 +138,7 @@ pub(in crate::verbs) async fn bounds(
     Ok(starts.into_iter().filter_map(|(at, start)| Some((at, (start, *ends.get(&at)?)))).collect())
 }
 
-/// Where partitions begin and end.
+/// The start and end offsets of partitions.
 #[derive(Debug, Default)]
 pub(super) struct Bounds {
     firsts: BTreeMap<TopicPartition, i64>,
@@ -161,7 +160,7 @@ impl Bounds {
         (of(&self.firsts), of(&self.ends))
     }
 
-    /// Where each partition is at a place.
+    /// Resolves `start` to an offset in each partition.
     pub(super) async fn starts(
         &self,
         admin: &Admin,
@@ -181,13 +180,13 @@ impl Bounds {
     }
 }
 
-/// Where partitions stand, as text for [`read_stands`].
+/// Encodes partition positions as a cursor for [`read_stands`].
 pub(super) fn write_stands(stands: impl Iterator<Item = (PartitionIndex, i64)>) -> String {
     let stands = stands.map(|(partition, offset)| format!("{partition}:{offset}"));
     stands.collect::<Vec<_>>().join(",")
 }
 
-/// Reads what [`write_stands`] wrote.
+/// Decodes a cursor from [`write_stands`].
 pub(super) fn read_stands(text: &str) -> Result<BTreeMap<PartitionIndex, i64>, Failure> {
     let stand = |part: &str| {
         let (partition, offset) = part.split_once(':')?;

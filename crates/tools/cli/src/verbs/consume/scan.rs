@@ -1,6 +1,4 @@
-//! Looks through all there is of partitions for records that somebody seeks.
-//!
-//! Several partitions are looked through at once.
+//! Scans partitions concurrently, up to their end offsets, for records that match a filter.
 
 use futures_util::stream::{self, StreamExt};
 use keld_client::{Client, SharedLog};
@@ -10,11 +8,11 @@ use super::Reading;
 use crate::failure::Outcome;
 use crate::search::{Stretch, stretches};
 
-/// Partitions that are read at the same time.
+/// Maximum number of partitions scanned concurrently.
 const PARTITIONS_MAX: usize = 4;
 
 impl Reading<'_> {
-    /// Shows what is sought from where each partition stands up to its end.
+    /// Prints the matches between each partition's position and its end.
     pub(super) async fn scan(&mut self, client: &Client, isolation: IsolationLevel) -> Outcome {
         let Some(search) = self.search.clone() else { return Ok(()) };
         let mut ranges = Vec::new();

@@ -1,4 +1,4 @@
-//! `keld consume --share`: one of those who share the records of a group.
+//! `keld consume --share`: consumes as a member of a share group.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::scripts::{apply_share_settings, take_no_more_than};
 use crate::sharing::Sharing;
 use crate::stop::Stop;
 
-/// Reads as a member of a share group: what is written is accepted.
+/// Consumes from a share group and accepts each printed record.
 pub(super) async fn run(
     console: &mut Console,
     env: &Env,

@@ -1,5 +1,4 @@
-//! Which records people want to see in a browser, and what they are shown of them: data by their
-//! schemas, none longer than wanted.
+//! The web console's record query, and the rendering of its results: schema-decoded and truncated.
 
 use std::collections::BTreeSet;
 
@@ -11,56 +10,56 @@ use tokio::sync::Mutex;
 use crate::json_record::{self, Binary};
 use crate::schemas::{Schemas, ValueFormat};
 
-/// Which records somebody wants to see.
+/// A record query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Wanted {
     /// The topic.
     pub topic: String,
-    /// One partition; all when left out.
+    /// One partition, or `None` for all.
     pub partition: Option<i32>,
-    /// `newest`, or where to begin, as `keld consume -o` and `--since` name it.
+    /// `newest`, or a start position in the syntax of `keld consume -o` or `--since`.
     pub from: String,
-    /// Where the page before ended.
+    /// The cursor from the previous page.
     pub after: Option<String>,
-    /// Patterns that must be there.
+    /// Regular expressions that must all match.
     pub patterns: Vec<String>,
-    /// Conditions that must hold.
+    /// Conditions that must all be true.
     pub conditions: Vec<String>,
-    /// Patterns match capital and small letters alike.
+    /// Whether patterns match case-insensitively.
     pub ignore_case: bool,
-    /// Most records of a page.
+    /// Maximum number of records per page.
     pub count: usize,
-    /// Data are shown as they are, whatever schema they name.
+    /// Whether to skip schema decoding.
     pub is_raw: bool,
-    /// Keys, values and headers are cut behind so many bytes.
+    /// Keys, values and header values are truncated to this many bytes.
     pub bytes_max: usize,
 }
 
-/// Some records of a page, and how far it is.
+/// A chunk of a page's records, with the scan progress.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Piece {
-    /// The records, as `keld consume -J` writes them; `value_schema`, `value_problem` and `value_bytes`
-    /// say by which schema a value was read, why not, and how long it is where it is cut; so for keys.
-    /// A header that is cut has `value_bytes`, too.
+    /// The records in the format of `keld consume -J`, with optional extra fields. `value_schema`
+    /// is the schema ID, `value_problem` a decoding error, and `value_bytes` the original length of
+    /// a truncated value. Keys have the same fields, and a truncated header has `value_bytes`.
     pub records: Vec<Value>,
-    /// Records that were looked at.
+    /// The number of records scanned.
     pub looked: u64,
-    /// Bytes that were.
+    /// The number of bytes scanned.
     pub bytes: u64,
-    /// Offsets that are left to look at.
+    /// The number of offsets left to scan.
     pub left: u64,
-    /// Offsets that there were.
+    /// The total number of offsets to scan.
     pub all: u64,
-    /// Records that came and are not shown: too many came at once.
+    /// The number of records omitted because too many arrived at once.
     pub skipped: u64,
-    /// Where the next page begins.
+    /// The cursor for the next page.
     pub next: Option<String>,
 }
 
-/// How data are shown.
+/// Renders records for display.
 #[derive(Debug)]
 pub(super) struct Shown {
-    /// Nothing where they are shown as they are.
+    /// `None` in raw mode.
     schemas: Option<Mutex<Known>>,
     bytes_max: usize,
 }
@@ -68,7 +67,7 @@ pub(super) struct Shown {
 #[derive(Debug)]
 struct Known {
     schemas: Schemas,
-    /// Ids without a schema, so that each is looked up once.
+    /// Unregistered schema IDs, cached so that each is looked up only once.
     missing: BTreeSet<i32>,
 }
 
@@ -80,7 +79,7 @@ impl Shown {
         Self { schemas: schemas.map(known), bytes_max: wanted.bytes_max }
     }
 
-    /// The id of the schema that data name, and the data as text or why not.
+    /// Returns the data's schema ID with the decoded text or an error. `None` if there is no ID.
     pub(super) async fn read(&self, data: Option<&Bytes>) -> Option<(i32, Result<String, String>)> {
         let (schemas, data) = (self.schemas.as_ref()?, data?);
         let id = Schemas::id_of(data)?;
@@ -97,7 +96,7 @@ impl Shown {
         Some((id, text))
     }
 
-    /// The record with its data as text, where they can be read.
+    /// The record with its key and value decoded where possible.
     pub(super) async fn decoded(&self, record: &ConsumerRecord) -> ConsumerRecord {
         let mut decoded = record.clone();
         for data in [&mut decoded.key, &mut decoded.value] {
@@ -138,7 +137,7 @@ impl Shown {
         shown
     }
 
-    /// Cuts what is too long, between letters where it is text, and gives the length that it had.
+    /// Truncates data that is too long at a UTF-8 boundary and returns its original length.
     fn cut(&self, data: &mut Option<Bytes>) -> Option<usize> {
         let bytes = data.as_mut().filter(|bytes| bytes.len() > self.bytes_max)?;
         let length = bytes.len();

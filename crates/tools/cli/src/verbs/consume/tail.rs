@@ -1,4 +1,4 @@
-//! Records of a topic as they come, for those who look at them in a browser.
+//! Live tailing of a topic for the web console.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,29 +14,29 @@ use crate::failure::{Failure, Refused};
 use crate::search::Search;
 use crate::shared::topic_name;
 
-/// How long records are gathered that come.
+/// The time for which arriving records are batched.
 const GATHER: Duration = Duration::from_millis(250);
 
-/// How long nothing may come before that is told.
+/// The idle time after which an empty chunk is returned.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// Records that come at once and are shown: nobody reads more.
+/// Maximum number of records per chunk. Older ones are skipped.
 const SHOWN_MAX: usize = 100;
 
-/// Records as they come.
+/// A live stream of a topic's new records.
 #[derive(Debug)]
 pub struct Tail {
     consumer: Consumer,
     client: Client,
     search: Option<Search>,
     shown: Shown,
-    /// Records that came, and their bytes.
+    /// The number of records received. `bytes` is their size.
     looked: u64,
     bytes: u64,
 }
 
 impl Tail {
-    /// Begins at the end of each partition, or where somebody was.
+    /// Starts at the cursor in `wanted`, or else at the end of each partition.
     pub async fn open(client: &Client, wanted: &Wanted) -> Result<Self, Refused> {
         Ok(Self::begin(client, wanted).await?)
     }
@@ -64,7 +64,7 @@ impl Tail {
         Ok(Self { consumer, client: client.clone(), search, shown, looked: 0, bytes: 0 })
     }
 
-    /// What came since the last time; after a second also that nothing did.
+    /// Returns the records since the last call, or an empty chunk after one idle second.
     pub async fn next(&mut self) -> Result<Piece, Refused> {
         Ok(self.gather().await?)
     }
@@ -80,7 +80,7 @@ impl Tail {
                 break;
             };
             for record in self.consumer.poll(left).await? {
-                // The first one ends the quiet, and is shown soon.
+                // Shorten the wait once a record has arrived.
                 patience = GATHER;
                 self.looked += 1;
                 let data = record.key.iter().chain(&record.value);

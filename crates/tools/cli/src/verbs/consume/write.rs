@@ -1,4 +1,4 @@
-//! One record written from where people look at others.
+//! Produces a single record for the web console.
 
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ use crate::json_record;
 use crate::schemas::{Schemas, ValueFormat};
 use crate::shared::topic_name;
 
-/// Writes one record, given as `keld produce -J` reads it, and says where it is. Those of `key` and
-/// `value` that `by_schema` names are JSON, and written by the latest schema of their subject.
+/// Produces one record in the format of `keld produce -J` and returns its partition and offset.
+/// `by_schema` lists which of `key` and `value` to encode from JSON with their subject's latest
+/// schema.
 pub async fn write_record(
     client: &Client,
     topic: &str,

@@ -1,5 +1,4 @@
-//! `keld group describe` and the lag of `keld group list`: how far groups are behind, and whether it
-//! gets better.
+//! `keld group describe` and `keld group list --lag`: consumer lag and its trend.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,22 +15,22 @@ use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::shared::words;
 
-/// Groups that are asked about at the same time.
+/// Maximum number of groups queried concurrently.
 const ASKED_MAX: usize = 8;
 
 /// How lag is measured.
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Measure {
-    /// The group reads committed records only: what open transactions hold back is no lag.
+    /// Measure lag up to the last stable offset, for groups that use read_committed.
     #[arg(long)]
     read_committed: bool,
-    /// Longest time to wait for commits, which tell whether lag grows [default: 6].
+    /// Maximum seconds to wait for commits when measuring the lag trend [default: 6].
     #[arg(long, value_name = "SECONDS", default_value_t = 6, hide_default_value = true)]
     watch: u32,
 }
 
 impl Measure {
-    /// Looks for so many seconds at most.
+    /// Samples for at most `watch` seconds.
     pub(in crate::verbs) fn over(watch: u32) -> Self {
         Self { read_committed: false, watch }
     }
@@ -49,7 +48,7 @@ impl Measure {
     }
 }
 
-/// What is known of a group after two looks.
+/// A group's lag and rates, computed from two samples.
 pub(super) struct Measured {
     pub(super) now: Progress,
     pub(super) paces: BTreeMap<TopicPartition, Pace>,
@@ -58,7 +57,7 @@ pub(super) struct Measured {
 }
 
 impl Measured {
-    /// Looks at groups, waits, and looks again.
+    /// Samples the groups, waits for commits and samples them again.
     pub(super) async fn take(
         admin: &Admin,
         groups: &[GroupId],
@@ -91,12 +90,12 @@ impl Measured {
         })
     }
 
-    /// The longest of all partitions.
+    /// The maximum time lag over all partitions.
     pub(super) fn longest_behind_s(&self) -> Option<i64> {
         self.now.places.keys().filter_map(|partition| self.behind_s(partition)).max()
     }
 
-    /// All partitions together.
+    /// The sum over all partitions.
     pub(super) fn pace(&self) -> Pace {
         self.paces.values().copied().fold(Pace::default(), Pace::and)
     }

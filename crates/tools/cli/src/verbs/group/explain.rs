@@ -1,18 +1,20 @@
-//! `keld group explain`: why a group does not get on, in words, with the next command to type.
+//! `keld group explain`: diagnoses why a group is not making progress and suggests the next
+//! command.
 //!
-//! [`gather`] looks twice and asks for open transactions, [`judge`] concludes and does nothing else.
+//! [`gather`] takes two samples and queries open transactions. [`judge`] evaluates them without any
+//! I/O.
 //!
-//! | seen | said |
+//! | observation | finding |
 //! |---|---|
-//! | a rebalance that waits for members | `rebalancing`, and for whom |
-//! | no members | `nobody` |
-//! | no record below the last stable offset is left, and records above are | `transaction`, and whose |
-//! | the committed offset lies before the first record | `deleted` |
-//! | a partition stands while its reader gets on elsewhere, or was replaced | `record` |
-//! | all partitions of a member stand, those of others do not | `member` |
-//! | nothing moves at all | `standing` |
-//! | one of several partitions has most of what is written, or of the lag | `hot-partition` |
-//! | more is written than read | `slow` |
+//! | a rebalance is waiting for members | `rebalancing`, with the members |
+//! | the group has no members | `nobody` |
+//! | the only unread records are above the last stable offset | `transaction`, with its producer |
+//! | the committed offset is below the log start offset | `deleted` |
+//! | a partition is stuck, but its consumer advances on others or was replaced | `record` |
+//! | all partitions of one member are stuck, those of others are not | `member` |
+//! | no offset advances | `standing` |
+//! | one of several partitions has most of the writes and of the lag | `hot-partition` |
+//! | the produce rate exceeds the consume rate | `slow` |
 
 mod judge;
 
@@ -33,39 +35,39 @@ use crate::hanging;
 use crate::output::Form;
 use crate::shared::words;
 
-/// One reason, and what to do.
+/// A cause of lag and its suggested next step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::verbs) struct Finding {
-    /// For programs.
+    /// A machine-readable category.
     pub(in crate::verbs) kind: &'static str,
     pub(in crate::verbs) what: String,
-    /// The next command.
+    /// The suggested command.
     pub(in crate::verbs) next: String,
-    /// What it is about.
+    /// The affected partitions.
     pub(in crate::verbs) partitions: Vec<TopicPartition>,
 }
 
-/// A transaction that is open where readers of committed records stand.
+/// An open transaction that blocks `read_committed` consumers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::verbs) struct Open {
-    /// Where it begins.
+    /// The transaction's first offset.
     pub(in crate::verbs) start: i64,
     pub(in crate::verbs) producer: ProducerId,
-    /// Its producer's name, if a coordinator knows it.
+    /// The transactional ID, if a coordinator knows it.
     pub(in crate::verbs) id: Option<TransactionalId>,
-    /// When it last wrote, in milliseconds since 1970.
+    /// The time of the last write, in epoch milliseconds.
     pub(in crate::verbs) last_ms: i64,
-    /// Nobody but an operator will end it.
+    /// Whether the transaction is hanging and must be aborted manually.
     pub(in crate::verbs) hangs: bool,
 }
 
-/// What is judged.
+/// The input of the diagnosis.
 #[derive(Debug)]
 struct Symptoms {
     group: GroupId,
     before: Progress,
     now: Progress,
-    /// For readers of committed records.
+    /// Unread records under `read_committed` isolation.
     unread: BTreeMap<TopicPartition, Unread>,
     open: BTreeMap<TopicPartition, Open>,
     wall_ms: i64,
@@ -108,7 +110,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Records that a group has not read, and why.
+/// Returns a group's total lag and its causes.
 pub(in crate::verbs) async fn reasons(
     admin: &Admin,
     group: GroupId,

@@ -1,7 +1,7 @@
-//! Groups of every kind alike: who is in one, and how far it has come.
+//! Uniform access to the members and offsets of consumer, streams and share groups.
 //!
-//! Consumers and applications of Streams commit offsets; the state of a share group has the first
-//! record that is not done with.
+//! Consumer and streams groups commit offsets. For a share group, the start offset takes their
+//! place.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,16 @@ use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicPartition};
 
 use crate::failure::Failure;
 
-/// The protocol of share groups, as descriptions name it.
+/// The protocol type of share groups.
 const SHARE: &str = "share";
 
-/// Where groups go on.
+/// A group's next offset by partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 type Described = ApiResult<GroupDescription>;
 
-/// A group with its members; those of a streams group have the partitions that their tasks read.
+/// Describes a group of any type. A streams member's assignment is the partitions that its tasks
+/// read.
 pub(in crate::verbs) async fn described(
     admin: &Admin,
     group: &GroupId,
@@ -43,7 +44,7 @@ pub(in crate::verbs) async fn described(
     Ok(Err(missing))
 }
 
-/// An answer; `None` from a broker that does not know such groups.
+/// Maps the error of a broker that does not support the group type to `None`.
 fn known<T>(answer: Result<T, ClientError>) -> Result<Option<T>, Failure> {
     match answer {
         Err(ClientError::Unsupported { .. }) => Ok(None),
@@ -55,7 +56,7 @@ fn shares(described: &Described) -> bool {
     described.as_ref().is_ok_and(|found| found.protocol_type == SHARE)
 }
 
-/// Where a group goes on, as far as it has come anywhere.
+/// A group's committed offsets, or a share group's start offsets.
 pub(super) async fn committed(
     admin: &Admin,
     group: &GroupId,
@@ -74,7 +75,7 @@ pub(super) async fn committed(
     Ok(committed.collect())
 }
 
-/// Has a group without members go on from other offsets.
+/// Sets the offsets of an inactive group.
 pub(super) async fn set(
     admin: &Admin,
     group: &GroupId,

@@ -1,4 +1,5 @@
-//! `keld group letters`: share groups that keep dead letters, and how many of these nobody has written again.
+//! `keld group letters`: lists share groups with a dead-letter queue and counts the records not yet
+//! redriven.
 
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_types::{PartitionIndex, TopicName, TopicPartition};

@@ -1,8 +1,8 @@
-//! How far a group has read: in records, in time, and how that changes.
+//! Measures a group's lag in records and in time, and its rate of change.
 //!
-//! A group is behind in time by the age of the first record that it has not read: brokers are asked
-//! for that very record. Readers of committed records end at the last stable offset, and what was
-//! aborted or is no record for them does not count as unread.
+//! Time lag is the age of the first unread record, which is fetched from the broker. For
+//! `read_committed` consumers the log ends at the last stable offset, and aborted and control
+//! records do not count as unread.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,31 +17,31 @@ use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
 use super::kinds::{committed, described};
 use crate::failure::Failure;
 
-/// How long unread records are looked for.
+/// Timeout for fetching the first unread records.
 const LOOK_MAX: Duration = Duration::from_secs(5);
 
-/// How long one step of it waits, where nothing is left but what is no record.
+/// The timeout of each poll, which expires if only aborted or control records remain.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// How often a group is looked at again while somebody waits for it to move.
+/// Interval between samples while waiting for a group to commit.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Where a group is in a partition, as far as brokers tell.
+/// A group's offsets in one partition. `None` where a value is unavailable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::verbs) struct Place {
-    /// The next record to read, if it has committed one.
+    /// The committed offset.
     pub(super) committed: Option<i64>,
-    /// The first record that is left.
+    /// The log start offset.
     pub(super) start: Option<i64>,
-    /// The end for those who read everything.
+    /// The high watermark.
     pub(super) end: Option<i64>,
-    /// The end for readers of committed records.
+    /// The last stable offset.
     pub(super) stable: Option<i64>,
-    /// Who reads it.
+    /// The ID of the assigned member.
     pub(in crate::verbs) member: Option<String>,
 }
 
-/// A group at one moment.
+/// A sample of a group's members and offsets.
 #[derive(Clone, Debug)]
 pub(in crate::verbs) struct Progress {
     pub(super) description: ApiResult<GroupDescription>,
@@ -49,17 +49,17 @@ pub(in crate::verbs) struct Progress {
     pub(super) at: Monotonic,
 }
 
-/// What is left to read in a partition.
+/// Whether a partition has unread records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Unread {
-    /// Records, the first of which was written then, in milliseconds since 1970.
+    /// The timestamp of the first unread record, in epoch milliseconds.
     Since(i64),
-    /// No record for this reader.
+    /// No unread record is visible at this isolation level.
     Nothing,
 }
 
 impl Place {
-    /// Where the group goes on.
+    /// The group's next offset: the committed one, or else the log start.
     pub(super) fn next(&self) -> Option<i64> {
         self.committed.or(self.start)
     }
@@ -71,7 +71,7 @@ impl Place {
         }
     }
 
-    /// Offsets that are left to read.
+    /// The lag in offsets.
     pub(in crate::verbs) fn lag(&self, isolation: IsolationLevel) -> Option<i64> {
         let (end, next) = self.end(isolation).zip(self.next())?;
         Some(end.saturating_sub(next).max(0))
@@ -79,7 +79,7 @@ impl Place {
 }
 
 impl Progress {
-    /// Asks for everything: also for partitions that a member reads and has not committed.
+    /// Takes a sample. Includes assigned partitions that have no committed offset.
     pub(in crate::verbs) async fn take(admin: &Admin, group: &GroupId) -> Result<Self, Failure> {
         let description = described(admin, group).await?;
         let mut places: BTreeMap<TopicPartition, Place> = BTreeMap::new();
@@ -112,14 +112,14 @@ impl Progress {
         Ok(Self { description, places, at })
     }
 
-    /// All that is left to read.
+    /// The total lag in offsets.
     pub(super) fn lag(&self, isolation: IsolationLevel) -> i64 {
         let lags = self.places.values().filter_map(|place| place.lag(isolation));
         lags.fold(0, i64::saturating_add)
     }
 
-    /// When the first record was written that the group has not read, by partition; nothing is said
-    /// of those that do not answer.
+    /// Fetches the timestamp of each partition's first unread record. Partitions that do not
+    /// respond are omitted.
     pub(super) async fn unread(
         &self,
         admin: &Admin,
@@ -141,7 +141,7 @@ impl Progress {
         if left.is_empty() {
             return Ok(unread);
         }
-        // One record of each partition, and no more bytes than that takes.
+        // Fetch one record per partition with the smallest possible response.
         let mut reader = Consumer::new(
             admin.client(),
             ConsumerConfig {
@@ -182,7 +182,7 @@ impl Progress {
         Ok(unread)
     }
 
-    /// Whether everything that somebody could read was read on since then, or nothing is left.
+    /// Whether every partition has either a new commit since `before` or no lag.
     fn has_moved_since(&self, before: &Self, isolation: IsolationLevel) -> bool {
         self.places.iter().all(|(partition, place)| {
             let earlier = before.places.get(partition).and_then(|place| place.committed);
@@ -191,8 +191,8 @@ impl Progress {
     }
 }
 
-/// Looks at groups again until all have moved, for `longest` at most: consumers commit every few
-/// seconds only.
+/// Resamples the groups until all have advanced or `longest` elapses. Consumers commit only every
+/// few seconds.
 pub(super) async fn look_again(
     admin: &Admin,
     groups: &BTreeMap<GroupId, Progress>,
@@ -220,7 +220,7 @@ pub(super) async fn look_again(
     }
 }
 
-/// What happened in a partition, or in several, between two looks.
+/// The records consumed and produced between two samples, in one or more partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Pace {
     pub(super) read: i64,
@@ -247,7 +247,7 @@ impl Pace {
         }
     }
 
-    /// Both together.
+    /// Adds two measurements.
     pub(super) fn and(self, other: Self) -> Self {
         Self {
             read: self.read.saturating_add(other.read),
@@ -257,13 +257,13 @@ impl Pace {
         }
     }
 
-    /// So many in a second.
+    /// Converts a count to a rate per second.
     pub(super) fn per_second(self, count: i64) -> i64 {
         let ms = i64::try_from(self.over.as_millis()).unwrap_or(i64::MAX).max(1);
         count.saturating_mul(1000) / ms
     }
 
-    /// Whether the lag grows or shrinks; `None` where there is none.
+    /// Describes the lag trend. `None` if there is no lag or no time has passed.
     pub(super) fn trend(self) -> Option<String> {
         let Self { read, written, lag, over } = self;
         Some(match written - read {
@@ -280,7 +280,7 @@ impl Pace {
     }
 }
 
-/// The paces of a group's partitions.
+/// Computes the rates of each of a group's partitions.
 pub(super) fn paces(
     before: &Progress,
     now: &Progress,

@@ -1,4 +1,4 @@
-//! How pipes do.
+//! `keld pipe list` and `keld pipe explain`: pipe status.
 
 use keld_client::Admin;
 use keld_pipes::{Counts, Kind, Pipe, State, Status};
@@ -10,17 +10,17 @@ use crate::moment;
 use crate::output::{Form, Rows};
 use crate::pipes::Pipes;
 
-/// Said where a pipe waits for somebody to run it.
+/// The hint for a pipe that no node is running.
 pub(super) const NOBODY: &str = "hint: no node has taken it up yet; nodes with keld.pipes.enable=true run pipes, and \
      `keld pipe run` does so here";
 
-/// What nodes say of a pipe.
+/// A pipe's status on each node.
 pub(super) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a Status)> {
     let own = state.statuses.iter().filter(|((name, _), _)| name == pipe);
     own.map(|((_, node), status)| (&**node, status)).collect()
 }
 
-/// Leaves out what nodes have said that are not there any more.
+/// Returns the pipe state without the statuses of nodes that have left the cluster.
 async fn living(pipes: &dyn Pipes, admin: &Admin) -> Result<State, Failure> {
     let mut state = pipes.state().await?;
     let brokers = admin.describe_cluster(false).await?.brokers;
@@ -36,7 +36,7 @@ fn sum<'a>(statuses: impl IntoIterator<Item = &'a Status>) -> Counts {
     all
 }
 
-/// In a word, and in a sentence if something is wrong.
+/// A pipe's overall state and the reason for any problem.
 fn word(state: &State, name: &str) -> (&'static str, String) {
     let statuses = statuses(state, name);
     let first = |state: &str| statuses.iter().find(|(_, status)| status.state == state);
@@ -52,7 +52,7 @@ fn word(state: &State, name: &str) -> (&'static str, String) {
     }
 }
 
-/// Where it comes from, and where it goes.
+/// A pipe's source and destination.
 fn way(pipe: &Pipe) -> (String, String) {
     match &pipe.way {
         keld_pipes::Way::In { kind, to, .. } => (kind.name.to_owned(), to.clone()),
@@ -93,7 +93,7 @@ pub(super) async fn list(
     Ok(())
 }
 
-/// What became of events, by pipe, node and class.
+/// Event counts by pipe, node and class.
 pub(super) fn counts(state: &State) -> Rows {
     let names = Counts::default().named().map(|(name, _)| name);
     let columns: Vec<&'static str> = ["pipe", "node", "class"].into_iter().chain(names).collect();
@@ -186,7 +186,7 @@ pub(super) async fn explain(
     Ok(())
 }
 
-/// What can be set.
+/// Prints the settings of a source or sink type.
 fn of_kind(console: &mut Console, what: &str, kind: &Kind, form: Form) {
     let mut rows = Rows::new(&["setting", "default", "what_it_is"]);
     for setting in kind.settings {

@@ -1,4 +1,4 @@
-//! `keld pipe test`: what each step makes of a sample.
+//! `keld pipe test`: shows each transform's output for sample input.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -16,7 +16,7 @@ use crate::files;
 use crate::output::Form;
 use crate::pipes::OpenPipes;
 
-/// A sample is no load.
+/// Maximum bytes read from standard input.
 const SAMPLE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Args)]
@@ -24,19 +24,19 @@ const SAMPLE_BYTES_MAX: u64 = 16 << 20;
     after_help = "Example:\n  echo '{\"level\":\"error\",\"msg\":\"no stock\"}' | keld pipe test shop.properties"
 )]
 pub(in crate::verbs) struct Trial {
-    /// The pipe's file.
+    /// Pipe properties file.
     file: String,
-    /// What its source would read [default: standard input].
+    /// Sample input file (default: standard input).
     #[arg(value_name = "SAMPLE")]
     sample: Option<String>,
-    /// A setting, over those of the file; may stand several times.
+    /// Pipe setting that overrides the file (repeatable).
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// A file of classes, where they are not those that are built in.
+    /// File with criticality classes to use instead of the built-in ones.
     #[arg(long, value_name = "FILE")]
     classes: Option<String>,
-    /// What `enrich` finds in a topic, instead of what the cluster has there: lines of a key, a tab, and a
-    /// value; may stand several times.
+    /// Lookup data for `enrich` to use instead of the cluster's topic: one tab-separated key and
+    /// value per line (repeatable).
     #[arg(long, value_name = "TOPIC=FILE")]
     records: Vec<String>,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(in crate::verbs) struct Trial {
     shown: Shown,
 }
 
-/// What the steps find that look something up.
+/// Loads the lookup data and schema that the pipe's transforms need.
 async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Result<Latest, Failure> {
     if trial.records.is_empty() && pipe.looked_up().next().is_some() {
         let admin = trial.connect.admin(env)?;
@@ -85,7 +85,7 @@ pub(super) async fn run(
     trial: Trial,
     open: OpenPipes,
 ) -> Outcome {
-    // Nobody is connected to.
+    // This client never connects.
     let pipes = open(env, Client::lazy(env.clone(), ClientConfig::new(Vec::new())));
     let classes = match &trial.classes {
         None => Classes::default(),
@@ -125,9 +125,9 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// What became of an item.
+/// The trace of one item through the pipe.
 struct Told {
-    /// As it came, and then after each step.
+    /// The input, followed by each transform and its output.
     steps: Vec<(String, String)>,
     end: BTreeMap<&'static str, String>,
 }

@@ -1,4 +1,4 @@
-//! Pieces of the input as records: a value, a key and a value, or a line of JSON.
+//! Converts input lines to records. A line is a value, a key and a value, or a JSON object.
 
 use bytes::Bytes;
 use keld_client::ProducerRecord;
@@ -8,18 +8,18 @@ use crate::failure::Failure;
 use crate::format::unescape;
 use crate::json_record;
 
-/// How pieces are read, and what was odd about them.
+/// The line parser, with statistics for warnings.
 #[derive(Debug)]
 pub(super) struct Records<'a> {
     verb: &'a Produce,
-    /// What all records have in common.
+    /// The fields common to all records.
     template: ProducerRecord,
     key_delimiter: Vec<u8>,
-    /// Pieces read.
+    /// The number of lines read.
     number: u64,
-    /// Pieces without the delimiter behind a key, and the first of them.
+    /// The count of lines without a key delimiter, and the number of the first.
     without_key: Option<(u64, u64)>,
-    /// The topic that lines of JSON come from.
+    /// The source topic named in the JSON lines.
     origin: Option<String>,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Records<'a> {
         Ok(Self { verb, template, key_delimiter, number: 0, without_key: None, origin: None })
     }
 
-    /// The record of a piece; `None` for an empty line between those of JSON.
+    /// Parses a line. Returns `None` for a blank line in JSON input.
     pub(super) fn read(&mut self, piece: Vec<u8>) -> Result<Option<ProducerRecord>, Failure> {
         self.number += 1;
         if !self.verb.json {
@@ -86,7 +86,7 @@ impl<'a> Records<'a> {
         Ok(record)
     }
 
-    /// What to tell about the input once it was read.
+    /// A warning about lines without a key, to print after all input is read.
     pub(super) fn doubt(&self) -> Option<String> {
         let (count, first) = self.without_key?;
         let delimiter = self.verb.key_delimiter.as_deref().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What of a node, and of a cluster's ACLs, is open to whom.
+//! Finds insecure node configs and overly broad ACLs.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use keld_config::{AuthorizationConfig, ClientAuth, HttpConfig, Listener, NodeCon
 use keld_security::acl::{Acl, AclOperation, Permission, ResourceType, WILDCARD};
 use keld_types::Principal;
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Level {
-    /// Somebody whom nobody knows may do everything.
+    /// An unauthenticated client has broad access.
     Critical,
-    /// More is open than should be.
+    /// Access is broader than it should be.
     Warning,
-    /// Worth knowing.
+    /// Informational.
     Note,
 }
 
@@ -27,24 +27,25 @@ impl Level {
     }
 }
 
-/// Something that is open, to whom, to do what, and how to close it.
+/// An exposure: the resource, the exposed audience, the permitted actions and the fix.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Finding {
     pub(super) level: Level,
     pub(super) open: String,
     pub(super) to: String,
     pub(super) may: String,
-    /// Lines of configuration, or commands.
+    /// Config lines or commands that fix the exposure.
     pub(super) remedy: String,
 }
 
-/// Each with where it is so; nowhere in particular where there is no place.
+/// Findings with the brokers that they apply to. The list is empty if a finding is not
+/// broker-specific.
 pub(super) type Findings = BTreeMap<Finding, Vec<String>>;
 
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// By which clients of a listener are known.
+/// How a listener authenticates clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum KnownBy {
     Nothing,
@@ -52,13 +53,13 @@ enum KnownBy {
     Login { is_encrypted: bool },
 }
 
-/// What somebody may do who is nobody.
+/// The access of an anonymous client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Anonymous {
     Everything,
-    /// What no ACL is about.
+    /// Any resource without an ACL.
     Unmentioned,
-    /// What ACLs say.
+    /// Only the access that ACLs grant.
     Little,
 }
 
@@ -85,7 +86,7 @@ fn known_by(config: &NodeConfig, listener: &Listener) -> KnownBy {
     }
 }
 
-/// What is open of a node by its options. `acls` are the cluster's, where they are known.
+/// Audits a node's config. `acls` are the cluster's ACLs, if known.
 pub(super) fn node(config: &NodeConfig, acls: Option<&[Acl]>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let anonymous = Anonymous::of(config.authorization.as_ref());
@@ -137,7 +138,7 @@ pub(super) fn node(config: &NodeConfig, acls: Option<&[Acl]>) -> Vec<Finding> {
     findings
 }
 
-/// A listener whose clients are nobody.
+/// Audits a listener without authentication.
 fn unknown(config: &NodeConfig, listener: &Listener, anonymous: Anonymous) -> Option<Finding> {
     let is_of_nodes = config.is_controller_listener(&listener.name);
     let (level, may) = match (anonymous, listener.is_local()) {
@@ -174,7 +175,7 @@ fn unknown(config: &NodeConfig, listener: &Listener, anonymous: Anonymous) -> Op
     Some(Finding { level, open: listener.to_string(), to, may: may.to_owned(), remedy })
 }
 
-/// The map of all listeners with another protocol for one of them.
+/// Formats `listener.security.protocol.map` with one listener's protocol changed.
 fn protocols(config: &NodeConfig, changed: &Listener, protocol: &str) -> String {
     let pairs = config.listeners.iter().map(|listener| {
         let own = if listener.name == changed.name { protocol } else { listener.protocol.name() };
@@ -200,7 +201,7 @@ fn http(config: &HttpConfig, option: &str, may: &str) -> Vec<Finding> {
     open.map(|listener| finding(listener.at.port, format!("{option} {}", listener.at))).collect()
 }
 
-/// Entries that give everybody what few should have.
+/// Reports ACLs that grant broad access to all users.
 pub(super) fn acls(acls: &[Acl]) -> Vec<Finding> {
     let is_much = |acl: &&Acl| {
         use AclOperation::{Describe, DescribeConfigs, IdempotentWrite};

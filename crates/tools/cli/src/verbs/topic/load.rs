@@ -1,9 +1,9 @@
-//! `keld topic load`: brings back what `keld topic save` has kept, into a topic of any cluster.
+//! `keld topic load`: restores a `keld topic save` archive into a topic of any cluster.
 //!
-//! The file is read twice: first every sum is checked, so that nothing is written of a damaged file
-//! unless that was asked for. Batches are sent as they are, small ones joined; the last of each partition
-//! waits until all in-sync replicas have it, and with it all before it. The offsets of the answers tell
-//! whether anything was lost on the way, or came in between.
+//! The file is read twice. The first pass verifies every checksum, so a damaged file is loaded only
+//! with `--salvage`. Batches are then sent unchanged, except that small ones are merged. Each
+//! partition's last batch uses `acks=all`, which also covers the earlier ones. The acknowledged
+//! offsets reveal lost records and concurrent writers.
 
 mod joining;
 mod sending;
@@ -33,7 +33,7 @@ use crate::shared::{topic_name, words};
 use crate::stop::Stop;
 use crate::verbs::{Connect, Shown};
 
-/// Set only once the records are there: under it brokers would replace their timestamps.
+/// Set only after loading, because `LogAppendTime` would overwrite the saved timestamps.
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 #[derive(Debug, Args)]
@@ -41,27 +41,27 @@ pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
     after_help = "Examples:\n  keld topic load orders.keld                # the topic, as it was\n  keld topic load orders.keld --as copy -b other:9092\n  keld topic load orders.keld --check        # only says what the file has\n\nOffsets are as they were if the topic began at 0 and has no gaps; what differs is told."
 )]
 pub(in crate::verbs) struct Load {
-    /// A file of `keld topic save`.
+    /// File written by `keld topic save`.
     file: PathBuf,
-    /// The topic's name, if it shall be another.
+    /// Load into this topic instead of the original name.
     #[arg(long = "as", value_name = "TOPIC")]
     topic: Option<String>,
-    /// Only check the file and say what it has.
+    /// Only verify the file and show its contents.
     #[arg(long)]
     check: bool,
-    /// Go on where an interrupted load ended; nobody else may have written to the topic.
+    /// Resume an interrupted load. No other producer may have written to the topic.
     #[arg(long, conflicts_with = "append")]
     resume: bool,
-    /// Add to what the topic has already.
+    /// Append to a topic that already has records.
     #[arg(long)]
     append: bool,
-    /// Bring back what can be read of a damaged file.
+    /// Load the readable parts of a damaged file.
     #[arg(long)]
     salvage: bool,
-    /// Replicas of a topic that is made; the broker's `default.replication.factor` when left out.
+    /// Replication factor of a new topic (default: the broker's `default.replication.factor`).
     #[arg(short, long)]
     replicas: Option<i16>,
-    /// Leave out the settings that were saved.
+    /// Do not restore the saved topic configs.
     #[arg(long)]
     no_configs: bool,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, load: Load) -> Outcome
     let name = topic_name(load.topic.as_deref().unwrap_or(&topic.name))?;
     let admin = load.connect.admin(env)?;
     let is_new = prepare(console, &admin, &name, &topic, &load).await?;
-    // Nothing is in a new one, and the broker that is asked may not know it yet.
+    // A new topic is empty, and the broker may not have its metadata yet.
     let places = match is_new {
         true => BTreeMap::new(),
         false => places(&admin, &name, &load).await?,
@@ -128,7 +128,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, load: Load) -> Outcome
     Ok(())
 }
 
-/// Checks the whole file.
+/// Verifies the whole file.
 async fn look(console: &mut Console, env: &Env, load: &Load) -> Result<Contents, Failure> {
     let file = load.file.display();
     let mut progress = Progress::new(&env.clock);
@@ -200,7 +200,8 @@ fn print(console: &mut Console, topic: &SavedTopic, contents: &Contents, form: F
     }
 }
 
-/// Makes the topic if it is not there, or looks whether it may be written to; whether it is new.
+/// Creates the topic, or checks that the existing one has enough partitions. Returns whether it was
+/// created.
 async fn prepare(
     console: &mut Console,
     admin: &Admin,
@@ -229,7 +230,7 @@ async fn prepare(
     Ok(true)
 }
 
-/// Makes a topic like one that was saved; gives the number of its partitions.
+/// Creates a topic from saved metadata and returns its partition count.
 pub(super) async fn create(
     admin: &Admin,
     name: &TopicName,
@@ -288,7 +289,7 @@ async fn places(
     Ok(places)
 }
 
-/// Sets it once the records are there.
+/// Sets `message.timestamp.type`. Call this after loading the records.
 pub(super) async fn set_timestamp_type(admin: &Admin, name: &TopicName, kind: &str) -> Outcome {
     let resource = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
     let change = vec![(TIMESTAMP_TYPE.to_owned(), ConfigOperation::Set(kind.to_owned()))];

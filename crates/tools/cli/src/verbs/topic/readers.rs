@@ -1,4 +1,4 @@
-//! `keld topic readers`: which groups read a topic, and how far behind they are.
+//! `keld topic readers`: the groups that consume a topic and their lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,16 +21,17 @@ use crate::verbs::consume::bounds;
 use crate::verbs::group::described;
 use crate::verbs::{Connect, Shown};
 
-/// Groups that are asked about at the same time.
+/// Maximum number of groups queried concurrently.
 const ASKED_MAX: usize = 16;
 
-/// Groups whose offsets are asked for with one request, and from which version of it on that can be.
+/// Maximum groups per `OffsetFetch` request. `SEVERAL_VERSION` is the request version used for such
+/// batches.
 const GROUPS_MAX: usize = 1_000;
 const SEVERAL_VERSION: i16 = 9;
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Readers {
-    /// The topic.
+    /// Topic name.
     topic: String,
     #[command(flatten)]
     connect: Connect,
@@ -66,24 +67,24 @@ pub(super) async fn run(console: &mut Console, env: &Env, readers: Readers) -> O
     Ok(())
 }
 
-/// A group that reads a topic, or did.
+/// A group that consumes a topic or has offsets for it.
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) group: GroupListing,
-    /// Members that have partitions of it.
+    /// The number of members assigned partitions of the topic.
     pub(super) members: usize,
     partitions: usize,
-    /// Nothing where brokers do not tell.
+    /// Null if the brokers do not report it.
     lag: Value,
 }
 
-/// The first and the next offset of each partition.
+/// The start and end offsets of each partition.
 type Bounds = BTreeMap<i32, (i64, i64)>;
 
-/// What a group has committed of a topic, by partition.
+/// A group's committed offsets for a topic, by partition.
 type Committed = BTreeMap<i32, i64>;
 
-/// The groups of all kinds that have to do with a topic.
+/// Finds the groups of any type that consume a topic or have offsets for it.
 pub(super) async fn found(admin: &Admin, topic: &TopicName) -> Result<Vec<Reader>, Failure> {
     let groups = admin.list_groups(&[], &[]).await?;
     let bounds = bounds(admin, topic).await?;
@@ -92,7 +93,7 @@ pub(super) async fn found(admin: &Admin, topic: &TopicName) -> Result<Vec<Reader
     let asked = stream::iter(groups).map(|group| async move {
         match group.group_type.to_lowercase().as_str() {
             "share" => of_share_group(admin, topic, group).await,
-            // What else there may be has offsets like these.
+            // All other group types commit ordinary offsets.
             _ => {
                 let own = committed.get(group.group.as_str());
                 of_group(admin, topic, group, own.cloned().unwrap_or_default(), bounds).await
@@ -103,7 +104,8 @@ pub(super) async fn found(admin: &Admin, topic: &TopicName) -> Result<Vec<Reader
     Ok(found.into_iter().flatten().collect())
 }
 
-/// What groups have committed of the topic. Each broker tells of those that it coordinates.
+/// Fetches the groups' committed offsets for the topic. Each broker responds for the groups that it
+/// coordinates.
 async fn committed(
     admin: &Admin,
     topic: &TopicName,
@@ -149,7 +151,7 @@ async fn of_group(
     committed: Committed,
     bounds: &Bounds,
 ) -> Result<Option<Reader>, Failure> {
-    // One without members has nothing but its offsets.
+    // An empty group has only offsets, so skip the describe call.
     let members = match group.state.as_str() {
         "Empty" | "Dead" => Vec::new(),
         _ => described(admin, &group.group).await?.map(|found| found.members).unwrap_or_default(),

@@ -1,8 +1,8 @@
-//! `keld topic rename`: a topic under another name, for topics without traffic; and `keld topic copy`.
+//! `keld topic rename`, for topics without traffic, and `keld topic copy`.
 //!
-//! Brokers cannot rename, so its records are copied to a new topic as they are stored, committed
-//! offsets go with them, and only then the old one is deleted. Whatever fails before leaves the old
-//! topic as it was and the new one away.
+//! Brokers cannot rename a topic. Its batches and committed offsets are copied to a new topic, and
+//! only then is the old one deleted. A failure before that leaves the old topic unchanged and
+//! deletes the new one.
 
 use std::collections::BTreeMap;
 
@@ -27,9 +27,9 @@ use crate::verbs::{Connect, Shown};
     after_help = "Its records are copied, so it takes as long as `keld topic save`, and as much of the disks again.\nNobody may write to the topic or read it meanwhile; groups go on where they were."
 )]
 pub(in crate::verbs) struct Rename {
-    /// The topic.
+    /// Topic to rename.
     topic: String,
-    /// Its new name.
+    /// New topic name.
     to: String,
     #[command(flatten)]
     connect: Connect,
@@ -39,9 +39,9 @@ pub(in crate::verbs) struct Rename {
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Copy {
-    /// The topic.
+    /// Topic to copy.
     topic: String,
-    /// The name of its copy.
+    /// Name of the new topic.
     to: String,
     #[command(flatten)]
     connect: Connect,
@@ -51,7 +51,7 @@ pub(in crate::verbs) struct Copy {
 
 type Ends = BTreeMap<TopicPartition, i64>;
 
-/// What groups have committed of a topic.
+/// The committed offsets for a topic, by group.
 type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
 
 pub(super) async fn run(console: &mut Console, env: &Env, rename: Rename) -> Outcome {
@@ -102,7 +102,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, rename: Rename) -> Out
     Ok(())
 }
 
-/// Copies what there is now.
+/// Copies the records up to the current end offsets.
 pub(super) async fn run_copy(console: &mut Console, env: &Env, verb: Copy) -> Outcome {
     let (from, to) = (topic_name(&verb.topic)?, topic_name(&verb.to)?);
     let admin = verb.connect.admin(env)?;
@@ -138,7 +138,8 @@ async fn delete(admin: &Admin, name: &TopicName) -> Outcome {
     Ok(())
 }
 
-/// The offsets of groups; an error when one of them is at work, or is of a kind that keeps more.
+/// Fetches the groups' offsets. Fails for an active group or a share group, which has more state
+/// than offsets.
 async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failure> {
     let mut committed = Committed::new();
     for reader in readers::found(admin, topic).await? {
@@ -229,12 +230,12 @@ async fn copy(
     Ok(Copied { records: sending.records, offsets: offsets.collect() })
 }
 
-/// Where offsets of a partition are in its copy, which begins at 0 and has no gaps.
+/// Translates a partition's offsets to those of its copy, which starts at 0 and has no gaps.
 #[derive(Debug, Default)]
 struct Offsets {
-    /// Those that are looked for, and where they are once that is known.
+    /// The offsets to translate, each with its result once known.
     wanted: BTreeMap<i64, Option<i64>>,
-    /// Records so far.
+    /// The number of records copied so far.
     next: i64,
 }
 
@@ -243,7 +244,7 @@ impl Offsets {
         Self { wanted: wanted.map(|offset| (offset, None)).collect(), next: 0 }
     }
 
-    /// A batch goes to the copy.
+    /// Accounts for a copied batch.
     fn pass(&mut self, batch: &RecordBatch) -> Outcome {
         let header = batch.header();
         let (base, end) = (header.base_offset.get(), header.next_offset().get());
@@ -269,7 +270,7 @@ impl Offsets {
         Ok(())
     }
 
-    /// What is behind all records is behind all records of the copy.
+    /// Maps offsets past the last record to the end of the copy.
     fn finish(self) -> BTreeMap<i64, i64> {
         let places = self.wanted.into_iter();
         places.map(|(offset, place)| (offset, place.unwrap_or(self.next))).collect()
@@ -301,7 +302,7 @@ mod tests {
     fn committed_offsets_go_to_the_same_records() {
         let wanted = [0, 5, 6, 8, 9, 11, 14, 15, 20];
         let mut offsets = Offsets::new(wanted.into_iter());
-        // What was before 5, between 7 and 10 and at 13 was compacted away.
+        // Compaction removed the offsets before 5, between 7 and 10, and 13.
         for batch in [batch(&[5, 6, 7]), batch(&[10, 11, 12, 14])] {
             offsets.pass(&batch).expect("readable");
         }

@@ -1,7 +1,8 @@
-//! `keld topic save`: a topic into a file, with records, offsets, timestamps, headers and settings.
+//! `keld topic save`: writes a topic's configs and records, with offsets, timestamps and headers,
+//! to a file.
 //!
-//! Batches go into the file as the log has them, compressed as they are. The file is the state: a save
-//! goes on where its last whole frame ends, whether it was interrupted or is done again a day later.
+//! Batches are written in log format without recompression. The file is the only state: a save
+//! resumes after the last intact frame, both after an interruption and as an incremental backup.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,13 +33,13 @@ use crate::shared::{topic_name, words};
 use crate::stop::Stop;
 use crate::verbs::{Connect, Shown};
 
-/// Partitions that are read at the same time.
+/// Maximum number of partitions read concurrently.
 const READERS_MAX: usize = 4;
 
-/// Bytes of batches that have one sum: what a changed byte costs at most, but for a larger batch.
+/// Target frame size in bytes. Each frame has one checksum, so a corrupt byte loses one frame.
 const FRAME_BYTES: usize = 256 * 1024;
 
-/// Frames that wait for the disk.
+/// Maximum number of frames queued for the writer thread.
 const FRAMES_AHEAD_MAX: usize = 64;
 
 #[derive(Debug, Args)]
@@ -46,9 +47,9 @@ const FRAMES_AHEAD_MAX: usize = 64;
     after_help = "Examples:\n  keld topic save orders                     # into orders.keld\n  keld topic save orders /backup/orders.keld\n\nRun it again after an interruption, or a day later: it adds what the file does not have yet.\nRecords of transactions are saved once they are committed. `keld topic load` brings them back."
 )]
 pub(in crate::verbs) struct Save {
-    /// The topic.
+    /// Topic name.
     topic: String,
-    /// The file [default: TOPIC.keld].
+    /// Output file (default: TOPIC.keld).
     file: Option<PathBuf>,
     #[command(flatten)]
     connect: Connect,
@@ -63,7 +64,7 @@ struct Frame {
     next: i64,
 }
 
-/// A stretch of a partition that is not in the file yet.
+/// An offset range of a partition that is not in the file yet.
 #[derive(Clone, Debug)]
 struct Wanted {
     partition: TopicPartition,
@@ -139,7 +140,7 @@ fn tell(
     ));
 }
 
-/// The topic with its own settings.
+/// Describes a topic with its config overrides.
 pub(super) async fn describe(
     admin: &Admin,
     name: &TopicName,
@@ -156,7 +157,7 @@ pub(super) async fn describe(
     let resource = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
     let mut configs = BTreeMap::new();
     for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
-        // 1: set for the topic itself.
+        // Config source 1 is a topic override.
         let is_own = |entry: &ConfigEntry| entry.source == 1 && !is_of_links(&entry.name);
         let own = entries?.into_iter().filter(is_own);
         configs.extend(own.filter_map(|entry| Some((entry.name, entry.value?))));
@@ -184,7 +185,7 @@ fn check_same(known: &Contents, topic: &SavedTopic, path: &Path) -> Outcome {
     Err(Failure::failed(reason).with_hint("name another file behind the topic"))
 }
 
-/// What the file does not have.
+/// Computes the offset ranges missing from the file.
 async fn wanted(
     console: &mut Console,
     admin: &Admin,
@@ -219,7 +220,7 @@ async fn wanted(
     Ok(wanted)
 }
 
-/// What came of it.
+/// The result of a save.
 struct Written {
     records: u64,
     bytes: u64,
@@ -235,8 +236,8 @@ struct Copying<'a> {
 }
 
 impl Copying<'_> {
-    /// Copies until all is there, something fails, or the command shall end. What is in the file then
-    /// is whole either way.
+    /// Copies until completion, an error or a stop request. The file ends on a frame boundary in
+    /// every case.
     async fn copy(
         &mut self,
         console: &mut Console,
@@ -261,7 +262,7 @@ impl Copying<'_> {
                 records += count;
                 bytes += size;
             }
-            // The reading ends when nobody takes frames any more.
+            // Dropping the receiver stops the readers.
             drop(waiting);
             let written = written.and_then(|()| writer.sync());
             over.send((writer, records, bytes, written)).ok();
@@ -300,7 +301,7 @@ impl Copying<'_> {
         let Ok((mut writer, records, bytes, written)) = end.await else {
             return (is_stopped, Written { records: 0, bytes: 0, outcome: Err(Failure::Silent) });
         };
-        // A full disk ends the reading, too: what it says is the reason.
+        // A write error, such as a full disk, also stops the readers, so report it first.
         let mut outcome = written.map_err(Failure::from).and(outcome);
         if outcome.is_ok() && !is_stopped {
             let ended = self.env.block("end the file", move || writer.end()).await;
@@ -310,8 +311,8 @@ impl Copying<'_> {
     }
 }
 
-/// Reads a stretch; ends early when nobody takes frames any more. While what one answer brought is
-/// handed on, the next is under way.
+/// Reads an offset range, fetching ahead while the previous response is queued. Stops early if the
+/// writer is gone.
 async fn read(
     admin: &Admin,
     wanted: Wanted,
@@ -348,7 +349,7 @@ async fn read(
     }
 }
 
-/// Makes frames of batches; whether somebody still takes them.
+/// Groups batches into frames and queues them. Returns `false` if the writer is gone.
 async fn hand_on(
     partition: i32,
     (at, batches): (i64, Vec<RecordBatch>),

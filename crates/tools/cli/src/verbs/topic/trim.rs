@@ -1,4 +1,4 @@
-//! `keld topic trim`: deletes the oldest records of a topic, up to a place or a time.
+//! `keld topic trim`: deletes a topic's oldest records, up to an offset or a time.
 
 use clap::Args;
 use keld_client::OffsetSpec;
@@ -15,16 +15,16 @@ use crate::verbs::{Connect, Shown};
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Trim {
-    /// The topic.
+    /// Topic name.
     topic: String,
-    /// Only this partition; may stand several times.
+    /// Trim only this partition (repeatable).
     #[arg(short, long)]
     partition: Vec<i32>,
-    /// The first record that stays: latest for none, an offset, -N from the end, a time
-    /// (2026-05-01T00:00:00, UTC), or so long ago (2h, 3d).
+    /// First record to keep: an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), a
+    /// duration ago (2h, 3d), or latest to keep none.
     #[arg(long, allow_hyphen_values = true)]
     to: String,
-    /// Delete them.
+    /// Delete the records.
     #[arg(long)]
     execute: bool,
     #[command(flatten)]

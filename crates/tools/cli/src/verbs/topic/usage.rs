@@ -1,4 +1,4 @@
-//! `keld topic usage`: what topics take of the disks, and how fast they grow.
+//! `keld topic usage`: disk usage and growth rates per topic.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -23,12 +23,12 @@ use crate::verbs::{Connect, Shown};
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Usage {
-    /// Topics; all when left out.
+    /// Topic names (default: all).
     names: Vec<String>,
-    /// Internal topics too.
+    /// Include internal topics.
     #[arg(short, long)]
     all: bool,
-    /// How long rates are taken over; 0 for none.
+    /// Sampling time for the rates, in seconds. 0 omits them.
     #[arg(long, value_name = "SECONDS", default_value_t = 2)]
     over: u32,
     #[command(flatten)]
@@ -71,24 +71,24 @@ async fn answer(
     Ok(())
 }
 
-/// What a topic has.
+/// A topic's size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Size {
     partitions: usize,
-    /// Offsets, of which compaction may have removed some.
+    /// The number of offsets, including any that compaction removed.
     records: i64,
-    /// The next offsets of all partitions together.
+    /// The sum of the partitions' end offsets.
     written: i64,
-    /// Of all replicas; none where no broker tells.
+    /// The size of all replicas, or `None` if no broker reports it.
     bytes: Option<i64>,
 }
 
-/// All topics at one moment.
+/// A sample of all topics' sizes.
 #[derive(Clone, Debug)]
 struct Look {
     at: Monotonic,
     topics: BTreeMap<TopicName, Size>,
-    /// What is missing, and why.
+    /// Warnings about missing data.
     silent: Vec<String>,
 }
 
@@ -108,7 +108,7 @@ impl Look {
         for (name, described) in admin.describe_topics(&listed).await? {
             let found = match described {
                 Ok(found) => found,
-                // One that is gone since the list was made.
+                // The topic was deleted after it was listed.
                 Err(_) if names.is_empty() => continue,
                 Err(error) => {
                     return Err(Failure::failed(format!("topic {name}: {}", words(&error)))
@@ -139,7 +139,7 @@ impl Look {
         for (id, found) in brokers.iter().zip(join_all(looks).await) {
             let directories = match found {
                 Ok(found) => found.into_values().flatten(),
-                // One that has just died, or tells its disks to few.
+                // The broker may have just failed, or may deny access to its log directories.
                 Err(error) => {
                     silent.push(format!("sizes are without those of broker {id}: {error}"));
                     continue;
@@ -156,8 +156,8 @@ impl Look {
         Ok(Self { at: admin.client().env().clock.monotonic(), topics, silent })
     }
 
-    /// All topics, as nodes of Keld know them without being asked for each partition; nothing where one of
-    /// them does not tell.
+    /// Gets all topic sizes from Keld's diagnostics, which avoids per-partition queries. Returns
+    /// `None` if any node does not provide them.
     async fn told(admin: &Admin, all: bool) -> Result<Option<Self>, Failure> {
         let listed = admin.list_topics(all).await?.into_iter();
         let mut topics: BTreeMap<TopicName, Size> = listed
@@ -165,7 +165,7 @@ impl Look {
             .collect();
         for (_, lines) in figures::ask(admin, &Question::Sizes).await {
             let lines = lines.unwrap_or_default();
-            // The first line says how many follow.
+            // The first line is a count of the following lines.
             let Some((_, rows)) = lines.split_first() else { return Ok(None) };
             for row in rows {
                 let Some(size) = topics.get_mut(row["topic"].as_str().unwrap_or_default()) else {
@@ -182,7 +182,7 @@ impl Look {
     }
 }
 
-/// The largest first.
+/// Builds the table, largest topic first.
 fn rows(before: &Look, now: &Look, form: Form) -> Rows {
     let seconds = now.at.saturating_sub(before.at).as_secs_f64();
     let mut topics: Vec<(&TopicName, &Size)> = now.topics.iter().collect();
@@ -195,7 +195,7 @@ fn rows(before: &Look, now: &Look, form: Form) -> Rows {
             (seconds > 0.0).then(|| ((now - before) as f64 / seconds).round() as i64)
         };
         let records_rate = rate(size.written, earlier.written);
-        // Files that retention has removed meanwhile make it less than nothing.
+        // The rate is negative if retention deleted segments in between.
         let both = size.bytes.zip(earlier.bytes);
         let bytes_rate = both.and_then(|(now, before)| rate(now, before));
         let shown = |number: Option<i64>, people: fn(u64) -> String| -> Value {

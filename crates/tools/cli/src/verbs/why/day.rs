@@ -1,4 +1,4 @@
-//! The last 24 hours of something, as all nodes together tell of them.
+//! The 24-hour metric history of a topic, group, client or cluster, merged from all nodes.
 
 use jiff::Zoned;
 use keld_client::Admin;
@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use crate::figures;
 use crate::moment;
 
-/// Signs of a drawn day, the lowest first.
+/// Sparkline characters, lowest first.
 const SIGNS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// Signs of a line: half an hour each where all of the day is known.
+/// The sparkline width: half an hour per character for a full day.
 const WIDTH: usize = 48;
 
-/// A figure, how nodes' parts of it come together, and what people call it.
+/// Each metric's name, cross-node aggregation and display unit.
 const FIGURES: [(&str, Merge, &str); 7] = [
     ("written", Merge::Sum, "records a minute"),
     ("lag", Merge::Largest, "records not read"),
@@ -25,7 +25,7 @@ const FIGURES: [(&str, Merge, &str); 7] = [
     ("out_of_sync", Merge::Sum, "partitions with replicas out of sync"),
 ];
 
-/// See the module's documentation.
+/// The merged 24-hour series of each metric.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Days(pub(super) Vec<Day>);
 
@@ -33,7 +33,7 @@ impl Days {
     pub(super) async fn take(admin: &Admin, about: &Subject) -> Self {
         let mut days: Vec<Day> = Vec::new();
         for (_, lines) in figures::ask(admin, &Question::Day(about.clone())).await {
-            // What a node that is away has seen is missing, as it is itself.
+            // The history of an unreachable node is omitted.
             for day in lines.unwrap_or_default().iter().filter_map(read) {
                 let how = FIGURES.iter().find(|(name, ..)| *name == day.figure);
                 let how = how.map_or(Merge::Sum, |(_, how, _)| *how);
@@ -54,12 +54,12 @@ impl Days {
         self.0.iter().find(|day| day.figure == figure)
     }
 
-    /// Since when a figure has been like this.
+    /// The time since which a metric has satisfied `is_so`.
     pub(super) fn since(&self, figure: &str, is_so: impl Fn(u64) -> bool) -> Option<i64> {
         self.of(figure)?.since(is_so)
     }
 
-    /// What a figure was in the last whole minute, or is in the first one.
+    /// A metric's value in the last complete minute, or in the current one if it is the first.
     pub(super) fn last(&self, figure: &str) -> u64 {
         let values = self.of(figure).map_or(&[][..], |day| &day.values);
         values.iter().rev().nth(1).or(values.last()).copied().unwrap_or_default()
@@ -75,7 +75,7 @@ impl Days {
         self.0.iter().map(day).collect()
     }
 
-    /// For people: the curve, and its highest point.
+    /// Formats each non-zero metric as a sparkline with its peak.
     pub(super) fn lines(&self, now: &Zoned) -> Vec<String> {
         let drawn = self.0.iter().filter(|day| day.values.iter().any(|value| *value > 0));
         drawn.map(|day| line(day, now)).collect()

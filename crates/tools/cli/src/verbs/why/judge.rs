@@ -1,4 +1,4 @@
-//! What follows from what was seen.
+//! Derives the causes of delay from the nodes' samples.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +11,20 @@ use super::keys::HotKey;
 use super::seen::{ClientSeen, QuotaSeen, Seen};
 use crate::verbs::group::Open;
 
-/// Somebody waits in so many of a hundred looks: it matters.
+/// The minimum percentage of samples with a waiting producer for waits to be reported.
 const AWAITED_PERCENT_MIN: i64 = 5;
 
-/// What is behind at least so many of a hundred waits is their reason.
+/// The minimum percentage of waits that a disk or follower must account for to be named as the
+/// cause.
 const REASON_PERCENT_MIN: i64 = 50;
 
-/// An open transaction that was silent for so long holds readers up.
+/// The minimum idle time of an open transaction that is reported as blocking consumers.
 const SILENT_MS_MIN: i64 = 3_000;
 
-/// A quota is used up from here on.
+/// The usage percentage at which a quota counts as exhausted.
 const QUOTA_PERCENT_MIN: i64 = 100;
 
-/// What a topic is judged by.
+/// The input of a topic's diagnosis.
 pub(super) struct Facts<'a> {
     pub(super) topic: &'a TopicDescription,
     pub(super) seen: &'a Seen,
@@ -38,7 +39,7 @@ fn count(number: usize, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Everything that holds a topic up, the worst first.
+/// Returns all causes of delay for a topic, most severe first.
 pub(super) fn topic(facts: &Facts<'_>) -> Vec<Cause> {
     let mut causes = Vec::new();
     causes.extend(leaderless(facts.topic));
@@ -64,7 +65,7 @@ fn leaderless(topic: &TopicDescription) -> Option<Cause> {
     })
 }
 
-/// Whom producers wait for: disks, and followers.
+/// Reports the disks and followers that producers wait for.
 fn waits(facts: &Facts<'_>) -> Vec<Cause> {
     let partitions = &facts.seen.partitions;
     let looks: i64 = partitions.iter().map(|partition| partition.looks).max().unwrap_or_default();
@@ -116,7 +117,7 @@ fn waits(facts: &Facts<'_>) -> Vec<Cause> {
     causes.into_iter().map(|(_, cause)| cause).collect()
 }
 
-/// Clients that were told to wait, and limits of topics that are used up.
+/// Reports throttled clients and exhausted topic quotas.
 pub(super) fn quotas(seen: &Seen, days: &Days) -> Vec<Cause> {
     let since_ms = days.since("quota_percent", |percent| percent >= 100);
     let mut paused: BTreeMap<(&str, &str, &str, i64), i64> = BTreeMap::new();
@@ -220,7 +221,7 @@ fn out_of_sync(facts: &Facts<'_>) -> Vec<Cause> {
         .collect()
 }
 
-/// What holds the whole cluster up, as far as its figures show it.
+/// Returns the cluster-wide causes of delay that the metrics show.
 pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
     let mut causes = Vec::new();
     let out_of_sync = days.of("out_of_sync").and_then(|day| day.values.last().copied());
@@ -257,12 +258,12 @@ pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
     causes
 }
 
-/// How much is written, for people.
+/// Summarizes the write traffic.
 pub(super) fn traffic(days: &Days) -> String {
     format!("{} records were written in the last minute", days.last("written"))
 }
 
-/// How writing goes where nothing holds it up.
+/// Summarizes produce throughput and latency, for when no cause is found.
 pub(super) fn writing(seen: &Seen) -> String {
     let writes = seen.clients.iter().filter(|client| client.api == "Produce");
     let (requests, took) = writes.fold((0, 0), |(requests, took), client| {

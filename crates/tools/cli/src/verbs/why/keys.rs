@@ -1,4 +1,4 @@
-//! Which key most of the last records of a partition have.
+//! Finds a hot key among a partition's latest records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,17 +8,17 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use crate::failure::Failure;
 
-/// Records that are looked at, and for how long.
+/// The number of records sampled. `PATIENCE` is the sampling timeout.
 const RECORDS: i64 = 1_000;
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// From this part on a key is one that matters.
+/// The minimum share of a hot key, in percent.
 const PERCENT_MIN: usize = 30;
 
-/// Letters of a key that are shown.
+/// Maximum number of key characters shown.
 const SHOWN_MAX: usize = 60;
 
-/// A key, and how many of a hundred records have it.
+/// A key and the percentage of records that have it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct HotKey {
     pub(super) key: String,

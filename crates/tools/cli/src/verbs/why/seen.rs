@@ -1,4 +1,4 @@
-//! What nodes saw while they looked.
+//! Collects live samples from the nodes.
 
 use std::collections::BTreeMap;
 
@@ -10,31 +10,33 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::figures;
 
-/// A partition has most of what is written from this part on, and so many times what others have.
+/// A hot partition has at least this percentage of the writes, and `HOT_TIMES` times the mean of
+/// the others.
 const MOST_PERCENT: i64 = 50;
 const HOT_TIMES: i64 = 4;
-/// Fewer records say nothing.
+/// The minimum number of records needed to detect a hot partition.
 const RECORDS_MIN: i64 = 50;
 
-/// A partition, as its leader saw it.
+/// A leader's samples of one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct PartitionSeen {
     pub(super) index: i32,
     pub(super) leader: i32,
     pub(super) written: i64,
-    /// In how many looks somebody waited for a commit, of how many.
+    /// The number of samples. In `awaited` of them a producer was waiting for a commit.
     pub(super) looks: i64,
     pub(super) awaited: i64,
-    /// In how many of these this node's disk had not yet all, and which replicas.
+    /// The number of those waits in which the local disk was behind. `replicas` counts the same per
+    /// follower.
     pub(super) disk: i64,
     pub(super) replicas: BTreeMap<i32, i64>,
-    /// Replicas that are not in sync, and for how many milliseconds, if that is known.
+    /// Out-of-sync replicas, with the duration in milliseconds if known.
     pub(super) out_of_sync: BTreeMap<i32, Option<i64>>,
-    /// Something is held back from readers of committed records.
+    /// Whether the last stable offset is below the high watermark.
     pub(super) is_held: bool,
 }
 
-/// Requests of one client of one kind.
+/// One client's request statistics for one API.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ClientSeen {
     pub(super) client: String,
@@ -45,13 +47,13 @@ pub(super) struct ClientSeen {
     pub(super) requests: i64,
     pub(super) bytes: i64,
     pub(super) took_ms: i64,
-    /// How long it was told to wait, and for which quota.
+    /// The throttle time. `quota` and `limit` identify the quota that caused it.
     pub(super) paused_ms: i64,
     pub(super) quota: String,
     pub(super) limit: i64,
 }
 
-/// A quota of which much is used.
+/// A quota with high usage.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct QuotaSeen {
     pub(super) quota: String,
@@ -62,14 +64,14 @@ pub(super) struct QuotaSeen {
     pub(super) percent: i64,
 }
 
-/// See the module's documentation.
+/// The merged samples of all nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Seen {
     pub(super) watched_ms: i64,
     pub(super) partitions: Vec<PartitionSeen>,
     pub(super) clients: Vec<ClientSeen>,
     pub(super) quotas: Vec<QuotaSeen>,
-    /// How long a round of syncs takes at each broker, in microseconds.
+    /// The duration of an fsync round on each broker's slowest disk, in microseconds.
     pub(super) disks: BTreeMap<i32, i64>,
 }
 
@@ -90,7 +92,7 @@ impl Seen {
                         "let a super user give it: `keld acl add NAME describe-configs --cluster`",
                     ));
                 }
-                // `keld cluster health` tells of nodes that do not answer.
+                // `keld cluster health` reports unreachable nodes.
                 Err(_) => {}
             }
         }
@@ -151,17 +153,17 @@ impl Seen {
         }
     }
 
-    /// Partitions where readers of committed records do not get all.
+    /// Partitions in which an open transaction holds back `read_committed` consumers.
     pub(super) fn held(&self, topic: &TopicName) -> Vec<TopicPartition> {
         self.partitions.iter().filter(|it| it.is_held).map(|it| it.of(topic)).collect()
     }
 
-    /// Records that were written meanwhile.
+    /// The number of records written during sampling.
     pub(super) fn written(&self) -> i64 {
         self.partitions.iter().map(|partition| partition.written).sum()
     }
 
-    /// The one of several partitions that gets most of all records.
+    /// The hot partition, if one of several receives most of the records.
     pub(super) fn hot(&self) -> Option<&PartitionSeen> {
         let all = self.written();
         let others = i64::try_from(self.partitions.len()).ok()? - 1;

@@ -1,4 +1,4 @@
-//! Each cause, from the lines that nodes send.
+//! Tests that each cause is derived from the nodes' samples.
 
 use keld_client::PartitionDescription;
 use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};

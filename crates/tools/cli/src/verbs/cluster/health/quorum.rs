@@ -1,4 +1,4 @@
-//! The part of the report about the metadata quorum.
+//! Health checks of the metadata quorum.
 
 use keld_client::ClientError;
 use keld_types::BrokerId;
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::{Finding, Level, count, hidden, is_hidden};
 use crate::verbs::cluster::survey::Survey;
 
-/// A voter or broker that is behind for longer is worth a word: twenty times what a follower waits
-/// between two fetches of an idle log.
+/// A voter or broker that lags for longer is reported. This is twenty times the fetch interval on
+/// an idle log.
 const BEHIND_MS_MAX: i64 = 10_000;
 
 type Described = Result<DescribeQuorumResponse, ClientError>;
@@ -20,20 +20,20 @@ fn partition(described: &Described) -> Option<&PartitionData> {
     described.topics.iter().flat_map(|topic| &topic.partitions).next()
 }
 
-/// A replica's distance from the leader, in records and in milliseconds.
+/// A replica's lag behind the leader, in records and in milliseconds.
 fn distance(leader: &ReplicaState, replica: &ReplicaState) -> (i64, Option<i64>) {
     let records = leader.log_end_offset.saturating_sub(replica.log_end_offset).max(0);
-    // The leader's own stamps are its clock when it answered.
+    // The leader's own timestamps give its clock at the time of the response.
     let now = leader.last_caught_up_timestamp.max(leader.last_fetch_timestamp);
     let is_known = now >= 0 && replica.last_caught_up_timestamp >= 0;
     (records, is_known.then(|| now.saturating_sub(replica.last_caught_up_timestamp).max(0)))
 }
 
-/// Whether a replica keeps up; the text says by how much it does not.
+/// Describes a replica's lag, or returns `None` if it keeps up.
 fn behind(leader: &ReplicaState, replica: &ReplicaState) -> Option<String> {
     match distance(leader, replica) {
         (_, Some(ms)) if ms <= BEHIND_MS_MAX => None,
-        // Without stamps, only what it has can tell; one that never fetched has nothing.
+        // Without timestamps, judge by the log end offset alone.
         (0, None) => None,
         (records, Some(ms)) => {
             Some(format!("is {records} records behind and caught up last {} s ago", ms / 1000))
@@ -72,7 +72,7 @@ pub(super) fn judge(described: &Described, survey: &Survey) -> Vec<Finding> {
     let lagging: Vec<(i32, String)> =
         others.filter_map(|voter| Some((voter.replica_id, behind(leader, voter)?))).collect();
     let mut findings = Vec::new();
-    // How many more voters may fail before nothing can be decided.
+    // The number of further voter failures that the quorum tolerates.
     let spare = voters.len().saturating_sub(lagging.len()).saturating_sub(voters.len() / 2 + 1);
     for (id, behind) in &lagging {
         let left = match spare {
@@ -88,7 +88,7 @@ pub(super) fn judge(described: &Described, survey: &Survey) -> Vec<Finding> {
         ));
     }
     for observer in &partition.observers {
-        // One that is stopped is told of as a broker.
+        // A stopped observer is already reported as a fenced broker.
         let id = BrokerId::new(observer.replica_id);
         let is_living = survey.brokers.get(&id).is_some_and(|broker| !broker.is_fenced);
         if let Some(behind) = behind(leader, observer).filter(|_| is_living) {

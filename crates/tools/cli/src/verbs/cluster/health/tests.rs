@@ -1,4 +1,4 @@
-//! Tests of the judgement: what is found of a given cluster, and what is advised.
+//! Tests of the findings and advice for given cluster states.
 
 use keld_client::{ApiError, Reassignment, TopicDescription};
 use keld_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId, Uuid};
@@ -193,7 +193,7 @@ fn too_few_in_sync_replicas_are_critical() {
     let found = told(&symptoms);
     assert_eq!(found[0].0, Level::Critical);
     assert!(found[0].1.contains("producers with acks=all are refused"), "{found:?}");
-    // No more are asked for than there are replicas, and those are still missing.
+    // The minimum is capped at the replica count, and the ISR is still below that.
     symptoms.min_isr = [(TopicName::new("t"), 4)].into();
     let found = told(&symptoms);
     assert!(found[0].1.contains("producers with acks=all are refused"), "{found:?}");

@@ -1,9 +1,9 @@
-//! Evening out: few moves from brokers that hold much to brokers that hold little, then the order
-//! of replicas so that each broker leads about as much.
+//! Rebalancing: moves few replicas from heavily to lightly loaded brokers, then reorders replicas
+//! to balance the preferred leaders.
 //!
-//! The cost of a layout is the sum of the squares of each broker's replicas and of its bytes, both
-//! in units of what a broker holds on average. Each move must lower it by [`GAIN_MIN`], so a plan is
-//! never worse than nothing, ends, and leaves a layout of which the next plan is empty.
+//! A layout's cost is the sum of the squares of each broker's replica count and bytes, both
+//! relative to the mean. Each move must lower the cost by [`GAIN_MIN`]. So a plan never makes
+//! things worse, terminates, and yields a layout whose next plan is empty.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,14 +12,14 @@ use keld_types::{BrokerId, TopicPartition};
 
 use super::{Layout, Loads, Move};
 
-/// The least that a move must improve. A perfectly even broker costs 2; the last percents of
-/// evenness are not worth copying for.
+/// The minimum cost reduction of a move. A perfectly balanced broker costs 2, and the last few
+/// percent are not worth the copying.
 const GAIN_MIN: f64 = 0.02;
 
-/// Moves of one plan: more belong into a second look, when the first are done.
+/// Maximum number of moves per plan. The rest is left to another run.
 const MOVES_MAX: usize = 1_000;
 
-/// What a broker holds on average.
+/// The mean load per broker.
 #[derive(Clone, Copy, Debug)]
 struct Mean {
     replicas: f64,
@@ -44,7 +44,7 @@ impl Mean {
         self.cost(real(loads.replicas(id)), real(loads.bytes(id)))
     }
 
-    /// What moving a replica of `bytes` improves.
+    /// The cost reduction of moving a replica of `bytes`.
     fn gain(self, loads: &Loads, from: BrokerId, to: BrokerId, bytes: u64) -> f64 {
         let changed = |id: BrokerId, by: f64| {
             self.cost(real(loads.replicas(id)) + by, real(loads.bytes(id)) + by * real(bytes))
@@ -53,12 +53,12 @@ impl Mean {
     }
 }
 
-/// Exact up to 2⁵³, and shares are compared with a tolerance of percents.
+/// Exact up to 2⁵³, which is ample: shares are compared with a tolerance of a few percent.
 fn real(number: u64) -> f64 {
     number as f64
 }
 
-/// The cost of a layout, for those who compare.
+/// The cost of a layout, for tests.
 #[cfg(test)]
 pub(super) fn cost(layout: &Layout) -> f64 {
     let loads = Loads::of(layout);
@@ -67,7 +67,7 @@ pub(super) fn cost(layout: &Layout) -> f64 {
     brokers.iter().map(|id| mean.cost_of(&loads, *id)).sum()
 }
 
-/// The moves that make the cluster more even; none when it is even enough.
+/// Plans the moves that balance the cluster. Empty if it is balanced enough.
 pub(in super::super) fn rebalance(layout: &Layout) -> Vec<Move> {
     let mut target: BTreeMap<&TopicPartition, Vec<BrokerId>> =
         layout.partitions.iter().map(|(name, placed)| (name, placed.replicas.clone())).collect();
@@ -95,7 +95,8 @@ pub(in super::super) fn rebalance(layout: &Layout) -> Vec<Move> {
         .collect()
 }
 
-/// The move from the fullest broker possible to the emptiest possible that improves most.
+/// Finds the best move from the most loaded possible source to the least loaded possible
+/// destination.
 fn best_move<'a>(
     layout: &Layout,
     target: &BTreeMap<&'a TopicPartition, Vec<BrokerId>>,
@@ -130,14 +131,14 @@ fn best_move<'a>(
     None
 }
 
-/// Changes which replica comes first until no broker leads two more than one that could lead
-/// instead. Only the order changes, so nothing is copied for it.
+/// Reorders replicas until no broker leads two more partitions than one that could take over. No
+/// data is copied.
 fn even_leaders(
     layout: &Layout,
     target: &mut BTreeMap<&TopicPartition, Vec<BrokerId>>,
     loads: &mut Loads,
 ) {
-    // Each exchange lowers the sum of squares, which is finite.
+    // Terminates because each swap lowers the sum of squares.
     loop {
         let mut brokers: Vec<BrokerId> = layout.takers.iter().copied().collect();
         brokers.sort_by_key(|id| (Reverse(loads.leaders(*id)), *id));

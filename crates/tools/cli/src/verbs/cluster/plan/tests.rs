@@ -1,4 +1,4 @@
-//! Properties of plans over random clusters, and a few that can be read.
+//! Property tests of plans on random clusters, and a few examples.
 
 use keld_types::{PartitionIndex, TopicName};
 use proptest::prelude::*;
@@ -44,7 +44,7 @@ fn applied(layout: &Layout, moves: &[Move]) -> Layout {
     layout.after(moves)
 }
 
-/// What every plan keeps.
+/// Checks the invariants of every plan.
 fn check_kept(before: &Layout, moves: &[Move]) {
     for change in moves {
         let distinct: BTreeSet<&BrokerId> = change.to.iter().collect();

@@ -1,4 +1,4 @@
-//! What follows from two looks at a group.
+//! Diagnoses a group from two samples.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,16 +8,16 @@ use keld_types::{IsolationLevel, TopicPartition};
 use super::{Finding, Open, Symptoms, Unread};
 use crate::verbs::group::progress::{Pace, Place, paces};
 
-/// Members and partitions that a sentence names; programs get all partitions.
+/// Maximum members or partitions named in a message. JSON output lists all partitions.
 const NAMED_MAX: usize = 3;
 
-/// A partition has most of something from this many hundredths on.
+/// The minimum share of a hot partition, in percent.
 const MOST_PERCENT: i64 = 50;
 
-/// And so many times what the others have on average.
+/// The minimum ratio of a hot partition to the mean of the others.
 const HOT_TIMES: i64 = 4;
 
-/// Every reason, the one that explains most first.
+/// Returns all findings, most significant first.
 pub(super) fn judge(symptoms: &Symptoms) -> Vec<Finding> {
     let mut findings = Vec::new();
     let description = symptoms.now.description.as_ref().ok();
@@ -79,7 +79,7 @@ fn rebalancing(symptoms: &Symptoms, found: &GroupDescription) -> Option<Finding>
     })
 }
 
-/// A member as people can find it.
+/// Identifies a member by its instance or member ID and its host.
 fn called(member: &GroupMember) -> String {
     let name = member.instance_id.as_deref().unwrap_or(&member.member_id);
     format!("{name} at {}", member.host.trim_start_matches('/'))
@@ -111,13 +111,13 @@ fn deleted(symptoms: &Symptoms) -> Option<Finding> {
     })
 }
 
-/// Partitions where nothing is left for readers of committed records but what is not yet decided.
+/// Finds partitions where `read_committed` consumers are blocked by an open transaction.
 fn held(symptoms: &Symptoms) -> BTreeMap<TopicPartition, Finding> {
     let mut held = BTreeMap::new();
     for (partition, open) in &symptoms.open {
         let place = symptoms.now.places.get(partition);
         let is_held = place.is_some_and(|place| {
-            // Who is beyond reads everything.
+            // A group that is past the last stable offset uses `read_uncommitted`.
             place.next() <= place.stable && place.committed == committed_before(symptoms, partition)
         });
         if is_held && symptoms.unread.get(partition) == Some(&Unread::Nothing) {
@@ -160,7 +160,7 @@ fn committed_before(symptoms: &Symptoms, partition: &TopicPartition) -> Option<i
     symptoms.before.places.get(partition).and_then(|place| place.committed)
 }
 
-/// Partitions with records to read whose offset has not moved, by who reads them.
+/// Reports partitions with lag whose committed offset did not advance, by member.
 fn standing(
     symptoms: &Symptoms,
     members: &[GroupMember],
@@ -231,7 +231,7 @@ fn was_there(symptoms: &Symptoms, member: &str) -> bool {
     before.into_iter().any(|earlier| earlier.member_id == member)
 }
 
-/// The group reads, and is behind.
+/// Reports a group that is consuming but falling behind.
 fn slow(symptoms: &Symptoms, members: &[GroupMember]) -> Option<Finding> {
     let paces = paces(&symptoms.before, &symptoms.now, IsolationLevel::ReadUncommitted);
     let total = paces.values().copied().fold(Pace::default(), Pace::and);

@@ -1,4 +1,4 @@
-//! What is concluded from given looks at a group.
+//! Tests of the diagnosis for given samples of a group.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn member(id: &str, partitions: &[i32], is_awaited: bool) -> GroupMember {
     }
 }
 
-/// A look: committed offsets and ends by partition.
+/// Builds a sample from the committed and end offsets of each partition.
 fn look(state: &str, members: &[GroupMember], places: &[(i64, i64)], at_s: u64) -> Progress {
     let places = (0..).zip(places).map(|(index, (committed, end))| {
         let reader = members.iter().find(|member| member.assignment.contains(&partition(index)));
@@ -67,7 +67,7 @@ fn symptoms(before: Progress, now: Progress) -> Symptoms {
     }
 }
 
-/// Kinds, words and next commands.
+/// The kind, message and suggested command of each finding.
 fn said(symptoms: &Symptoms) -> Vec<(&'static str, String, String)> {
     judge(symptoms).into_iter().map(|found| (found.kind, found.what, found.next)).collect()
 }
@@ -158,7 +158,7 @@ fn a_record_that_stops_one_partition_is_shown() {
         "t-0 stands at offset 5, though its reader gets on elsewhere: a at 10.0.0.7 may not get over this record",
         "keld consume -t t -p 0 -o 5 -c 1 -J",
     );
-    // Or each reader dies of it.
+    // The record may also crash each consumer in turn.
     says(
         look("Stable", &members[..1], &[(5, 10)], 0),
         look("Stable", &[member("b", &[0], false)], &[(5, 10)], 6),

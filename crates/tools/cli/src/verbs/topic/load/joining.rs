@@ -1,23 +1,24 @@
-//! Small batches that follow each other become one: a broker pays by the batch, and lets only five of a
-//! partition be under way.
+//! Merges consecutive small batches. A broker's cost is per batch, and only five can be in flight
+//! per partition.
 //!
-//! Only such are joined that are not compressed and have no gaps, so that it costs one copy and every
-//! record keeps its offset. Whatever cannot be joined stays as it is.
+//! Only uncompressed batches without offset gaps are merged, so merging costs one copy and
+//! preserves every offset. Other batches are left unchanged.
 
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_record::{BatchBuilder, BatchHeader, Compression, RecordBatch};
 use keld_types::TopicName;
 
-/// Larger ones gain little, and a consumer has to take a batch whole.
+/// Maximum size of a merged batch. Larger ones gain little, and consumers must fetch batches whole.
 const BYTES_MAX: usize = 256 << 10;
 
-/// What the distances of a record's offset and time to its batch's may grow by, with its length.
+/// The most bytes by which a record's offset delta, timestamp delta and length can grow when
+/// merged.
 const GROWTH_MAX: usize = 14;
 
-/// The largest batch that is made for a topic; 0 where it does not tell what it takes.
+/// The merged batch size limit for a topic, or 0 if its configs cannot be read.
 pub(super) async fn bytes_max(admin: &Admin, topic: &TopicName) -> usize {
     let limits = async {
-        // The broker that is asked may not know a new one yet.
+        // The broker may not have a new topic's metadata yet.
         admin.client().topic(topic, false).await.ok()?;
         let resource = ConfigResource::new(ConfigResourceType::Topic, topic.as_str());
         let described = admin.describe_configs(&[resource], false, false).await.ok()?;
@@ -30,7 +31,7 @@ pub(super) async fn bytes_max(admin: &Admin, topic: &TopicName) -> usize {
     limits.await.map_or(0, |limit| limit.min(BYTES_MAX))
 }
 
-/// The same records in as few batches of at most `bytes_max` as may be.
+/// Merges batches into as few as possible, each at most `bytes_max`.
 pub(super) fn joined(batches: &[RecordBatch], bytes_max: usize) -> Vec<RecordBatch> {
     let mut joined = Vec::new();
     let mut rest = batches;
@@ -44,7 +45,7 @@ pub(super) fn joined(batches: &[RecordBatch], bytes_max: usize) -> Vec<RecordBat
     joined
 }
 
-/// How many of the first batches can be one.
+/// The number of leading batches that can be merged.
 fn run_length(batches: &[RecordBatch], bytes_max: usize) -> usize {
     let (mut next, mut bytes) = (None, 0);
     let follows = |header: &&BatchHeader| {
@@ -82,7 +83,7 @@ mod tests {
         for offset in offsets {
             let record = Record {
                 offset: Offset::new(*offset),
-                // Far from each other, and in no order.
+                // Widely spaced and unordered timestamps.
                 timestamp: (offset % 3) << 60,
                 key: (offset % 2 == 0).then(|| "key".into()),
                 value: (offset % 5 > 0).then(|| offset.to_string().into()),

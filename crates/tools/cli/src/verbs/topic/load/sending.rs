@@ -1,7 +1,7 @@
-//! Batches on their way into a topic, and whether they come to where they belong.
+//! Produces batches into a topic and verifies the offsets that they receive.
 //!
-//! The last batch of each partition waits until all in-sync replicas have it, and with it all before
-//! it; the others until the leader has them.
+//! Each partition's last batch uses `acks=all`, which also covers the earlier ones. The others use
+//! `acks=1`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -21,45 +21,46 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::progress::{Progress, part, rate};
 
-/// Bytes of batches on their way.
+/// The producer's buffer size in bytes.
 const BUFFER_BYTES: usize = 64 << 20;
 
-/// Bytes of a request, which has one batch of each partition.
+/// Maximum request size in bytes. A request has one batch per partition.
 const REQUEST_BYTES_MAX: usize = 8 << 20;
 
-/// Batches read ahead of the sending.
+/// Maximum number of frames read ahead of the producer.
 const ENTRIES_AHEAD_MAX: usize = 64;
 
-/// Where writing begins in a partition, and how many records of the file are there already.
+/// A partition's next offset, and the number of archived records to skip because they are already
+/// loaded.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::verbs::topic) struct Place {
     pub(super) next: i64,
     pub(super) skipped: i64,
 }
 
-/// A batch on its way.
+/// An in-flight batch.
 struct UnderWay {
     partition: i32,
     delivery: Delivery,
     expected: i64,
 }
 
-/// See the module's documentation.
+/// Writes batches to a topic and checks their offsets.
 pub(in crate::verbs::topic) struct Sending {
     topic: TopicName,
-    /// Writes everything but the last batch of each partition.
+    /// The `acks=1` producer, for all but the last batch of each partition.
     fast: Producer,
-    /// Writes that, and waits until all in-sync replicas have it.
+    /// The `acks=all` producer, for the last batches.
     safe: Producer,
     places: BTreeMap<i32, Place>,
-    /// Small batches are joined up to this.
+    /// The size limit for merged batches.
     bytes_max: usize,
-    /// The batch of each partition that may be the last.
+    /// Each partition's latest batch, held back because it may be the last.
     held: BTreeMap<i32, RecordBatch>,
     under_way: VecDeque<UnderWay>,
     pub(in crate::verbs::topic) records: u64,
     pub(super) bytes: u64,
-    /// The first offsets that differ, by partition: as it was, as it is.
+    /// The first changed offset of each partition, as an (old, new) pair.
     pub(super) moved: BTreeMap<i32, (i64, i64)>,
 }
 
@@ -96,7 +97,7 @@ impl Sending {
         })
     }
 
-    /// Sends all that a file has.
+    /// Sends all records of an archive.
     pub(super) async fn send_all(
         &mut self,
         console: &mut Console,
@@ -117,14 +118,14 @@ impl Sending {
                 Ok(())
             });
             if let Err(error) = read {
-                // Nobody reads any more when this fails.
+                // A send fails only if the receiver is gone.
                 entries.blocking_send(Err(error)).ok();
             }
         };
         drop(env.spawn.blocking("read the file", Box::new(work)));
         while let Some(entry) = waiting.recv().await {
             let (entry, at, length) = entry?;
-            // What is damaged was told before anything was written.
+            // Damage was already reported during verification.
             if let Entry::Records { partition, batches } = entry {
                 self.take(partition, &batches).await?;
             }
@@ -136,7 +137,7 @@ impl Sending {
         self.finish().await
     }
 
-    /// Sends all batches of a partition before the last of these.
+    /// Sends a partition's batches, holding back the last one.
     pub(in crate::verbs::topic) async fn take(
         &mut self,
         partition: i32,
@@ -205,8 +206,8 @@ impl Sending {
     }
 }
 
-/// Whether a batch is where it belongs. A retry that was written the first time has no offset; the
-/// batch behind it tells.
+/// Checks that a batch got the expected offset. A deduplicated retry has no offset; the next batch
+/// verifies it.
 fn check(partition: i32, expected: i64, offset: i64) -> Outcome {
     match offset {
         _ if offset == expected || offset < 0 => Ok(()),
