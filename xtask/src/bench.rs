@@ -1,7 +1,7 @@
-//! `cargo xtask bench [SCENARIO…] [--quick]`: measurements of the packages' binary beside Apache Kafka.
+//! `cargo xtask bench [SCENARIO…] [--quick]`: benchmarks the release binary against Apache Kafka.
 //!
-//! Builds that binary, `bench/` and its librdkafka client, gets Kafka's jars as the tests do,
-//! runs the scenarios and writes the report. Everything it makes is under `target/`, but the results.
+//! Builds that binary, `bench/` and its librdkafka client, installs Kafka's jars as the tests do,
+//! runs the scenarios and writes the report. All output except the results goes under `target/`.
 
 mod tools;
 
@@ -14,13 +14,13 @@ use std::process::Command;
 /// Where `keld-test-setup` puts the jars of Kafka's server.
 const JARS: &str = "target/test-deps/kafka-4.4.0";
 
-/// What is built last of all that it gets: the application of Kafka Streams.
+/// The last artifact that the setup builds: the Kafka Streams application.
 const PROGRAM: &str = "target/test-deps/programs/StreamsLoad.class";
 
-/// Where the librdkafka client is built, whose crate stands outside of the workspace.
+/// The target directory of the librdkafka client, whose crate is outside the workspace.
 const CLIENT_TARGET: &str = "target/bench-client";
 
-/// Where the release binary is built once more for profiles.
+/// The target directory of the profiling build.
 const PROFILE_TARGET: &str = "target/bench-profile";
 
 const HELP: &str = "\
@@ -94,7 +94,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let keld = crate::package::build()?;
     cargo(&["build", "--release", "--package", "keld-bench"])?;
     build_client()?;
-    // Those that have changed are made anew.
+    // Rebuilds whatever has changed.
     setup::programs()?;
     setup::connector_jars()?;
     setup::debezium_jars()?;
@@ -105,7 +105,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     bench(&["run", "--keld", keld, "--kafka", JARS, "--client", &client], arguments)
 }
 
-/// The librdkafka client, which is C and needs a compiler of its own.
+/// Builds the librdkafka client, which needs a C compiler.
 fn build_client() -> Result<()> {
     if !Path::new(CLIENT_TARGET).exists() {
         needed(&[("cc", "Debian: apt install gcc"), ("make", "Debian: apt install make")])?;
@@ -121,7 +121,7 @@ fn build_client() -> Result<()> {
     ])
 }
 
-/// The release binary with what `perf` needs to tell functions and their callers.
+/// Builds the release binary with the symbols and frame pointers that `perf` needs.
 fn build_for_profiles() -> Result<()> {
     let mut command = cargo::command();
     command
@@ -132,7 +132,7 @@ fn build_for_profiles() -> Result<()> {
     finish(&mut command)
 }
 
-/// An error that names the first program that is not there, and how to get it.
+/// Fails with installation advice for the first program that is not on `PATH`.
 fn needed(programs: &[(&str, &str)]) -> Result<()> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     for (program, advice) in programs {

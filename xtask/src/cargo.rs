@@ -1,4 +1,4 @@
-//! Cargo, as every verb calls it: the one that runs this program.
+//! Runs Cargo, using the same executable that started this program.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -6,12 +6,12 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-/// Cargo with arguments still to come.
+/// A Cargo command without arguments.
 pub(crate) fn command() -> Command {
     cleaned(Command::new(program()))
 }
 
-/// The same for work that is to take only the time that others leave.
+/// A Cargo command at the lowest CPU priority.
 pub(crate) fn at_lowest_priority() -> Command {
     let mut command = cleaned(Command::new("nice"));
     command.args(["-n", "19"]).arg(program());
@@ -23,8 +23,8 @@ fn program() -> OsString {
 }
 
 fn cleaned(mut command: Command) -> Command {
-    // What Cargo has told this program of its package: `ring` watches these, so it and all above it would
-    // be built anew whenever Cargo is called by hand in between.
+    // Cargo sets these variables for this package. The build script of `ring` watches them, so
+    // passing them on would rebuild it and its dependents after every manual Cargo call.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
@@ -34,12 +34,12 @@ fn cleaned(mut command: Command) -> Command {
     command
 }
 
-/// Runs it to its end.
+/// Runs Cargo and fails if it does.
 pub(crate) fn cargo(arguments: &[&str]) -> Result<()> {
     finish(command().args(arguments))
 }
 
-/// Runs any command to its end.
+/// Runs a command and fails if it does.
 pub(crate) fn finish(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("start {command:?}"))?;
     if !status.success() {
@@ -50,7 +50,7 @@ pub(crate) fn finish(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// What it knows of the workspace's packages.
+/// The packages listed by `cargo metadata`.
 pub(crate) fn packages(flags: &[&str]) -> Result<Vec<Value>> {
     let mut command = command();
     command.args(["metadata", "--format-version", "1"]).args(flags);

@@ -1,5 +1,6 @@
-//! `cargo xtask codegen [--check]`: writes the Rust of `crates/formats/wire` and `docs/protocol.md` from
-//! the schemas in `crates/formats/wire/schemas`; with `--check` it only compares.
+//! `cargo xtask codegen [--check]`: generates the code of `crates/formats/wire` and
+//! `docs/protocol.md` from the schemas in `crates/formats/wire/schemas`. With `--check` it only
+//! compares.
 //!
 //! The output is committed, formatted with rustfmt, and a pure function of the schemas.
 
@@ -25,7 +26,6 @@ const HEADER: &str = "// Written by `cargo xtask codegen` from `crates/formats/w
 /// Messages by module (`messages`, `metadata_records`, ...) in order of their names.
 type Groups = BTreeMap<String, Vec<Message>>;
 
-/// Runs the verb.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let check = match arguments {
         [] => false,
@@ -121,7 +121,8 @@ fn format(files: BTreeMap<PathBuf, String>) -> anyhow::Result<BTreeMap<PathBuf, 
         .collect();
     let mut arguments = Vec::new();
     for (path, copy) in &numbered {
-        // `mod x;` would make rustfmt look for files: hidden from it, and put back below.
+        // rustfmt would look for the file of each `mod x;`, so disguise them here and restore them
+        // below.
         fs::write(copy, files[path].replace("pub mod ", "pub use mod_"))?;
         arguments.push(copy);
     }

@@ -1,9 +1,8 @@
-//! `cargo xtask fuzz [--minutes N] [--seed N]`: nonsense for everything that reads what others write, for
-//! a minute or for hours.
+//! `cargo xtask fuzz [--minutes N] [--seed N]`: fuzzes every parser of untrusted input.
 //!
-//! These are the tests that `cargo xtask test` runs, `hostile` of the protocol and `fuzz` of the rest,
-//! with another seed each pass and more cases. The first failure ends it; its seed and case are told.
-//! The last line says what was done: passes, seeds, and the processor time without the compiler's.
+//! It runs the `hostile` protocol tests and the `fuzz` tests of `cargo xtask test`, with more cases
+//! and a new seed for each pass. It stops at the first failure and prints the seed and case. The
+//! last line reports the passes, the seeds and the CPU time excluding compilation.
 
 use crate::cargo;
 use crate::test::say;
@@ -15,16 +14,16 @@ use std::time::{Duration, Instant};
 /// Cases of each kind in one pass.
 const CASES: &str = "100000";
 
-/// Package, and which of its tests.
+/// Each package with its test filter.
 const TESTS: [[&str; 2]; 2] = [["keld-wire", "hostile::"], ["keld-testkit", "fuzz::"]];
 
-/// What is tried, and is not optimized for the few cases of the tests.
+/// Packages to optimize for fuzzing. The normal test build leaves them unoptimized.
 const OPTIMIZED: [&str; 4] = ["keld-config", "keld-coordinator", "keld-pipes", "keld-testkit"];
 
-/// What Linux counts processor time in, for programs.
+/// The unit of CPU times in `/proc` (`USER_HZ`).
 const TICKS_PER_SECOND: u64 = 100;
 
-/// Passes until the time is over; at least one.
+/// Runs passes until the time is up, and at least one.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let (minutes, first) = parsed(arguments)?;
     for [package, _] in TESTS {
@@ -76,19 +75,20 @@ fn pass(seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// What the programs that this one has waited for used so far, where the system tells it.
+/// The CPU time of all finished child processes, if the system reports it.
 fn processor_seconds() -> Option<u64> {
     seconds_of_children(&fs::read_to_string("/proc/self/stat").ok()?)
 }
 
-/// Fields 16 and 17, `cutime` and `cstime`; the second one, a name, may have anything in it.
+/// Sums fields 16 and 17, `cutime` and `cstime`. Field 2, the process name, may contain any
+/// character.
 fn seconds_of_children(stat: &str) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(13);
     let mut ticks = || fields.next()?.parse::<u64>().ok();
     Some((ticks()? + ticks()?) / TICKS_PER_SECOND)
 }
 
-/// How many minutes, and the first seed.
+/// Parses the duration in minutes and the first seed.
 fn parsed(arguments: &[String]) -> Result<(u64, u64)> {
     let (mut minutes, mut seed) = (1, 1);
     let mut words = arguments.iter();

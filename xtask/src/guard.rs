@@ -1,10 +1,10 @@
-//! `cargo xtask guard [--renew]`: instruction counts of one produce and one fetch.
+//! `cargo xtask guard [--renew]`: checks the instruction counts of one produce and one fetch.
 //!
 //! Runs the steps of `bench/guard` under Callgrind and compares each with
-//! `bench/guard/baseline.tsv`: a step that takes 2 % more fails, with both numbers. `--renew` writes
-//! the counts of this tree as the new baselines; they are committed with what changed them.
-//! Counts belong to one toolchain and processor family: the table says which, and on another
-//! they are shown, not compared.
+//! `bench/guard/baseline.tsv`. A step more than 2 % above its baseline fails. `--renew` writes the
+//! current counts as the new baselines, to be committed with the change that caused them. Counts
+//! depend on the toolchain and CPU family, which the file records. On any other they are shown but
+//! not compared.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -17,14 +17,14 @@ use std::process::{Command, Stdio};
 
 const BASELINE: &str = "bench/guard/baseline.tsv";
 
-/// More than this above the baseline fails.
+/// The allowed regression, in percent.
 const PERCENT_MAX: u64 = 2;
 
 const HEAD: &str = "\
 # Instructions of one produce and one fetch, step by step: name, count. Written by `cargo xtask guard --renew`.
 ";
 
-/// Steps and their counts.
+/// Instruction counts by step.
 type Counts = BTreeMap<String, u64>;
 
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
@@ -72,11 +72,11 @@ fn count() -> Result<Counts> {
     Ok(counts)
 }
 
-/// The program with the steps, optimized as the `bench` profile says.
+/// Builds the guard benchmark with the `bench` profile and returns its path.
 fn build() -> Result<PathBuf> {
     let mut cargo = crate::cargo::command();
     cargo.args(["bench", "--quiet", "--package", "keld-guard", "--bench", "guard", "--no-run"]);
-    // What is compiled for a next compilation is inlined less.
+    // Incremental compilation inlines less.
     cargo.env("CARGO_INCREMENTAL", "0");
     let messages = output({
         cargo.arg("--message-format=json").stderr(Stdio::inherit());
@@ -89,8 +89,8 @@ fn build() -> Result<PathBuf> {
     executables.next_back().context("cargo bench built no program")
 }
 
-/// The instructions of one step: those below the function `counted`. Addresses and environment are
-/// the same in each run, as both move the count.
+/// Counts the instructions that one step executes inside the function `counted`. Addresses and
+/// environment are fixed, because both affect the count.
 fn count_of(program: &Path, name: &str) -> Result<u64> {
     let file = program.with_extension("callgrind");
     let mut out_file = OsString::from("--callgrind-out-file=");
@@ -105,12 +105,12 @@ fn count_of(program: &Path, name: &str) -> Result<u64> {
     count.with_context(|| format!("Callgrind counted nothing of {name}"))
 }
 
-/// The total of a file of Callgrind.
+/// Parses the total from a Callgrind output file.
 fn total(text: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix("totals: "))?.trim().parse().ok()
 }
 
-/// What a command prints, or an error with its last words.
+/// Returns a command's standard output, or an error with its standard error.
 fn output(mut command: Command) -> Result<String> {
     let output = command.output().with_context(|| format!("start {command:?}"))?;
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -130,13 +130,13 @@ fn toolchain() -> Result<String> {
 fn write(toolchain: &str, counts: &Counts) -> String {
     let mut text = format!("{HEAD}# {toolchain}\n");
     for (name, count) in counts {
-        // Writing to a String does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{name}\t{count}");
     }
     text
 }
 
-/// The toolchain and the counts of a table.
+/// Parses the toolchain and counts from the baseline file.
 fn read(text: &str) -> Result<(String, Counts)> {
     let mut toolchain = String::new();
     let mut counts = Counts::new();
@@ -152,7 +152,7 @@ fn read(text: &str) -> Result<(String, Counts)> {
     Ok((toolchain, counts))
 }
 
-/// A table of both, and what fails.
+/// Returns a comparison table and the list of failures.
 fn compare(baseline: &Counts, counts: &Counts) -> (String, Vec<String>) {
     let mut table = String::new();
     let mut failures = Vec::new();

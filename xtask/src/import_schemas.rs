@@ -1,9 +1,9 @@
-//! `cargo xtask import-schemas [JAR...]`: reads Kafka's message schemas from released jars and
-//! writes their facts to `crates/formats/wire/schemas` in our own form.
+//! `cargo xtask import-schemas [JAR...]`: converts Kafka's message schemas from released jars to
+//! our format in `crates/formats/wire/schemas`.
 //!
-//! Only names, types, versions, nullability, tags, defaults and listeners are taken; sentences and
-//! comments stay behind. Jars are opened with `unzip` or, without it, `jar`. Without arguments the
-//! jars of the pinned release are looked for in the local Maven repository.
+//! Only names, types, versions, nullability, tags, defaults and listeners are imported, not
+//! descriptions or comments. Jars are opened with `unzip`, or `jar` if that is missing. Without
+//! arguments, the pinned release's jars are read from the local Maven repository.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,7 +18,7 @@ use crate::schema::{Field, Message, Shared, Type, Versions};
 /// The release whose schemas are imported when no jar is named.
 const RELEASE: &str = "4.4.0";
 
-/// The modules that carry schemas.
+/// The Kafka modules that contain schemas.
 const MODULES: [&str; 7] = [
     "kafka-clients",
     "kafka-metadata",
@@ -29,7 +29,6 @@ const MODULES: [&str; 7] = [
     "kafka-storage",
 ];
 
-/// Runs the verb.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let jars: Vec<PathBuf> = if arguments.is_empty() {
         MODULES.iter().map(|module| local_jar(module)).collect::<anyhow::Result<_>>()?
@@ -106,11 +105,11 @@ fn unpack(jar: &Path, target: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// The folder of a message, which is also the module of its code.
+/// A message's schema directory, which is also the name of its generated module.
 fn group(message: &Message) -> anyhow::Result<&'static str> {
     Ok(match message.kind.as_str() {
         "request" | "response" | "header" => "messages",
-        // Of tiered storage: in a topic of its own, with types of its own.
+        // Tiered storage records have their own topic and their own type IDs.
         "metadata" if message.name.starts_with("Remote") => "storage_records",
         "metadata" => "metadata_records",
         "coordinator-key" | "coordinator-value" => "coordinator_records",
@@ -168,7 +167,7 @@ fn field(json: &Value) -> anyhow::Result<Field> {
     }
     let kind = Type::parse(text(json, "type").with_context(|| format!("{name} has no type"))?);
     let default = match &json["default"] {
-        // A null that is not the text "null" is no default at all to Kafka's generator.
+        // Kafka's generator treats a JSON null, unlike the string "null", as no default.
         Value::Null => None,
         Value::String(text) => Some(text.clone()),
         other => Some(other.to_string()),
@@ -187,7 +186,7 @@ fn field(json: &Value) -> anyhow::Result<Field> {
     })
 }
 
-/// Whether a default is the one its type has anyway.
+/// Whether a default equals the type's implicit default.
 fn is_usual(kind: &Type, default: &str) -> bool {
     match kind {
         Type::Bool => default == "false",
@@ -207,7 +206,7 @@ fn text<'a>(json: &'a Value, key: &str) -> Option<&'a str> {
     json[key].as_str()
 }
 
-/// Kafka's schemas are JSON with `//` comments and commas before closing brackets.
+/// Strips the `//` comments and trailing commas that Kafka's schemas add to JSON.
 fn plain_json(source: &str) -> String {
     let mut out = String::with_capacity(source.len());
     let mut characters = source.chars().peekable();

@@ -1,13 +1,13 @@
-//! `cargo xtask package [deb] [rpm] [image] [chart]`: what people install, of a binary made for it;
-//! without a word all of it. `--binary FILE` packs another binary, and quicker.
+//! `cargo xtask package [deb] [rpm] [image] [chart]`: builds the release binary and the given
+//! packages, or all of them. `--binary FILE` packages an existing binary with fast compression.
 //!
-//! `cargo xtask package test` tries them in copies of this machine's root that go afterwards: packages
-//! are installed, started by their unit's command, upgraded and removed; the image is unpacked and its
-//! command run beside a stock client. That needs root and Debian.
+//! `cargo xtask package test` tests them in disposable copies of this machine's root file system.
+//! Packages are installed, started with their unit's command, upgraded and removed. The image is
+//! unpacked and run against a stock client. This needs root and Debian.
 //!
-//! What is in them stands in `packaging/`. They are packed by the programs that made the formats
-//! (`dpkg-deb`, `rpmbuild`, `tar`), so nothing is compiled for it: the best library for rpm would cost
-//! every clean build more than all of this takes.
+//! The package contents are in `packaging/`. Each format's own tool (`dpkg-deb`, `rpmbuild`, `tar`)
+//! builds it, because compiling an rpm library would cost every clean build more than packaging
+//! takes.
 
 mod chart;
 mod deb;
@@ -30,12 +30,12 @@ pub(crate) const BINARY: &str = "target/dist/keld";
 const FOLDER: &str = "target/package";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What is packed.
+/// The binary and version to package.
 #[derive(Clone, Copy, Debug)]
 struct Content<'a> {
     binary: &'a Path,
     version: &'a str,
-    /// Compressed little: a binary for trying it is large, and goes at once.
+    /// Whether to use fast compression. Test binaries are large and their packages are discarded.
     is_quick: bool,
 }
 
@@ -76,13 +76,13 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Builds the binary that is packed, and says where it is.
+/// Builds the release binary and returns its path.
 pub(crate) fn build() -> anyhow::Result<&'static str> {
     cargo(&["build", "--profile", "dist", "--package", "keld"])?;
     Ok(BINARY)
 }
 
-/// What keeps packages from being tried on this machine.
+/// The reason why packages cannot be tested on this machine, if any.
 pub(crate) fn missing_for_test() -> Option<&'static str> {
     let is_root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
     if !is_root {
@@ -94,7 +94,7 @@ pub(crate) fn missing_for_test() -> Option<&'static str> {
     }
 }
 
-/// Installs what the test of packages needs beside this machine's own programs.
+/// Installs the extra tools that the package test needs.
 pub(crate) fn install_for_test() -> anyhow::Result<()> {
     if missing_for_test().is_none() {
         crate::setup::rpmbuild()?;

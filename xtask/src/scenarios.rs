@@ -1,9 +1,9 @@
-//! `cargo xtask scenarios [--passes N] [FILTER]...`: the scenarios of many nodes, one pass after the
-//! other; then how often each passed.
+//! `cargo xtask scenarios [--passes N] [FILTER]...`: runs the multi-node scenarios repeatedly and
+//! reports how often each passed.
 //!
-//! Without a filter these are the tests of `cluster`, `quorum`, `programs`, `security::siege` and, of
-//! `keld-streams`, `killed`: the last three do more here than elsewhere. A pass runs to its end whatever
-//! fails in it.
+//! Without a filter it runs the `cluster`, `quorum`, `programs` and `security::siege` tests and the
+//! `killed` tests of `keld-streams`. The last three run longer here than in the normal suite. A
+//! failure does not stop a pass.
 
 use crate::cargo::{self, cargo};
 use crate::test::say;
@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-/// What is run without a filter.
+/// The default test filters.
 const DEFAULT: [&str; 5] = ["cluster::", "quorum::", "programs::", "security::siege::", "killed::"];
 
-/// Runs all passes and shows the summary; fails when anything did.
+/// Runs all passes and prints the summary. Fails if any test failed.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let (passes, filters) = parsed(arguments)?;
     cargo(&["build", "--bin", "keld"])?;
@@ -34,7 +34,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// How many passes, and what to run.
+/// Parses the number of passes and the filters.
 fn parsed(arguments: &[String]) -> Result<(u32, Vec<&str>)> {
     let (mut passes, mut filters) = (1, Vec::new());
     let mut words = arguments.iter().map(String::as_str);
@@ -55,7 +55,7 @@ fn parsed(arguments: &[String]) -> Result<(u32, Vec<&str>)> {
     Ok((passes, filters))
 }
 
-/// One pass.
+/// Runs one pass.
 fn tests(filters: &[&str], tally: &mut Tally) -> Result<()> {
     let mut command = cargo::command();
     command.args(["test", "-p", "keld-testkit", "-p", "keld-streams", "--no-fail-fast"]);
@@ -70,7 +70,7 @@ fn tests(filters: &[&str], tally: &mut Tally) -> Result<()> {
         results += u32::from(tally.read(&line));
     }
     let status = child.wait()?;
-    // Otherwise it did not compile, or died.
+    // A failure without any test result means a compile error or a crash.
     ensure!(status.success() || results > 0, "cargo test ended with {status}");
     Ok(())
 }
@@ -82,12 +82,12 @@ struct Scenario {
     silence_ms: Option<u64>,
 }
 
-/// Scenarios by their names.
+/// Results by scenario name.
 #[derive(Default)]
 struct Tally(BTreeMap<String, Scenario>);
 
 impl Tally {
-    /// Takes in a line of output; whether it was the result of a test.
+    /// Parses a line of test output. Returns whether it was a test result.
     fn read(&mut self, line: &str) -> bool {
         if let Some((name, result)) =
             line.strip_prefix("test ").and_then(|rest| rest.split_once(" ... "))

@@ -1,4 +1,4 @@
-//! Schemas of Kafka's messages in our own text form: one line a field, indentation for nesting.
+//! Our text format for Kafka's message schemas: one line per field, indented for nesting.
 //!
 //! ```text
 //! request FetchRequest key=1 versions=4-18 flexible=12+ listeners=broker,controller
@@ -9,9 +9,9 @@
 //!   ReplicaId int32 15+
 //! ```
 //!
-//! The first line names kind, message and its versions; lines below are its fields; `struct` lines
-//! begin structs that several fields share. Standard library only: `crates/formats/wire`'s tests include
-//! this very file to read the same schemas.
+//! The first line has the message's kind, name and versions, and the following lines its fields. A
+//! `struct` line starts a struct that several fields share. This file uses only the standard
+//! library, because the tests of `crates/formats/wire` include it.
 
 #![allow(dead_code, reason = "the code generator and the tests of `wire` use different halves")]
 
@@ -32,7 +32,7 @@ impl Versions {
     /// Every version.
     pub(crate) const ALL: Self = Self { min: 0, max: i16::MAX };
 
-    /// Kafka's notation: `none`, `3`, `3-5`, `3+`.
+    /// Parses Kafka's notation: `none`, `3`, `3-5`, `3+`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
         if text == "none" {
@@ -66,7 +66,7 @@ impl Versions {
         other.is_empty() || (self.min <= other.min && other.max <= self.max)
     }
 
-    /// The versions one by one; only for closed ranges.
+    /// Iterates over the versions. Only for closed ranges.
     pub(crate) fn each(self) -> impl Iterator<Item = i16> {
         self.min..=self.max
     }
@@ -117,7 +117,7 @@ pub(crate) enum Type {
 }
 
 impl Type {
-    /// Kafka's notation.
+    /// Parses Kafka's notation.
     pub(crate) fn parse(text: &str) -> Self {
         if let Some(element) = text.strip_prefix("[]") {
             return Self::Array(Box::new(Self::parse(element)));
@@ -139,7 +139,7 @@ impl Type {
         }
     }
 
-    /// The struct this is, or an array of which it is.
+    /// The struct name, if this is a struct or an array of structs.
     pub(crate) fn struct_name(&self) -> Option<&str> {
         match self {
             Self::Struct(name) => Some(name),
@@ -183,7 +183,7 @@ pub(crate) struct Field {
     pub(crate) nullable: Versions,
     /// Its tag, when it is a tagged field.
     pub(crate) tag: Option<u32>,
-    /// The default as it is written in the schema, where it is not the type's own.
+    /// The default as written in the schema, if it differs from the type's implicit one.
     pub(crate) default: Option<String>,
     /// Whether a value is dropped silently in versions that lack the field.
     pub(crate) ignorable: bool,
@@ -247,7 +247,7 @@ impl Message {
             .or_else(|| self.shared.iter().find_map(|shared| search(&shared.fields, name)))
     }
 
-    /// Writes the message in our form.
+    /// Serializes the message in our format.
     pub(crate) fn to_text(&self) -> String {
         let mut out = format!("{} {}", self.kind, self.name);
         if let Some(key) = self.key {
@@ -269,7 +269,7 @@ impl Message {
         out
     }
 
-    /// Reads a message in our form; the error names the line.
+    /// Parses a message in our format. The error quotes the offending line.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         let (head, mut rest) = lines.split_first().ok_or("an empty schema")?;

@@ -1,4 +1,4 @@
-//! Third-party crates: under which licences they may be, and where they come from (`deny.toml`).
+//! Checks the licences and sources of third-party crates against `deny.toml`.
 
 use std::collections::BTreeSet;
 
@@ -29,14 +29,15 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The list of `[licenses]`.
+/// The `allow` list of the `[licenses]` section.
 fn allowed(rules: &str) -> anyhow::Result<BTreeSet<&str>> {
     let (_, rest) = rules.split_once("\nallow = [").context("deny.toml allows no licences")?;
     let (list, _) = rest.split_once(']').context("the list of licences does not end")?;
     Ok(list.split('"').skip(1).step_by(2).collect())
 }
 
-/// Whether an expression of SPDX can be kept to: one side of each `OR`, both of each `AND`.
+/// Evaluates an SPDX expression: one side of each `OR` and both sides of each `AND` must be
+/// allowed.
 fn is_allowed(expression: &str, allowed: &BTreeSet<&str>) -> bool {
     let spaced = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let mut words = spaced.split_whitespace().peekable();
@@ -68,7 +69,7 @@ fn one(words: &mut Words<'_>, allowed: &BTreeSet<&str>) -> bool {
             words.next() == Some(")") && is_good
         }
         Some(license) => {
-            // An exception only gives more rights.
+            // A licence exception only grants more rights.
             if words.next_if_eq(&"WITH").is_some() {
                 words.next();
             }

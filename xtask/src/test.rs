@@ -1,11 +1,10 @@
-//! `cargo xtask test`: everything that must hold, in the one profile that development uses.
+//! `cargo xtask test`: runs all tests and checks, in the development profile.
 //!
-//! Compiles the binaries and the integration tests, with the one set of features of the workspace, while
-//! it installs what the suites need (stock clients, Kafka's tools and server) from their lock files.
-//! Those tests wait much, for processes, time-outs and sessions; in that time, and at the lowest
-//! priority, the unit tests are compiled and `cargo xtask check` and `cargo xtask guard` run.
-//! Each step says what it does; the end says how each went. A step that fails ends the run; tests run
-//! to the end, so that one failure does not hide another.
+//! It compiles the binaries and integration tests with the workspace's feature set while installing
+//! the suites' dependencies (stock clients, Kafka's tools and server) from their lock files. The
+//! integration tests spend much time waiting, so the unit tests are compiled and
+//! `cargo xtask check` and `cargo xtask guard` run meanwhile, at the lowest priority. A failed step
+//! ends the run, but a failed test does not, so that one failure cannot hide another.
 
 use crate::cargo::{self, cargo};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -14,11 +13,11 @@ use std::process::Stdio;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// What needs processor time and no clock, and builds in the folder of the tests.
+/// CPU-bound, timing-insensitive background jobs that share the tests' target directory.
 const BESIDE: &[&[&str]] =
     &[&["test", "--workspace", "--lib", "--bins", "--no-run", "--quiet"], &["xtask", "check"]];
 
-/// The same with a folder of its own.
+/// Background jobs with their own build directory.
 const APART: &[&[&str]] = &[&["xtask", "guard"]];
 
 /// Runs all steps; `arguments` after the verb go to `cargo test` (a filter, for example).
@@ -45,7 +44,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     }
     let (mut counts, mut beside) = (Counts::default(), None);
     let integrated = step(&mut done, "integration tests", || {
-        // With its first line Cargo has let go of the folder that both build in.
+        // By its first line of output, Cargo has released the lock on the shared target directory.
         tests(&["--test", "*"], arguments, &mut counts, || {
             beside = Some(spawn(|| in_spare_time(BESIDE)))
         })
@@ -76,7 +75,7 @@ fn joined(thread: JoinHandle<Result<()>>) -> Result<()> {
     thread.join().map_err(|_| anyhow!("a thread panicked"))?
 }
 
-/// Runs Cargo with each of these, and prints what each has said in one piece.
+/// Runs each Cargo command at the lowest priority and prints its output as one block.
 fn in_spare_time(all: &[&[&str]]) -> Result<()> {
     let mut failed = Vec::new();
     for arguments in all {
@@ -111,7 +110,7 @@ struct Counts {
     names: Vec<String>,
 }
 
-/// Runs these targets of the workspace, passing their output on and adding their results up.
+/// Runs these test targets, forwards their output and adds up their results.
 fn tests(
     targets: &[&str],
     arguments: &[String],
@@ -122,7 +121,8 @@ fn tests(
     let mut command = cargo::command();
     command.args(["test", "--workspace", "--no-fail-fast"]).args(targets).args(arguments);
     if std::env::var_os("RUST_TEST_THREADS").is_none() {
-        // The long ones wait for processes, time-outs and sessions more than they compute.
+        // The long tests mostly wait for processes, timeouts and sessions, so oversubscribe the
+        // cores.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         command.env("RUST_TEST_THREADS", (2 * cores).to_string());
     }
@@ -145,7 +145,7 @@ fn tests(
         }
     }
     let status = child.wait()?;
-    // Without a failed test it did not compile, or a test binary died.
+    // A failure without a failed test means a compile error or a crashed test binary.
     ensure!(status.success() || counts.failed > failed_before, "cargo test ended with {status}");
     Ok(())
 }
@@ -159,7 +159,7 @@ fn number_before(text: &str, word: &str) -> u64 {
 }
 
 pub(crate) fn say(line: &str) {
-    // Nobody to tell when standard output is closed.
+    // There is nowhere to report a closed standard output.
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 

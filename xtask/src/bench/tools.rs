@@ -1,5 +1,5 @@
-//! `cargo xtask bench tools [--gigabytes N]`: how fast the binary of the packages keeps a topic in a file, brings
-//! it back and looks through it, beside one broker on this machine; and whether both are the same.
+//! `cargo xtask bench tools [--gigabytes N]`: measures how fast the release binary saves, loads and
+//! searches a topic on a local broker, and verifies that the loaded copy is identical.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -17,13 +17,13 @@ use crate::test::say;
 const FOLDER: &str = "target/bench/tools";
 const PAGE: &str = "docs/benchmarks/tools.md";
 
-/// What is written for it, unless told otherwise.
+/// The default topic size.
 const GIGABYTES: u64 = 5;
 
-/// How long the disk is left alone before a command writes to it.
+/// The disk's idle time before each command that writes.
 const REST: Duration = Duration::from_secs(30);
 
-/// A broker for this alone; killed when dropped.
+/// A dedicated broker, killed on drop.
 struct Broker {
     child: Child,
     address: String,
@@ -41,7 +41,7 @@ impl Broker {
     fn start() -> Result<Self> {
         let mut dev = Command::new(KELD);
         dev.args(["dev", "--port", "0", "--data"]).arg(Path::new(FOLDER).join("data"));
-        // Beside another node these have their usual ports.
+        // Disable HTTP, because another node may be using its default port.
         dev.args(["--override", "keld.http.listeners="]).stdout(Stdio::piped());
         let mut child = dev.spawn().context("start the broker")?;
         let mut line = String::new();
@@ -51,7 +51,7 @@ impl Broker {
         Ok(Self { child, address })
     }
 
-    /// Runs a command; gives its answer in JSON, if it has one, and how long it took.
+    /// Runs a `keld` command. Returns its JSON output, if any, and its duration in seconds.
     fn run(&self, line: &str) -> Result<(Value, f64)> {
         #[expect(clippy::disallowed_methods, reason = "it measures real programs")]
         let start = Instant::now();
@@ -68,7 +68,7 @@ impl Broker {
         usage[0]["bytes"].as_u64().with_context(|| format!("the size of {topic}: {usage}"))
     }
 
-    /// A sum over all records of a partition with their timestamps.
+    /// A SHA-256 digest of a partition's records with their offsets and timestamps.
     fn sum(&self, topic: &str, partition: i32) -> Result<String> {
         let read = format!(
             "set -o pipefail; {KELD} consume {topic} -p {partition} -o beginning -e -b {} \
@@ -81,9 +81,9 @@ impl Broker {
     }
 }
 
-/// Does something that fills so much memory, which is touched just before and kept with the machine.
+/// Runs `work` with this much memory pre-faulted and kept resident in the virtual machine.
 fn with_memory<T>(gigabytes: u64, work: impl FnOnce() -> Result<T>) -> Result<T> {
-    // It ends with its input, and so with this program.
+    // The helper exits when its standard input closes, so it cannot outlive this program.
     let mut memory = Command::new("target/release/keld-bench");
     memory.args(["memory", &(gigabytes * 1_400_000_000).to_string()]);
     let mut memory = memory.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -111,7 +111,7 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
         while broker.bytes("records")? < gigabytes * 1_000_000_000 {
             broker.run("bench produce -t records --size 1000 --seconds 2 -X acks=1")?;
         }
-        // What has left the page cache meanwhile comes back.
+        // Read the topic back into the page cache.
         broker.run("consume records --grep nowhere")
     })?;
     let bytes = broker.bytes("records")?;

@@ -1,4 +1,4 @@
-//! `ApiKey`, `Request` and `Response`: the APIs as enums.
+//! Generates the `ApiKey`, `Request` and `Response` enums.
 
 use std::fmt::Write as _;
 
@@ -32,7 +32,7 @@ pub(crate) fn apis(messages: &[Message]) -> anyhow::Result<Vec<Api<'_>>> {
     Ok(apis)
 }
 
-/// `api_key.rs`.
+/// Generates `api_key.rs`.
 pub(crate) fn key(apis: &[Api<'_>]) -> String {
     let mut out =
         "//! The APIs by key, with their versions and listeners.\n\nuse crate::VersionRange;\n\n"
@@ -93,7 +93,7 @@ pub(crate) fn key(apis: &[Api<'_>]) -> String {
     out
 }
 
-/// `request.rs`.
+/// Generates `request.rs`.
 pub(crate) fn request(apis: &[Api<'_>]) -> String {
     let mut out = "//! Any request, and which response belongs to it.\n\n".to_owned();
     out += "use crate::messages::{";
@@ -113,7 +113,7 @@ pub(crate) fn request(apis: &[Api<'_>]) -> String {
     out
 }
 
-/// `response.rs`.
+/// Generates `response.rs`.
 pub(crate) fn response(apis: &[Api<'_>]) -> String {
     let mut out = "//! Any response.\n\n".to_owned();
     out += "use crate::messages::{";

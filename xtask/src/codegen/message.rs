@@ -1,4 +1,4 @@
-//! One message becomes one module: its structs with `Encode` and `Decode`.
+//! Generates one module per message: its structs with `Encode` and `Decode`.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use super::names;
 use crate::schema::{Field, Message, Type, Versions};
 
-/// The Rust of a message.
+/// Generates a message's module.
 pub(crate) fn module(message: &Message) -> anyhow::Result<String> {
     let mut structs = Vec::new();
     structs.push((struct_name(message), message.fields.as_slice(), message.versions));
@@ -83,7 +83,7 @@ fn collect<'a>(
     }
 }
 
-/// What is the same for all fields of one struct.
+/// The context shared by all fields of one struct.
 struct Layout<'a> {
     message: &'a Message,
     name: &'a str,
@@ -135,7 +135,7 @@ impl Layout<'_> {
         Ok(out)
     }
 
-    /// The versions of the struct in which the field stands.
+    /// The versions of the struct that have the field.
     fn present(&self, field: &Field) -> Versions {
         field.versions.intersect(self.versions)
     }
@@ -449,7 +449,7 @@ impl Layout<'_> {
         })
     }
 
-    /// The least number of bytes an instance takes in any version.
+    /// The minimum encoded size in bytes over all versions.
     fn min_length(&self, fields: &[&Field]) -> anyhow::Result<usize> {
         let owned: Vec<Field> = fields.iter().map(|field| (*field).clone()).collect();
         let least = self
@@ -614,7 +614,7 @@ fn is_default(field: &Field) -> anyhow::Result<String> {
     })
 }
 
-/// Whether code names the variable `version`, not a field of that name.
+/// Whether `code` uses the variable `version`, as opposed to a field of that name.
 fn uses_version(code: &str) -> bool {
     code.match_indices("version").any(|(at, word)| {
         let before = code[..at].chars().next_back();
@@ -624,7 +624,7 @@ fn uses_version(code: &str) -> bool {
     })
 }
 
-/// The opposite of a condition, as a person would write it.
+/// Negates a condition in idiomatic form.
 fn negate(condition: &str) -> String {
     if let Some(inner) = condition.strip_prefix('!') {
         return inner.to_owned();

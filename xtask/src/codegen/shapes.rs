@@ -1,14 +1,15 @@
-//! `crates/formats/wire/src/shapes.rs`: the schemas of records as tables, for those who show any record.
+//! Generates `crates/formats/wire/src/shapes.rs`: record schemas as tables, for tools that display
+//! arbitrary records.
 
 use std::fmt::Write as _;
 
 use super::Groups;
 use crate::schema::{Field, Message, Type, Versions};
 
-/// Which records a table holds.
+/// Selects the records of a table.
 type Member = fn(&Message) -> bool;
 
-/// The tables: name, what it is, the group of schemas, which of them.
+/// Each table's name, doc comment, schema group and record filter.
 const TABLES: [(&str, &str, &str, Member); 9] = [
     ("METADATA_RECORDS", "The records of `__cluster_metadata`.", "metadata_records", |_| true),
     ("OFFSETS_KEYS", "Keys of `__consumer_offsets`.", "coordinator_records", |message| {
@@ -55,7 +56,7 @@ fn is_share_state(message: &Message) -> bool {
     message.name.starts_with("ShareSnapshot") || message.name.starts_with("ShareUpdate")
 }
 
-/// The file of all tables.
+/// Generates the file with all tables.
 pub(crate) fn shapes(groups: &Groups) -> String {
     let mut out = "//! The schemas of records as tables.\n\n\
         use crate::VersionRange;\nuse crate::shape::{FieldShape, Kind, Shape};\n\n\

@@ -1,4 +1,4 @@
-//! The chart for Kubernetes, as Helm takes it: a folder with the version of this release.
+//! The Helm chart for Kubernetes, versioned with this release.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +14,7 @@ use crate::test::say;
 
 const CHART: &str = "packaging/chart";
 
-/// Values that change what there is, as `--set` takes them.
+/// The `--set` values to test. Each changes which objects the chart renders.
 const TRIALS: [&str; 6] = [
     "nodes=3",
     "nodes=1,storage.className=fast,config.log\\.retention\\.ms=86400000",
@@ -39,8 +39,8 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     Ok(package)
 }
 
-/// Lets Helm fill the chart in, holds the objects against Kubernetes' schemas, and their nodes' options
-/// against the binary.
+/// Renders the chart with Helm, validates the objects against the Kubernetes schemas, and checks
+/// that the binary accepts the nodes' configs.
 pub(super) fn test(content: &Content<'_>) -> anyhow::Result<()> {
     let package = pack(content)?;
     let Some(helm) = crate::setup::helm()? else {
@@ -66,7 +66,7 @@ pub(super) fn test(content: &Content<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The objects of a text in YAML, which Kubernetes would take.
+/// Parses YAML manifests and validates them against the Kubernetes schemas.
 fn checked(text: &str) -> anyhow::Result<Value> {
     let mut command = Command::new(crate::setup::chart_python()?);
     command.arg("tests/python/check_chart.py").stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -77,7 +77,7 @@ fn checked(text: &str) -> anyhow::Result<Value> {
     Ok(serde_json::from_slice(&found.stdout)?)
 }
 
-/// Formats a directory with the options that the first node of a set gets.
+/// Formats a data directory with the config of a StatefulSet's first pod.
 fn format_as(binary: &Path, shared: &str, set: &Value) -> anyhow::Result<()> {
     let name = set["metadata"]["name"].as_str().context("a name")?;
     let variables = &set["spec"]["template"]["spec"]["containers"][0]["env"];
@@ -123,7 +123,7 @@ mod tests {
         fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
-    /// The names of values with their paths, by how far in they stand.
+    /// The dotted paths of all values, derived from indentation.
     fn names(yaml: &str) -> BTreeSet<String> {
         let line = Regex::new("^( *)([A-Za-z]+):").expect("a pattern");
         let (mut above, mut found) = (Vec::new(), BTreeSet::new());
@@ -149,9 +149,9 @@ mod tests {
         let schema: Value = serde_json::from_str(&read("values.schema.json")).expect("JSON");
         let mut known = BTreeSet::new();
         names_of_schema(&schema, "", &mut known);
-        // What parents of a chart hand down.
+        // Inherited from parent charts.
         known.remove("global");
-        // What stands below these is Kubernetes', not ours.
+        // Kubernetes defines the keys below `resources`.
         let is_ours = |name: &&String| !name.starts_with("resources.");
         assert_eq!(values.iter().filter(is_ours).cloned().collect::<BTreeSet<_>>(), known);
 

@@ -1,4 +1,4 @@
-//! The package for Debian and its descendants.
+//! The package for Debian and its derivatives.
 
 use std::fs;
 use std::path::{Path, PathBuf};

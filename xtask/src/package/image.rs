@@ -1,8 +1,8 @@
-//! An image for containers, made without a daemon: layers by `tar`, and the few JSON files around them.
+//! Builds a container image without a daemon, from `tar` layers and a few JSON files.
 //!
-//! There is little in it: the binary under all its names, the libraries that it is linked to, a shell
-//! for the checks that compose files have, and folders for data. The archive is an OCI layout that also
-//! has what `docker load` wants; nothing in it depends on when or by whom it was made.
+//! The image contains only the binary with its symlinks, its shared libraries, a shell for Compose
+//! health checks, and data directories. The archive is a reproducible OCI layout that `docker load`
+//! also accepts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,13 +15,13 @@ use serde_json::{Value, json};
 use super::tree::{Tree, scripts};
 use super::{Content, FOLDER, finish, output};
 
-/// Whom the node runs as: the number that the other images have, so that their volumes are its own.
+/// The node's user and group. Other Kafka images use the same IDs, so their volumes stay writable.
 const USER: &str = "1000:1000";
 
 /// Where the images of Apache and Bitnami keep their scripts.
 const SCRIPT_FOLDERS: [&str; 2] = ["opt/kafka/bin", "opt/bitnami/kafka/bin"];
 
-/// Folders of that user, by the place that each of the images has.
+/// The data directories of the Apache and Bitnami images, owned by `USER`.
 const DATA: [&str; 3] = ["var/lib/kafka/data", "bitnami/kafka", "bitnami/kafka/data"];
 
 pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
@@ -76,7 +76,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     Ok(package)
 }
 
-/// As Go names it, and images do.
+/// The CPU architecture by its Go name, as OCI requires.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -85,7 +85,7 @@ fn architecture() -> &'static str {
     }
 }
 
-/// What the node is told to be when the image runs.
+/// The OCI image configuration.
 fn config(layers: &[(Blob, String)], version: &str) -> Value {
     json!({
         "architecture": architecture(),
@@ -113,7 +113,7 @@ fn config(layers: &[(Blob, String)], version: &str) -> Value {
     })
 }
 
-/// All but the program and the data.
+/// Adds the system files: everything except the binary and the data.
 fn fill(tree: &Tree, binary: &Path) -> anyhow::Result<()> {
     let shell = Path::new("/bin/sh").canonicalize()?;
     let mut libraries = BTreeSet::new();
@@ -136,14 +136,14 @@ fn fill(tree: &Tree, binary: &Path) -> anyhow::Result<()> {
     DATA.iter().try_for_each(|folder| tree.folder(folder, 0o755))
 }
 
-/// The data folders by themselves, as their user's.
+/// The `tar` arguments for a layer of only the data directories, owned by `USER`.
 fn data() -> Vec<&'static str> {
     let mut arguments = vec!["--no-recursion", "--owner=1000", "--group=1000"];
     arguments.extend(DATA);
     arguments
 }
 
-/// What a program is linked to, the loader included; nothing for one that needs nothing.
+/// A program's shared libraries, including the loader. Empty for a static binary.
 fn linked(program: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let lines = output(Command::new("ldd").arg(program)).unwrap_or_default();
     let path = |line: &str| {
@@ -155,7 +155,7 @@ fn linked(program: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(lines.lines().filter_map(path).collect())
 }
 
-/// A file of the layout, which is named by its sum.
+/// A content-addressed file of the OCI layout.
 #[derive(Clone, Debug)]
 struct Blob {
     digest: String,
@@ -177,7 +177,7 @@ fn blob(layout: &Tree, bytes: &[u8]) -> anyhow::Result<Blob> {
     adopt(layout, &layout.root.join("new"))
 }
 
-/// Moves a file to where its sum puts it.
+/// Moves a file to the blob path of its digest.
 fn adopt(layout: &Tree, file: &Path) -> anyhow::Result<Blob> {
     let blob = Blob { digest: sum(file)?, size: fs::metadata(file)?.len() };
     let to = layout.root.join(blob.path());
@@ -191,7 +191,7 @@ fn sum(file: &Path) -> anyhow::Result<String> {
     Ok(line.split(' ').next().unwrap_or_default().to_owned())
 }
 
-/// A layer, and the sum of what it is when it is not compressed.
+/// Builds a compressed layer and also returns the digest of its uncompressed form.
 fn layer(
     layout: &Tree,
     tree: &Tree,
@@ -206,7 +206,7 @@ fn layer(
     Ok((adopt(layout, &layout.root.join("layer.tar.gz"))?, id))
 }
 
-/// Packs a folder so that the same files give the same bytes.
+/// Creates a reproducible tar archive of a directory.
 fn tar(to: &Path, folder: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--sort=name", "--mtime=@0", "--numeric-owner", "--format=gnu"]);

@@ -1,4 +1,4 @@
-//! The package for Fedora, RHEL, SUSE and their descendants.
+//! The package for Fedora, RHEL, SUSE and their derivatives.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -12,14 +12,14 @@ use super::{Content, FOLDER, output};
 
 const COMPLETIONS: Completions = Completions { zsh: "usr/share/zsh/site-functions/_keld" };
 
-/// What `rpmbuild` would do to files that are as they shall be.
+/// Disables the post-processing of files by `rpmbuild`.
 const AS_IT_IS: &str = "\
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
 ";
 
-/// The settings are the owner's: an upgrade leaves changed ones alone.
+/// The config file. An upgrade keeps local changes to it.
 const SETTINGS: &str = "/etc/keld/server.properties";
 
 pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {

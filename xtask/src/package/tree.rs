@@ -1,4 +1,4 @@
-//! Folders of files as they will lie on a machine.
+//! Staging directories that mirror the installed file layout.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -9,20 +9,20 @@ use anyhow::{Context, ensure};
 
 use super::{Content, FOLDER, finish, output};
 
-/// Where the completions of each shell belong.
+/// The install paths of shell completions that differ between distributions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Completions {
     pub(super) zsh: &'static str,
 }
 
-/// The root of it.
+/// A staging directory.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
     pub(super) root: PathBuf,
 }
 
 impl Tree {
-    /// An empty one below `target/package`.
+    /// Creates an empty tree under `target/package`.
     pub(super) fn new(name: &str) -> anyhow::Result<Self> {
         let root = Path::new(FOLDER).join(name);
         if root.exists() {
@@ -32,7 +32,8 @@ impl Tree {
         Ok(Self { root: root.canonicalize()? })
     }
 
-    /// All that a package installs: program, names of scripts, unit, settings, manual, completions.
+    /// Stages a package's files: binary, script symlinks, systemd unit, config, man pages and
+    /// completions.
     pub(super) fn of_packages(
         name: &str,
         content: &Content<'_>,
@@ -80,7 +81,7 @@ impl Tree {
         Ok(fs::set_permissions(&path, fs::Permissions::from_mode(mode))?)
     }
 
-    /// The binary under all of its names.
+    /// Installs the binary and a symlink for each Kafka script.
     pub(super) fn program(&self, binary: &Path) -> anyhow::Result<()> {
         let to = self.place("usr/bin/keld")?;
         fs::copy(binary, &to).with_context(|| format!("copy {}", binary.display()))?;
@@ -92,7 +93,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Every file and link, as paths from the root of a machine.
+    /// The absolute install paths of all files and links.
     pub(super) fn files(&self) -> anyhow::Result<Vec<String>> {
         let found = output(
             Command::new("find").arg(&self.root).args(["-not", "-type", "d", "-printf", "/%P\\n"]),
@@ -109,7 +110,7 @@ impl Tree {
     }
 }
 
-/// The names of Kafka's scripts, as the binary's help has them.
+/// The names of Kafka's scripts, parsed from the binary's help.
 pub(super) fn scripts(binary: &Path) -> anyhow::Result<Vec<String>> {
     let help = output(Command::new(binary).arg("help"))?;
     let words = help.split(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '-'));

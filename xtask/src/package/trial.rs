@@ -1,4 +1,4 @@
-//! `cargo xtask package test`: what becomes of the packages and the image on a machine.
+//! `cargo xtask package test`: installs and runs the packages and the image.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::test::say;
 /// The version that packages are upgraded to.
 const NEXT: &str = "999.0.0";
 
-/// A shell in which what it mounts, starts and listens at is seen by nobody else, and goes with it.
+/// Runs a script in its own mount, network and PID namespaces.
 fn alone(script: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--mount", "--net", "--pid", "--fork", "sh", script]);
@@ -46,11 +46,11 @@ pub(super) fn run(content: &Content<'_>) -> anyhow::Result<()> {
     let mut trial = alone("packaging/test-image.sh");
     trial.arg(&root.root).arg(user).arg(client).args(words(&config["Env"])).arg("--");
     finish(trial.args(words(&config["Cmd"])))?;
-    // Several copies of a large binary that nobody will install.
+    // Free the space of several copies of a large test binary.
     fs::remove_dir_all(FOLDER).with_context(|| format!("remove {FOLDER}"))
 }
 
-/// The root file system of an image, as a container would have it, and what the image says of it.
+/// Unpacks an image's root file system and returns it with the image's config.
 fn unpacked(archive: &Path) -> anyhow::Result<(Tree, Value)> {
     let layout = Tree::new("image-unpacked")?;
     output(
