@@ -1,9 +1,9 @@
-//! The steps of one produce and one fetch, as Callgrind counts their instructions.
+//! The steps of one produce and one fetch, for Callgrind to count their instructions.
 //!
-//! Called with a step's name, the program prepares that step and runs it once inside [`counted`],
-//! the one function that Callgrind is told to count; without a name it lists the steps. So the same
-//! binary counts the same on every machine. Files are real ones: what the kernel does is not
-//! counted. `cargo xtask guard` runs every step and compares with `bench/guard/baseline.tsv`.
+//! Given a step's name, the program prepares that step and runs it once inside [`counted`], the
+//! only function that Callgrind measures. Without a name it lists the steps. The same binary gives
+//! the same counts on every machine. Files are real, and kernel work is not counted.
+//! `cargo xtask guard` runs every step and compares with `bench/guard/baseline.tsv`.
 
 use bytes::Bytes;
 use keld_env::os::OsDisk;
@@ -34,14 +34,14 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-/// The allocator of the broker: what it takes is part of every step.
+/// The broker's allocator, whose cost is part of every step.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const TOPIC: &str = "orders";
 const NOW_MS: i64 = 1_700_000_000_000;
 const EPOCH: LeaderEpoch = LeaderEpoch::new(3);
-/// What clients of Kafka 4 speak to a topic by its name.
+/// The versions that Kafka 4 clients use when addressing a topic by name.
 const PRODUCE_VERSION: i16 = 12;
 const FETCH_VERSION: i16 = 12;
 /// Batches in the log before the step that is counted: enough for two hundred index entries.
@@ -80,12 +80,12 @@ fn validated(records: usize) -> Validated {
     validate(&record_batch(records, Compression::None), &options).expect("a valid batch")
 }
 
-/// A log in a fresh directory with batches of so many records.
+/// Creates a log in a fresh directory with `batches` batches of `records` records.
 fn log(batches: usize, records: usize) -> PartitionLog {
     // Relative, so that its length, which is counted too, is the same in every checkout.
     std::env::set_current_dir(env!("CARGO_TARGET_TMPDIR")).expect("a folder for files");
     let path = Path::new("log-dir");
-    // Of another step that ran in the same folder.
+    // Left over from a previous step.
     std::fs::remove_dir_all(path).ok();
     std::fs::create_dir(path).expect("a directory");
     let disk = Arc::new(OsDisk);
@@ -192,7 +192,7 @@ fn fetch_response() -> Response {
     FetchResponse { responses: vec![topic], ..FetchResponse::default() }.into()
 }
 
-/// A log, and what is looked for in it.
+/// A log with the bounds and offset of a read.
 fn log_to_read(offset: i64) -> (PartitionLog, ReadBounds, Offset) {
     let log = log(BATCHES, 50);
     let bounds = ReadBounds {
@@ -210,8 +210,8 @@ fn encode(response: &Response, version: i16) -> Encoded {
     out.finish()
 }
 
-/// A response that was encoded once before, as the allocator's first page of a size is no part of
-/// the step.
+/// Encodes a response once beforehand, so that the allocator's first page of each size class is not
+/// counted.
 fn warm(response: Response, version: i16) -> Response {
     drop(black_box(encode(&response, version)));
     response
@@ -254,13 +254,13 @@ fn fetch_3_encode(response: &mut Response) -> Encoded {
     encode(black_box(&*response), FETCH_VERSION)
 }
 
-/// Runs a step. Nothing else is counted, so this must stay a function of its own.
+/// Runs a step. Callgrind counts only this function, so it must not be inlined.
 #[inline(never)]
 fn counted(step: &mut dyn FnMut()) {
     step();
 }
 
-/// Runs `step` on what was prepared for it; that, and what it returns, is dropped after the count.
+/// Runs `step` on its prepared input. Input and output are dropped outside the counted region.
 fn once<I, O>(mut input: I, step: impl Fn(&mut I) -> O) {
     let mut output = None;
     counted(&mut || output = Some(step(&mut input)));
@@ -306,7 +306,7 @@ fn main() -> ExitCode {
     let wanted = std::env::args().nth(1);
     for (name, run) in STEPS {
         match &wanted {
-            // Nobody to tell when standard output is closed.
+            // There is nowhere to report a closed standard output.
             None => drop(writeln!(std::io::stdout(), "{name}")),
             Some(wanted) if wanted == name => {
                 run();

@@ -1,4 +1,5 @@
-//! Topics made, deleted and looked at by requests of old, plain versions that both brokers take.
+//! Creates, deletes and inspects topics, using old non-flexible request versions that both brokers
+//! accept.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 
 use crate::server::{now, pause};
 
-/// How long a broker may take to answer, or to have leaders for a new topic.
+/// Timeout for a response, and for a new topic to get leaders.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The error code of a topic that is not there.
@@ -52,7 +53,7 @@ impl Body {
     }
 }
 
-/// A cursor over an answer.
+/// A cursor over a response.
 struct Answer {
     bytes: Vec<u8>,
     at: usize,
@@ -79,13 +80,13 @@ impl Answer {
         Ok(i32::from_be_bytes(self.take()?))
     }
 
-    /// Steps over a string, null or not.
+    /// Skips a nullable string.
     fn string(&mut self) -> anyhow::Result<()> {
         let length = self.i16()?;
         self.skip(usize::try_from(length).unwrap_or(0))
     }
 
-    /// Steps over an array of numbers of four bytes.
+    /// Skips an array of `int32`.
     fn numbers(&mut self) -> anyhow::Result<()> {
         let count = self.i32()?;
         self.skip(usize::try_from(count).unwrap_or(0) * 4)
@@ -110,11 +111,11 @@ impl Admin {
         self.stream.read_exact(&mut length).context("no answer")?;
         let mut bytes = vec![0; usize::try_from(i32::from_be_bytes(length))?];
         self.stream.read_exact(&mut bytes)?;
-        // The correlation id.
+        // Skip the correlation ID.
         Ok(Answer { bytes, at: 4 })
     }
 
-    /// Makes a topic and waits until every partition has a leader.
+    /// Creates a topic and waits until every partition has a leader.
     pub(crate) fn create_topic(
         &mut self,
         name: &str,
@@ -179,7 +180,7 @@ impl Admin {
         Ok(led)
     }
 
-    /// Deletes a topic; one that is not there is no error.
+    /// Deletes a topic. A missing topic is not an error.
     pub(crate) fn delete_topic(&mut self, name: &str) -> anyhow::Result<()> {
         let mut body = Body::default();
         body.i32(1).string(name).i32(60_000);

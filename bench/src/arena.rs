@@ -1,4 +1,4 @@
-//! The servers of a session and the clients that are let loose on them.
+//! Owns a benchmark session's servers and topics, and runs clients against them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,35 +21,35 @@ use crate::subject::{Program, Subject};
 use crate::tools::Tools;
 use crate::warm;
 
-/// How long a deleted topic's files may stay.
+/// Timeout for a deleted topic's files to disappear.
 const DELETION: Duration = Duration::from_secs(90);
 
-/// How long a server may take to serve a new topic's partitions.
+/// Timeout for a new topic's partitions to be served.
 const SERVED: Duration = Duration::from_secs(60);
 
-/// How long a server may go on after a request before it is measured all the same.
+/// The longest wait for a server to become idle before a measurement.
 const SETTLING: Duration = Duration::from_secs(9);
 const SETTLING_STEP: Duration = Duration::from_millis(250);
 
-/// Of a processor, what a server at rest may use.
+/// The fraction of a core below which a server counts as idle.
 const RESTING: f64 = 0.12;
 
-/// Running servers, one for each program that was needed so far, or a cluster of them.
+/// The shared servers: one node or cluster per program, started on demand.
 #[derive(Debug)]
 pub(crate) struct Arena {
     plan: Plan,
     tools: Tools,
-    /// How many nodes a program has.
+    /// The number of nodes per program.
     nodes: usize,
     servers: BTreeMap<Program, Cluster>,
-    /// Topics that the present run made, deleted after it.
+    /// Topics created by the current run, deleted after it.
     topics: Vec<(Program, String)>,
     topics_made: u64,
     /// Topics that live as long as a case, by subject and number of partitions.
     kept: BTreeMap<(Subject, u32), String>,
     /// Held between runs; see `probe`.
     reserve: Reserve,
-    /// Processor time of the shared servers when the run began.
+    /// The shared servers' CPU time at the start of the run.
     at_start: BTreeMap<Program, Cpu>,
 }
 
@@ -76,7 +76,7 @@ impl Arena {
         &self.tools
     }
 
-    /// Says how many nodes a program has from now on; servers of another number are stopped.
+    /// Sets the number of nodes per program. Stops the servers if it changes.
     pub(crate) fn seat(&mut self, nodes: usize) {
         if self.nodes != nodes {
             self.clear();
@@ -84,7 +84,7 @@ impl Arena {
         }
     }
 
-    /// The running nodes of a subject; started, and warmed with load, at their first use.
+    /// A subject's cluster, which is started and warmed up on first use.
     pub(crate) fn cluster(&mut self, subject: Subject) -> anyhow::Result<&mut Cluster> {
         let program = subject.program();
         if !self.servers.contains_key(&program) {
@@ -95,7 +95,7 @@ impl Arena {
         self.servers.get_mut(&program).context("just started")
     }
 
-    /// The running server of a subject, the first of several.
+    /// A subject's first node.
     pub(crate) fn server(&mut self, subject: Subject) -> anyhow::Result<&mut Server> {
         Ok(self.cluster(subject)?.first_mut())
     }
@@ -119,8 +119,8 @@ impl Arena {
         self.kept.retain(|(other, _), _| other.program() != program);
     }
 
-    /// A new topic with the durability of `subject` and `options`, whose partitions the server
-    /// serves. Deleted after the run.
+    /// Creates a topic with the durability of `subject` and waits until its partitions are served.
+    /// It is deleted after the run.
     pub(crate) fn fresh_topic(
         &mut self,
         subject: Subject,
@@ -134,7 +134,7 @@ impl Arena {
         Ok(name)
     }
 
-    /// A topic as new as can be: metadata has leaders for all partitions, and no more is known.
+    /// Creates a topic and waits only until metadata shows leaders for all partitions.
     pub(crate) fn new_topic(
         &mut self,
         subject: Subject,
@@ -151,8 +151,8 @@ impl Arena {
         Ok(name)
     }
 
-    /// A new topic with the durability of `subject` whose replicas are on these nodes, a list for
-    /// each partition, of which the first leads. Deleted after the run.
+    /// Creates a topic with the durability of `subject` and an explicit replica assignment. It is
+    /// deleted after the run.
     pub(crate) fn placed_topic(
         &mut self,
         subject: Subject,
@@ -176,7 +176,7 @@ impl Arena {
         Ok(name)
     }
 
-    /// The topic that all rounds of the present case share, and whether it was made just now.
+    /// The topic that all rounds of the current case share, and whether this call created it.
     pub(crate) fn kept_topic(
         &mut self,
         subject: Subject,
@@ -191,12 +191,12 @@ impl Arena {
         Ok((name, true))
     }
 
-    /// Has a topic deleted after the run that a client makes for itself, if it does.
+    /// Schedules a topic that a client may create for deletion after the run.
     pub(crate) fn expect_topic(&mut self, subject: Subject, name: String) {
         self.topics.push((subject.program(), name));
     }
 
-    /// Deletes what the rounds of a case shared.
+    /// Deletes the topics that the rounds of a case shared.
     pub(crate) fn end_case(&mut self) -> anyhow::Result<()> {
         for ((subject, _), name) in std::mem::take(&mut self.kept) {
             self.topics.push((subject.program(), name));
@@ -204,8 +204,8 @@ impl Arena {
         self.clean()
     }
 
-    /// Lets `client` run to its end and returns its figures (the numbers of the last JSON object it
-    /// prints) with what the server used meanwhile; see [`derive`] for what is made of them.
+    /// Runs `client` and returns the metrics from its last JSON line, plus the server's resource
+    /// usage and the values from [`derive`].
     pub(crate) fn measure(&mut self, subject: Subject, client: Command) -> anyhow::Result<Figures> {
         let cluster = self.cluster(subject)?;
         let (before, children) = (cluster.cpu()?, Cpu::children()?);
@@ -221,16 +221,16 @@ impl Arena {
         Ok(figures)
     }
 
-    /// Waits until the server rests, so that what it does behind a topic's creation is over; a JVM
-    /// that still compiles is not waited for any longer than that.
+    /// Waits until the server is idle, so that background work from topic creation is done. The
+    /// wait is bounded, because a JVM may still be compiling.
     pub(crate) fn settle(&mut self, subject: Subject) -> anyhow::Result<()> {
         let most = self.settling();
         let cluster = self.cluster(subject)?;
         rest(most, &|| cluster.cpu())
     }
 
-    /// Waits in the same way until the servers rest that are not measured: nodes of a cluster that
-    /// were started again compile and catch up for a while.
+    /// Waits likewise for the servers that are not being measured. Restarted nodes compile and
+    /// catch up for a while.
     pub(crate) fn settle_others(&self, subject: Subject) -> anyhow::Result<()> {
         let others = || self.servers.iter().filter(|(one, _)| **one != subject.program());
         rest(self.settling(), &|| {
@@ -242,13 +242,13 @@ impl Arena {
         if self.plan.quick { SETTLING / 3 } else { SETTLING }
     }
 
-    /// Has as much recycled memory ready as the coming run fills.
+    /// Pre-faults as much memory as the next run will fill.
     pub(crate) fn take_memory(&mut self, bytes: u64) -> anyhow::Result<Probe> {
         let scratch = self.tools.scratch.clone();
         self.reserve.take(bytes, &scratch)
     }
 
-    /// Notes what the servers used so far.
+    /// Records the servers' CPU time at the start of a run.
     pub(crate) fn begin_run(&mut self) -> anyhow::Result<()> {
         self.at_start.clear();
         for (program, server) in &self.servers {
@@ -257,8 +257,7 @@ impl Arena {
         Ok(())
     }
 
-    /// Processor time since the run began: of all shared servers, and of those among them that were
-    /// not measured.
+    /// The CPU time since the run began, of all shared servers and of those not being measured.
     pub(crate) fn end_run(&mut self, subject: Subject) -> anyhow::Result<(Cpu, Cpu)> {
         let (mut all, mut idle) = (Cpu::default(), Cpu::default());
         for (program, server) in &self.servers {
@@ -300,7 +299,7 @@ fn holds(server: &Server, topic: &str) -> anyhow::Result<bool> {
     Ok(entries.flatten().any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix)))
 }
 
-/// Waits until what `cpu` tells grows no faster than at rest, but no longer than `most`.
+/// Waits until `cpu` grows no faster than an idle server's, for at most `most`.
 fn rest(most: Duration, cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result<()> {
     let began = now();
     while began.elapsed() < most {
@@ -313,7 +312,7 @@ fn rest(most: Duration, cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result
     Ok(())
 }
 
-/// Runs a client to its end; the numbers of the last JSON object on its standard output.
+/// Runs a client and returns the numbers of the last JSON object on its standard output.
 pub(crate) fn run_client(mut command: Command) -> anyhow::Result<Figures> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
@@ -332,7 +331,8 @@ pub(crate) fn last_object(text: &str) -> Option<Figures> {
     Some(object.iter().filter_map(|(key, value)| Some((key.clone(), value.as_f64()?))).collect())
 }
 
-/// Adds what the server used and is: `user_s`, `sys_s`, `rss_mb`, `threads`, `descriptors`.
+/// Adds the server's resource usage: `user_s`, `sys_s`, `rss_mb`, `threads`, `descriptors` and
+/// more.
 pub(crate) fn describe(footprint: Footprint, used: Cpu, figures: &mut Figures) {
     let mut put = |key: &str, value: f64| figures.insert(key.to_owned(), value);
     put("user_s", used.user);
@@ -349,9 +349,8 @@ fn client_cpu(figures: &Figures) -> Cpu {
     Cpu { user: get("client_user_s"), system: get("client_sys_s") }
 }
 
-/// Adds what follows: from `bytes`, `records`, `requests` and `seconds` of the client the rates, and
-/// with the server's and the client's processor time what a GB, a record and a request cost.
-/// A figure that is there already stays.
+/// Adds derived metrics: rates from the client's `bytes`, `records`, `requests` and `seconds`, and
+/// CPU cost per GB, record and request. Existing values are kept.
 pub(crate) fn derive(figures: &mut Figures) {
     let get = |figures: &Figures, key: &str| figures.get(key).copied().filter(|value| *value > 0.0);
     let cpu = get(figures, "user_s").unwrap_or(0.0) + get(figures, "sys_s").unwrap_or(0.0);

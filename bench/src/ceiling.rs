@@ -1,10 +1,9 @@
-//! A broker that throws records away: what client and machine can do when the server does nothing.
+//! A null broker that discards records. It shows the upper bound that the client and machine allow.
 //!
-//! One blocking thread a connection, so no readiness is ever asked for. A topic has the partitions
-//! it was made with, all led by this broker. Of a produce request the head is read and answered;
-//! what follows of a large one is dropped by the kernel without being copied. A fetch is answered
-//! with one prepared batch, as often as it was asked for, straight from the page cache: a reader
-//! that looks at what it gets sees the same offsets again and again.
+//! It uses one blocking thread per connection and leads every partition. Only the header of a
+//! produce request is read; the kernel discards the rest of a large one without copying. A fetch
+//! returns one prepared batch repeatedly, straight from the page cache, so consumers see the same
+//! offsets again and again.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -16,8 +15,8 @@ use anyhow::{Context, ensure};
 use rustix::fs::MemfdFlags;
 use rustix::net::{RecvFlags, SendFlags};
 
-/// The APIs answered, with the least and greatest version; all are before flexible headers.
-/// librdkafka writes the present record format only to brokers that name Fetch, too.
+/// The supported APIs with their minimum and maximum versions, all non-flexible. librdkafka uses
+/// the current record format only if the broker also advertises Fetch.
 const APIS: [(i16, i16, i16); 6] = [
     (PRODUCE, 3, 8),
     (FETCH, 4, 11),
@@ -38,29 +37,29 @@ const INIT_PRODUCER_ID: i16 = 22;
 
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// Partitions of a topic that nobody made.
+/// The partition count of a topic that was not created explicitly.
 const PARTITIONS: i32 = 1;
 
 /// Largest request that is read; the benchmark's clients send a few MB.
 const REQUEST_BYTES_MAX: usize = 128 << 20;
 
-/// What is read at once: many small requests, or the head of a large one.
+/// Read sizes: `SMALL` for many small requests, `HEAD` for the header of a large one.
 const SMALL: usize = 256 << 10;
 const HEAD: usize = 4 << 10;
 
-/// Above this, the rest of a request is not worth a copy.
+/// Above this size, the rest of a request is discarded without copying.
 const LARGE: usize = 16 << 10;
 
-/// Records of the batch that a fetch brings, of 1 KiB each, and the most of these batches.
+/// The number of 1 KiB records in the prepared batch, and the maximum batches per fetch.
 const BATCH_RECORDS: usize = 63;
 const BATCHES_MAX: usize = 256;
 
-/// What all connections know.
+/// State shared by all connections.
 struct Shared {
     address: SocketAddr,
     /// Partitions by topic.
     topics: Mutex<BTreeMap<Vec<u8>, i32>>,
-    /// The batch again and again, in memory that `sendfile` takes from.
+    /// Copies of the batch in a memfd, the source for `sendfile`.
     batches: OwnedFd,
     batch_bytes: usize,
 }
@@ -90,7 +89,7 @@ pub(crate) fn serve(address: SocketAddr) -> anyhow::Result<()> {
         let stream = stream?;
         let shared = Arc::clone(&shared);
         std::thread::Builder::new().spawn(move || {
-            // A client that leaves or errs ends its connection only.
+            // A disconnect or protocol error ends only this connection.
             let _ended = connection(stream, &shared);
         })?;
     }
@@ -108,7 +107,7 @@ fn connection(mut stream: TcpStream, shared: &Shared) -> anyhow::Result<()> {
         while let Some(length) = frame(&buffer[from..to])? {
             let (begin, end) = (from + 4, from + 4 + length);
             let there = end.min(to);
-            // Of a produce request the head says all; the records need not be there.
+            // A produce request can be handled from its header, before the records arrive.
             let is_produce = buffer[begin..there].starts_with(&PRODUCE.to_be_bytes());
             if end > to && !(is_produce && end - to > LARGE && there - begin > HEAD / 2) {
                 break;
@@ -118,7 +117,8 @@ fn connection(mut stream: TcpStream, shared: &Shared) -> anyhow::Result<()> {
             }
             answer(&buffer[begin..there], shared, &mut answers)?;
             if end > to {
-                // The answer first would be the quicker one, but no broker can give it.
+                // Responding before the records arrive would be faster, but no real broker could do
+                // that.
                 drop_bytes(&stream, &mut nowhere, end - to)?;
                 at_once = HEAD;
             } else if length < LARGE {
@@ -142,8 +142,8 @@ fn connection(mut stream: TcpStream, shared: &Shared) -> anyhow::Result<()> {
     }
 }
 
-/// Lets the kernel forget what comes next, without copying it. `nowhere` is never written to: the
-/// kernel asks for its length only.
+/// Discards the next `count` bytes in the kernel without copying them. `nowhere` is never written;
+/// only its length is used.
 fn drop_bytes(stream: &TcpStream, nowhere: &mut Vec<u8>, mut count: usize) -> anyhow::Result<()> {
     if nowhere.len() < count {
         *nowhere = vec![0; count.next_power_of_two()];
@@ -157,7 +157,7 @@ fn drop_bytes(stream: &TcpStream, nowhere: &mut Vec<u8>, mut count: usize) -> an
     Ok(())
 }
 
-/// Answers that wait to be sent, and the records that belong behind the last of them.
+/// Pending responses, and the records that follow the last one.
 #[derive(Default)]
 struct Answers {
     bytes: Vec<u8>,
@@ -279,7 +279,7 @@ fn api_versions(version: i16, out: &mut Vec<u8>) {
     for (api, least, most) in APIS {
         out.extend([api, least, most].into_iter().flat_map(i16::to_be_bytes));
     }
-    // To a version that is not known, the answer has the form of version 0.
+    // The response to an unsupported version uses the version 0 format.
     if (1..=2).contains(&version) {
         out.extend([0; 4]);
     }
@@ -345,7 +345,7 @@ fn metadata(
     Ok(())
 }
 
-/// Whether the client waits for an answer.
+/// Encodes a produce response. Returns whether the client expects one.
 fn produce(cursor: &mut Cursor<'_>, version: i16, out: &mut Vec<u8>) -> anyhow::Result<bool> {
     cursor.string()?;
     let acks = cursor.i16()?;
@@ -359,7 +359,7 @@ fn produce(cursor: &mut Cursor<'_>, version: i16, out: &mut Vec<u8>) -> anyhow::
         for _ in 0..partitions {
             out.extend(cursor.i32()?.to_be_bytes());
             let length = usize::try_from(cursor.i32()?).unwrap_or(0);
-            // Of a large request the records need not be there.
+            // The records of a large request may not have been read.
             cursor.0 = cursor.0.get(length..).unwrap_or_default();
             out.extend([0; 2]);
             out.extend(0_i64.to_be_bytes());
@@ -377,15 +377,15 @@ fn produce(cursor: &mut Cursor<'_>, version: i16, out: &mut Vec<u8>) -> anyhow::
     Ok(acks != 0)
 }
 
-/// The answer but its records: as many of the prepared batches as were asked for. One partition a
-/// request, as the raw driver sends it; how many bytes of records follow.
+/// Encodes a fetch response without its records, and returns how many bytes of prepared batches
+/// follow. Supports one partition per request, as the raw driver sends.
 fn fetch(
     cursor: &mut Cursor<'_>,
     version: i16,
     shared: &Shared,
     out: &mut Vec<u8>,
 ) -> anyhow::Result<usize> {
-    // Replica, longest wait, least and most bytes, isolation level; session and its epoch.
+    // Skip replica ID, max wait, min and max bytes, isolation level, session ID and epoch.
     cursor.take(if version >= 7 { 25 } else { 17 })?;
     ensure!(cursor.i32()? == 1, "one topic a request");
     let topic = cursor.string()?;
@@ -406,7 +406,7 @@ fn fetch(
     out.extend(1_i32.to_be_bytes());
     out.extend(partition.to_be_bytes());
     out.extend([0; 2]);
-    // There is always more.
+    // High watermark and last stable offset: the log never ends.
     out.extend([i64::MAX; 2].into_iter().flat_map(i64::to_be_bytes));
     if version >= 5 {
         out.extend([0; 8]);
@@ -419,7 +419,7 @@ fn fetch(
     Ok(records)
 }
 
-/// The answer to requests of one topic, as `Admin` sends them.
+/// Handles the single-topic `CreateTopics` and `DeleteTopics` requests that `Admin` sends.
 fn topics_changed(
     cursor: &mut Cursor<'_>,
     made: bool,
@@ -455,7 +455,7 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
     use std::time::Duration;
 
-    /// A broker of its own, and a connection to it.
+    /// Starts a null broker and connects to it.
     fn broker() -> (SocketAddr, Admin) {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().unwrap()));
         std::thread::Builder::new().spawn(move || serve(address)).unwrap();

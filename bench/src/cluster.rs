@@ -1,4 +1,4 @@
-//! The nodes that serve one program: one process, or several that are a cluster.
+//! The nodes of one program under test: a single process or a cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,27 +13,27 @@ use crate::server::{Server, now, pause};
 use crate::subject::Program;
 use crate::tools::Tools;
 
-/// How long nodes may take to find each other.
+/// Timeout for the nodes to discover each other.
 const PATIENCE: Duration = Duration::from_mins(2);
 
-/// Between two looks at what is waited for.
+/// The polling interval.
 const STEP: Duration = Duration::from_millis(2);
 
-/// Nodes with the ids from 1 on; at least one.
+/// One or more nodes, with IDs starting at 1.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Server>,
 }
 
 impl Cluster {
-    /// Formats and starts so many nodes, and waits until each knows all of them.
+    /// Formats and starts `nodes` nodes, and waits until each knows all the others.
     pub(crate) fn start(
         program: Program,
         tools: &Tools,
         nodes: usize,
         options: &[(&str, &str)],
     ) -> anyhow::Result<Self> {
-        // What throws records away has nothing to replicate.
+        // The null broker has nothing to replicate.
         let nodes = if program == Program::Ceiling { 1 } else { nodes };
         let mut seats = Seat::of_cluster(nodes)?;
         if let [alone] = &mut *seats {
@@ -49,7 +49,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Formats and starts a broker that does not vote, and waits until all know it.
+    /// Adds a broker that is not a voter, and waits until all nodes know it.
     pub(crate) fn join(&mut self, tools: &Tools, id: i32) -> anyhow::Result<()> {
         let seat = self.first().seat().of_newcomer(id)?;
         self.nodes.push(Server::prepare_in(seat, self.program(), tools, &[])?);
@@ -114,7 +114,7 @@ impl Cluster {
         &self.nodes
     }
 
-    /// Node 1, which is all there is of a server by itself.
+    /// Node 1, the only node of a single server.
     pub(crate) fn first(&self) -> &Server {
         // `start` makes at least one.
         &self.nodes[0]
@@ -124,17 +124,17 @@ impl Cluster {
         &mut self.nodes[0]
     }
 
-    /// Where clients begin.
+    /// The bootstrap address.
     pub(crate) fn address(&self) -> SocketAddr {
         self.first().address()
     }
 
-    /// How many replicas topics have.
+    /// The replication factor of topics.
     pub(crate) fn replicas(&self) -> i16 {
         if self.nodes.len() < 3 { 1 } else { 3 }
     }
 
-    /// The options that topics have besides those of their durability.
+    /// The topic configs to set in addition to the durability.
     pub(crate) fn topic_options(&self) -> &'static [(&'static str, &'static str)] {
         if self.replicas() == 1 { &[] } else { &[("min.insync.replicas", "2")] }
     }
@@ -145,7 +145,7 @@ impl Cluster {
         Client::connect(node.address())
     }
 
-    /// All addresses, as clients are told them.
+    /// All node addresses as a bootstrap list.
     pub(crate) fn bootstrap(&self) -> String {
         let addresses: Vec<String> =
             self.nodes.iter().map(|node| node.address().to_string()).collect();
@@ -167,13 +167,13 @@ impl Cluster {
         self.nodes.iter().map(|node| (node.seat().id(), node.address())).collect()
     }
 
-    /// A node with another id.
+    /// The ID of any node other than `id`.
     pub(crate) fn other_than(&self, id: i32) -> anyhow::Result<i32> {
         let mut ids = self.nodes.iter().map(|node| node.seat().id());
         ids.find(|other| *other != id).context("there is no other node")
     }
 
-    /// The node that is the active controller, as soon as there is one.
+    /// Waits for an active controller and returns its ID.
     pub(crate) fn controller(&self) -> anyhow::Result<i32> {
         let began = now();
         loop {
@@ -185,7 +185,7 @@ impl Cluster {
         }
     }
 
-    /// Asks another node about the replicas of one until they are as wanted.
+    /// Polls another node until the replicas of node `id` satisfy `wanted`.
     fn wait_for_replicas(
         &self,
         id: i32,
@@ -209,18 +209,18 @@ impl Cluster {
         }
     }
 
-    /// Waits until no partition counts a node as in sync.
+    /// Waits until a node is in no ISR.
     pub(crate) fn wait_until_gone(&self, id: i32, patience: Duration) -> anyhow::Result<()> {
         self.wait_for_replicas(id, patience, |replicas| replicas.in_sync == 0)
     }
 
-    /// Waits until every replica of a node, which has some, is in sync.
+    /// Waits until a node has replicas and all of them are in sync.
     pub(crate) fn wait_until_in_sync(&self, id: i32, patience: Duration) -> anyhow::Result<()> {
         let wanted = |one: ReplicasOf| one.all > 0 && one.in_sync == one.all;
         self.wait_for_replicas(id, patience, wanted)
     }
 
-    /// Starts a node that was stopped or killed; the time until all its replicas are in sync.
+    /// Restarts a node and returns the time until all its replicas are in sync.
     pub(crate) fn start_again(&mut self, id: i32, patience: Duration) -> anyhow::Result<Duration> {
         self.node_mut(id)?.spawn()?;
         self.wait_until_in_sync(id, patience)?;
@@ -252,12 +252,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Processor time so far, of all nodes that run.
+    /// The total CPU time of the running nodes.
     pub(crate) fn cpu(&self) -> anyhow::Result<Cpu> {
         self.running().map(Server::cpu).try_fold(Cpu::default(), |all, one| Ok(all + one?))
     }
 
-    /// What all nodes that run hold.
+    /// The total memory, threads and descriptors of the running nodes.
     pub(crate) fn footprint(&self) -> anyhow::Result<Footprint> {
         self.running()
             .map(Server::footprint)
@@ -268,7 +268,7 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.is_running())
     }
 
-    /// The end of what the processes printed.
+    /// The tail of each process's output.
     pub(crate) fn last_words(&self) -> String {
         let words: Vec<String> = self.nodes.iter().map(Server::last_words).collect();
         words.join("\n")

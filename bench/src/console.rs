@@ -1,5 +1,5 @@
-//! Somebody who looks at the console of a node with many topics and groups: what each page asks for, as
-//! its file in `crates/tools/console/pages` does, and how long that takes.
+//! Measures the web console's page load times on a node with many topics and groups, by replaying
+//! the API calls of the pages in `crates/tools/console/pages`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -25,15 +25,16 @@ const TOGETHER: u32 = 500;
 /// Topics that have records, and that groups read.
 const READ: u32 = 200;
 
-/// How often each page is opened; its time is the longest.
+/// The number of loads per page. The slowest is reported.
 const LOOKS: usize = 3;
 
 const PATIENCE: Duration = Duration::from_mins(3);
 
-/// A page, what it cannot be used without, and what it fills in afterwards.
+/// A page's name, the calls it needs to be usable, and the calls it makes afterwards.
 type Page = (&'static str, &'static [&'static str], &'static [&'static str]);
 
-/// Every page that grows with the cluster. `{topics}` and `{groups}` stand for those of the first page.
+/// Every page that grows with the cluster. `{topics}` and `{groups}` expand to the names on the
+/// first result page.
 const PAGES: [Page; 9] = [
     ("overview", &["health"], &["usage?over=0&sort=-records&limit=6"]),
     (
@@ -53,7 +54,7 @@ const PAGES: [Page; 9] = [
 #[derive(Args, Debug)]
 pub(crate) struct Arguments {
     bootstrap: String,
-    /// Where the node serves HTTP
+    /// The node's HTTP address
     http: SocketAddr,
     #[arg(long, default_value_t = 10_000)]
     topics: u32,
@@ -61,12 +62,12 @@ pub(crate) struct Arguments {
     partitions: i32,
     #[arg(long, default_value_t = 1_000)]
     groups: u32,
-    /// The node has them already
+    /// Skip creating the topics and groups
     #[arg(long)]
     filled: bool,
 }
 
-/// Fills a node, looks at every page, and prints the figures.
+/// Populates a node, loads every page and prints the results.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     if !arguments.filled {
         fill(arguments)?;
@@ -100,12 +101,12 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A browser, as far as calls go.
+/// Simulates a browser's API calls.
 pub(crate) struct Visitor {
     address: SocketAddr,
     connection: Connection,
     token: String,
-    /// Names of the last lists, as the pages put them into the next call.
+    /// The names from the latest listings, substituted into later calls.
     names: BTreeMap<&'static str, String>,
 }
 
@@ -120,7 +121,7 @@ impl Visitor {
         Ok(visitor)
     }
 
-    /// Asks for what a page asks for; the length of the answer.
+    /// Makes an API call and returns the response size.
     pub(crate) fn look(&mut self, call: &str) -> anyhow::Result<usize> {
         let mut call = call.to_owned();
         for (place, names) in &self.names {
@@ -138,7 +139,7 @@ impl Visitor {
         Ok(length)
     }
 
-    /// Looks for a text in all of a topic; each event that tells of records is handed on as it comes.
+    /// Searches a whole topic for `text` and passes each `records` event to `told` as it arrives.
     pub(crate) fn search(
         &self,
         topic: &str,
@@ -152,7 +153,7 @@ impl Visitor {
             &format!("/console/api/records?topic={topic}&find={text}&count=1000"),
             &head,
         ))?;
-        // Each event is a chunk, so the lines that tell their lengths stand between events.
+        // Each event is one HTTP chunk, so chunk-size lines appear only between events.
         let mut event = String::new();
         for line in BufReader::new(stream).lines() {
             match line?.split_once(": ") {

@@ -1,4 +1,4 @@
-//! The machine around a run: what it was, what it did besides, and whether the run counts.
+//! Records the machine's state during a run and decides whether noise invalidates the run.
 
 use std::process::Command;
 
@@ -7,17 +7,17 @@ use serde_json::{Map, Value, json};
 use crate::proc::{self, Cpu, Machine};
 use crate::tools::Tools;
 
-/// Of the machine, what strangers may use before a run is void.
+/// The CPU share of unrelated processes above which a run is invalid.
 const OTHERS_MAX: f64 = 0.05;
 
-/// Of the machine, what servers may use that are not measured: a JVM never rests, but one that still
-/// compiles or deletes is in the way.
+/// The CPU share allowed to servers that are not being measured. A JVM is never fully idle, but one
+/// that is still compiling or deleting distorts the result.
 const IDLE_MAX: f64 = 0.08;
 
-/// Of the machine, what the hypervisor may take before a run is void.
+/// The CPU steal share above which a run is invalid.
 const STEAL_MAX: f64 = 0.05;
 
-/// What does not change while a session lasts.
+/// Properties of the machine and the tools that are constant during a session.
 pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     let scratch = rustix::fs::statvfs(&tools.scratch);
     let free = scratch.map_or(0, |space| space.f_bavail * space.f_frsize);
@@ -42,7 +42,7 @@ pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     map
 }
 
-/// The first line of what a program prints, or nothing: a version is worth no failed session.
+/// A program's trimmed output, or an empty string. A missing version must not fail the session.
 fn output(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output();
     output.map_or_else(
@@ -75,9 +75,9 @@ impl Watch {
         Ok(Self { machine: Machine::now()?, own: Cpu::own()?, before })
     }
 
-    /// What happened since, and why the run is void, if it is. `servers` is the processor time of all
-    /// running servers, `idle` that of those that were not measured; clients have ended and count
-    /// as this process's own.
+    /// Returns the noise metrics since the start, and the reason if the run is invalid. `servers`
+    /// is the CPU time of all running servers and `idle` that of those not being measured. Clients
+    /// have exited and count as this process's own time.
     pub(crate) fn end(
         self,
         servers: Cpu,
@@ -85,7 +85,7 @@ impl Watch {
     ) -> anyhow::Result<(Map<String, Value>, Option<String>)> {
         let (end, own) = (Machine::now()?, Cpu::own()? - self.own);
         let all = (end.all - self.machine.all).max(0.01);
-        // Less than before when a thread of the kernel has ended.
+        // The difference is negative if a kernel thread has exited.
         let kernel = (end.kernel - self.machine.kernel).max(0.0);
         let strangers = (end.busy - self.machine.busy) - kernel - servers.total() - own.total();
         let (others, steal) = (strangers.max(0.0) / all, (end.steal - self.machine.steal) / all);

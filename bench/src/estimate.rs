@@ -1,4 +1,4 @@
-//! How long runs will take: as long as the same ones took last time, or what their case says.
+//! Estimates run durations from previous results, or else from the case's own estimate.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::scenario::{Case, Plan, Scenario};
 use crate::stats::median;
 use crate::subject::Subject;
 
-/// The key of a run's time in the environment of its raw line, with what comes before and after.
+/// The key of a run's wall time, including setup and cleanup, in its recorded environment.
 pub(crate) const WALL: &str = "wall_s";
 
 /// Seconds of runs by scenario, case and subject.
@@ -20,8 +20,8 @@ pub(crate) struct Estimates {
 }
 
 impl Estimates {
-    /// From the raw lines in a folder, those of a quick look for quick looks only. Lines that
-    /// cannot be read tell nothing.
+    /// Reads the raw results in a directory. Quick and full runs are kept apart, and unreadable
+    /// lines are ignored.
     pub(crate) fn read(plan: Plan, folder: &Path) -> Self {
         let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
         let lines = files

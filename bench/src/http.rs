@@ -1,4 +1,4 @@
-//! A connection over HTTP that is kept, with one request under way.
+//! A keep-alive HTTP connection with one request in flight.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-/// How long an answer may take.
+/// The response timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What the buffer holds at first; it grows with the answers.
+/// The initial buffer size. The buffer grows with the responses.
 const BUFFER: usize = 16 << 10;
 
-/// See the module's documentation.
+/// A blocking HTTP/1.1 connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     stream: TcpStream,
     buffer: Vec<u8>,
 }
 
-/// An answer, whole.
+/// A complete response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Answer<'a> {
     pub(crate) status: u16,
@@ -39,7 +39,7 @@ impl Connection {
         Ok(self.stream.write_all(request)?)
     }
 
-    /// Waits for the answer to the request that was sent last.
+    /// Waits for the response to the last request.
     pub(crate) fn answer(&mut self) -> anyhow::Result<Answer<'_>> {
         let mut filled = 0;
         let head = loop {
@@ -58,12 +58,12 @@ impl Connection {
     }
 }
 
-/// A request without a body. `head` has further lines, each with its end.
+/// Builds a GET request. `head` holds additional CRLF-terminated header lines.
 pub(crate) fn get(path: &str, head: &str) -> Vec<u8> {
     format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{head}\r\n").into_bytes()
 }
 
-/// A request with JSON.
+/// Builds a POST request with a JSON body.
 pub(crate) fn post(path: &str, body: &str) -> Vec<u8> {
     let length = body.len();
     format!(
@@ -73,7 +73,7 @@ pub(crate) fn post(path: &str, body: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// What comes before the body.
+/// A parsed response header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Head {
     status: u16,
@@ -82,7 +82,7 @@ struct Head {
 }
 
 impl Head {
-    /// `None` until all of it has come.
+    /// Returns `None` until the header is complete.
     fn of(bytes: &[u8]) -> anyhow::Result<Option<Self>> {
         let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else {
             return Ok(None);

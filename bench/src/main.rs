@@ -1,7 +1,7 @@
-//! Measurements of the release binary beside Apache Kafka.
+//! Benchmarks of the release binary against Apache Kafka.
 //!
-//! `cargo xtask bench` builds everything and calls `keld-bench run`; the other verbs are what it
-//! starts as processes of their own. `scenario` says how the parts fit together.
+//! `cargo xtask bench` builds everything and calls `keld-bench run`, which starts the other
+//! subcommands as child processes. The `scenario` module explains how the parts fit together.
 
 mod admin;
 mod arena;
@@ -46,11 +46,11 @@ use crate::runner::Runner;
 use crate::scenario::{Plan, Scenario};
 use crate::tools::Tools;
 
-/// Pairs of a measurement, and of a quick look.
+/// The default number of rounds for full and quick runs.
 const ROUNDS: u32 = 5;
 const ROUNDS_QUICK: u32 = 1;
 
-/// How long the soak lasts, and a quick one.
+/// The default soak duration for full and quick runs.
 const MINUTES: u32 = 30;
 const MINUTES_QUICK: u32 = 1;
 
@@ -65,67 +65,67 @@ struct Arguments {
 enum Verb {
     /// Run scenarios and write their results
     Run(RunArguments),
-    /// Serve as the broker that throws records away
+    /// Run the null broker, which discards records
     Ceiling { address: SocketAddr },
-    /// Write tables and plots from the raw lines
+    /// Regenerate tables and plots from the raw results
     Report {
-        /// Where the raw lines are and the pages go
+        /// Directory of the raw results and the generated pages
         #[arg(long, default_value = "docs/benchmarks")]
         out: PathBuf,
     },
-    /// Prepared requests on plain sockets, as a process of their own
+    /// Run the raw driver, which sends prepared requests on plain sockets
     Raw(raw::Arguments),
-    /// An application of keld-streams
+    /// Run a keld-streams application
     Streams(streams::Arguments),
-    /// Records for such an application
+    /// Produce input records for a streams application
     StreamsFill(streams::FillArguments),
-    /// The pages of the console of a node with many topics and groups
+    /// Measure console page load times on a node with many topics and groups
     Console(console::Arguments),
-    /// Where the broker's processor time goes, as flame graphs
+    /// Profile the broker's CPU time as flame graphs
     Profile(profile::Arguments),
-    /// Ways to make appends to many files durable, on the volume of a directory
+    /// Compare ways to make appends to many files durable, on a directory's volume
     SyncMethods { dir: PathBuf },
-    /// Keep so much memory from going back to the host of a virtual machine, until the input ends
+    /// Keep this much memory resident in a virtual machine until standard input closes
     Memory { bytes: u64 },
-    /// The node by itself: start, idle memory, idle processor time, size of the binary
+    /// Measure a single node: startup time, idle memory, idle CPU and binary size
     Node(NodeArguments),
 }
 
 #[derive(Args)]
 struct RunArguments {
-    /// Scenarios by their ids; all without one
+    /// Scenario IDs (default: all)
     scenarios: Vec<String>,
-    /// Small volumes and one round, to see that everything works
+    /// Use small volumes and one round, as a smoke test
     #[arg(long)]
     quick: bool,
-    /// Rounds of every case
+    /// Rounds per case
     #[arg(long)]
     rounds: Option<u32>,
-    /// How long the soak (p16) lasts
+    /// Duration of the soak test (p16)
     #[arg(long)]
     minutes: Option<u32>,
     /// Only cases with this text in their name
     #[arg(long)]
     case: Option<String>,
-    /// Minutes that all may take: without time left, nothing is repeated and rounds are left out
+    /// Time budget in minutes. Once it is short, retries and further rounds are skipped
     #[arg(long)]
     within: Option<u32>,
-    /// Say which scenarios there are and how long they take
+    /// List the scenarios and their estimated durations
     #[arg(long)]
     list: bool,
-    /// The binary of the packages
+    /// The release binary
     #[arg(long, default_value = "target/dist/keld")]
     keld: PathBuf,
-    /// The folder of Apache Kafka's jars
+    /// Directory of Apache Kafka's jars
     #[arg(long, default_value = "target/test-deps/kafka-4.4.0")]
     kafka: PathBuf,
     /// The librdkafka client
     #[arg(long, default_value = "target/bench-client/release/keld-bench-client")]
     client: PathBuf,
-    /// Where servers keep their data meanwhile
+    /// Directory for the servers' data
     #[arg(long, default_value = "target/bench")]
     scratch: PathBuf,
-    /// Where results go [default: docs/benchmarks, with --quick target/bench/quick]
+    /// Directory for the results [default: docs/benchmarks, with --quick target/bench/quick]
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -142,7 +142,7 @@ struct NodeArguments {
     out: PathBuf,
 }
 
-/// What a run of `node` is asked for.
+/// The options of the `node` subcommand.
 #[derive(Debug)]
 struct Options {
     keld: PathBuf,
@@ -235,12 +235,12 @@ fn choose(all: Vec<Scenario>, names: &[String]) -> anyhow::Result<Vec<Scenario>>
         let ids: Vec<&str> = all.iter().map(|scenario| scenario.id).collect();
         anyhow::ensure!(known, "no scenario {name}; there are {}", ids.join(", "));
     }
-    // In their own order, in which servers are started the fewest times.
+    // Keep the built-in order, which minimizes server restarts.
     let named = |one: &Scenario| names.iter().any(|name| one.id.eq_ignore_ascii_case(name));
     Ok(all.into_iter().filter(named).collect())
 }
 
-/// Names scenarios and how long they take.
+/// Prints the scenarios and their estimated durations.
 fn list(plan: Plan, out: &Path, chosen: &[Scenario]) {
     let estimates = Estimates::read(plan, out);
     let mut all = 0.0;
@@ -253,7 +253,7 @@ fn list(plan: Plan, out: &Path, chosen: &[Scenario]) {
     println!("{:<6} {:>7}", "", runner::minutes(all));
 }
 
-/// The name of a session: when it began, UTC, to the second.
+/// A session's name: its UTC start time, to the second.
 fn session() -> anyhow::Result<String> {
     Ok(jiff::Timestamp::now().round(jiff::Unit::Second)?.to_string())
 }

@@ -1,4 +1,4 @@
-//! One run of one subject, as it is kept: one JSON object a line in `docs/benchmarks/<scenario>.jsonl`.
+//! The stored result of one run of one subject: a JSON line in `docs/benchmarks/<scenario>.jsonl`.
 
 use anyhow::Context;
 use serde_json::{Map, Value, json};
@@ -9,30 +9,30 @@ use crate::subject::Subject;
 /// One run.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Measurement {
-    /// When the command began, UTC; the same for all its runs.
+    /// The UTC start time of the benchmark command, shared by all its runs.
     pub(crate) session: String,
     pub(crate) quick: bool,
     pub(crate) scenario: String,
     pub(crate) case: String,
     pub(crate) subject: Subject,
-    /// From 1; ratios are taken between subjects of the same round.
+    /// Starts at 1. Ratios compare subjects within the same round.
     pub(crate) round: u32,
-    /// From 1; above it, the runs before were void and are kept as lines too.
+    /// Starts at 1. Earlier attempts were invalid and have their own lines.
     pub(crate) attempt: u32,
-    /// Why the figures do not count; a run that failed has none.
+    /// The reason why the run is invalid. A failed run also has no metrics.
     pub(crate) void: Option<String>,
     pub(crate) figures: Figures,
-    /// The machine around the run: load, steal, others' processor time, probe, versions.
+    /// The machine's state: load, steal, other processes' CPU time, memory probe and versions.
     pub(crate) environment: Map<String, Value>,
 }
 
-/// What the reason of a run begins with that failed.
+/// The prefix of `void` for a failed run.
 const FAILED: &str = "failed: ";
 
 impl Measurement {
-    /// The reason of a run that failed.
+    /// Formats the `void` reason of a failed run.
     pub(crate) fn failure(error: &anyhow::Error) -> String {
-        // A client's whole command and a server's last words are too long for a table.
+        // A client's full command and a server's log tail are too long for a table.
         let text: String = format!("{error:#}").chars().take(600).collect();
         format!("{FAILED}{text}")
     }
@@ -42,7 +42,7 @@ impl Measurement {
         self.void.as_deref()?.strip_prefix(FAILED)
     }
 
-    /// One line, without its end.
+    /// Serializes to one line, without the newline.
     pub(crate) fn to_line(&self) -> String {
         json!({
             "session": self.session,

@@ -1,18 +1,18 @@
-//! What is measured: the figures of a run by their keys, and how each key is to be read.
+//! The metrics of a run: their keys, titles and direction.
 
 use std::collections::BTreeMap;
 
-/// The figures of one run, by the keys of [`METRICS`].
+/// The results of one run, by the keys of [`METRICS`].
 pub(crate) type Figures = BTreeMap<String, f64>;
 
-/// Which way a figure is better.
+/// Whether higher or lower values are better.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Better {
     Higher,
     Lower,
 }
 
-/// How one kind of figure is shown and judged.
+/// The definition of a metric.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Metric {
     /// Its key in [`Figures`] and in the raw lines.

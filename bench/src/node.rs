@@ -1,4 +1,4 @@
-//! The node by itself: start, idle memory, idle processor time, size.
+//! Measures a single node: startup time, idle memory, idle CPU and binary size.
 
 use std::fs;
 use std::io::Write;
@@ -17,7 +17,7 @@ use crate::process::{Broker, complete, now, pause, write_properties};
 /// A cluster id; any valid one serves.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// How long the node is left alone before and while its idleness is measured.
+/// The settling time before the idle measurement, and that measurement's duration.
 const SETTLE: Duration = Duration::from_secs(3);
 const IDLE: Duration = Duration::from_secs(10);
 

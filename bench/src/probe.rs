@@ -1,11 +1,10 @@
-//! The state of memory before a run.
+//! Pre-faults memory before a run.
 //!
-//! On a machine that gives memory it does not use back to its host, the first write to a page that
-//! the host must give again is ten times dearer than any later one; the page cache of a broker would
-//! pay it in one run and not in the next.
-//! Linux gives back only whole free blocks of 2 MiB, and hands out smaller ones first. So memory is touched
-//! once, and all of it let go but one page of each block: the rest stays with this machine, and is what
-//! runs get.
+//! In a virtual machine that returns free memory to its host, the first write to a returned page
+//! costs ten times more than later ones. A broker's page cache would pay that in some runs and not
+//! in others. Linux returns only whole free 2 MiB blocks and allocates from smaller pieces first.
+//! So this module touches memory once and frees all but one page of each block. The freed pages
+//! stay resident, and runs allocate from them.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -18,32 +17,32 @@ use crate::server::now;
 
 const PAGE: u64 = 4096;
 
-/// A block is two to the power of this many pages.
+/// The buddy allocator order of a block.
 const BLOCK_ORDER: usize = 9;
 const BLOCK: u64 = PAGE << BLOCK_ORDER;
 
-/// What the probe writes to a file.
+/// The size of the probe file.
 const FILE_BYTES: u64 = 128 << 20;
 
-/// Slower than this, the pages of the file came from the host.
+/// Below this write throughput, the file's pages had to be faulted in from the host.
 const RECYCLED_GB_S: f64 = 1.0;
 
-/// How often the file is written until it is fast.
+/// Maximum number of probe attempts.
 const ATTEMPTS: usize = 3;
 
-/// What is there beyond what a run says that it fills: its programs have heaps.
+/// Memory reserved beyond a run's declared page cache use, for the programs' heaps.
 const MARGIN: u64 = 3 << 29;
 
-/// Pages that keep the memory around them with this machine.
+/// The pinned pages that keep their blocks resident.
 #[derive(Debug, Default)]
 pub(crate) struct Reserve(Vec<File>);
 
-/// What the probe found: GB/s of writing to the page cache.
+/// The measured page cache write throughput, in GB/s.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Probe(pub(crate) f64);
 
 impl Probe {
-    /// Why a run after this probe does not count.
+    /// The reason why this result invalidates a run, if it does.
     pub(crate) fn void(self) -> Option<String> {
         (self.0 < RECYCLED_GB_S)
             .then(|| format!("writing to the page cache made {:.2} GB/s only", self.0))
@@ -51,8 +50,8 @@ impl Probe {
 }
 
 impl Reserve {
-    /// Sees to it that `bytes` and some more are free and stay with this machine, and writes a file in
-    /// `folder` with a part of them.
+    /// Ensures that `bytes` plus a margin are free and resident, then probes with a file in
+    /// `folder`.
     pub(crate) fn take(&mut self, bytes: u64, folder: &Path) -> anyhow::Result<Probe> {
         self.keep(bytes + MARGIN)?;
         let mut probe = Probe(0.0);
@@ -71,9 +70,9 @@ impl Reserve {
         if there >= bytes {
             return Ok(());
         }
-        // Held meanwhile, so that what follows comes from whole blocks.
+        // Hold the small pieces, so that the next allocation comes from whole blocks.
         let small = touched(there)?;
-        // With some to spare: runs leave a little behind.
+        // Add slack, because runs leave some memory in use.
         let more = bytes - there + MARGIN / 2;
         let blocks = touched(more)?;
         for start in (0..more.div_ceil(BLOCK)).map(|block| block * BLOCK) {
@@ -86,7 +85,7 @@ impl Reserve {
     }
 }
 
-/// Keeps memory for the runs of another program: says so in a line, and ends with its input.
+/// Reserves memory for another program. Prints `ready` and exits when standard input closes.
 pub(crate) fn hold(bytes: u64) -> anyhow::Result<()> {
     let mut reserve = Reserve::default();
     reserve.keep(bytes + MARGIN)?;
@@ -95,7 +94,7 @@ pub(crate) fn hold(bytes: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Free bytes in pieces smaller than a block, by the text of `/proc/buddyinfo`.
+/// The free bytes in pieces smaller than a block, parsed from `/proc/buddyinfo`.
 fn in_small_blocks(text: &str) -> u64 {
     let of_zone = |line: &str| -> u64 {
         let counts = line.split_whitespace().skip(4).take(BLOCK_ORDER).enumerate();
@@ -104,7 +103,7 @@ fn in_small_blocks(text: &str) -> u64 {
     text.lines().map(of_zone).sum()
 }
 
-/// At least so much memory, written to.
+/// Allocates and writes at least `bytes` of memory.
 fn touched(bytes: u64) -> anyhow::Result<File> {
     let mut file = File::from(memfd_create("reserve", MemfdFlags::CLOEXEC)?);
     fill(&mut file, bytes, BLOCK)?;
@@ -116,7 +115,7 @@ fn fill(file: &mut File, bytes: u64, piece_bytes: u64) -> anyhow::Result<()> {
     Ok((0..bytes.div_ceil(piece_bytes)).try_for_each(|_| file.write_all(&piece))?)
 }
 
-/// Writes a file to the page cache, which is gone before it reaches the disk.
+/// Times a write to the page cache. The file is deleted before it reaches the disk.
 fn write_file(folder: &Path) -> anyhow::Result<Probe> {
     let path = folder.join("probe");
     let mut file = File::create(&path).with_context(|| format!("create {}", path.display()))?;

@@ -1,14 +1,14 @@
-//! What the kernel tells of a process and of the machine, from `/proc`.
+//! Process and machine statistics from `/proc`.
 
 use std::fs;
 use std::ops::{Add, Sub};
 
 use anyhow::Context;
 
-/// Ticks a second of the times in `/proc/PID/stat`; fixed at 100 in what the kernel shows users.
+/// Ticks per second in `/proc/PID/stat`. The kernel's user interface fixes it at 100.
 const TICKS: f64 = 100.0;
 
-/// User and system time in seconds, of all threads that are or were.
+/// User and system CPU time in seconds, including threads that have exited.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(crate) struct Cpu {
     pub(crate) user: f64,
@@ -16,20 +16,20 @@ pub(crate) struct Cpu {
 }
 
 impl Cpu {
-    /// What a process used so far.
+    /// A process's CPU time so far.
     pub(crate) fn of(pid: u32) -> anyhow::Result<Self> {
         let text = fs::read_to_string(format!("/proc/{pid}/stat"))
             .with_context(|| format!("process {pid}"))?;
         parse_stat(&text).map(|stat| stat.cpu).with_context(|| format!("stat of process {pid}"))
     }
 
-    /// What this process used so far, with all its children that ended and were waited for.
+    /// This process's CPU time, including its reaped children.
     pub(crate) fn own() -> anyhow::Result<Self> {
         let text = fs::read_to_string("/proc/self/stat")?;
         parse_stat(&text).map(|stat| stat.cpu + stat.children).context("/proc/self/stat")
     }
 
-    /// What children of this process used that ended and were waited for.
+    /// The CPU time of this process's reaped children.
     pub(crate) fn children() -> anyhow::Result<Self> {
         let text = fs::read_to_string("/proc/self/stat")?;
         parse_stat(&text).map(|stat| stat.children).context("/proc/self/stat")
@@ -58,13 +58,13 @@ impl Sub for Cpu {
 
 struct Stat {
     cpu: Cpu,
-    /// Of children that ended.
+    /// The CPU time of reaped children.
     children: Cpu,
     parent: u32,
 }
 
 fn parse_stat(text: &str) -> Option<Stat> {
-    // The name in brackets may hold anything, even brackets.
+    // The process name in parentheses may contain any character, even parentheses.
     let (_, rest) = text.rsplit_once(')')?;
     let mut fields = rest.split_whitespace();
     let parent = fields.nth(1)?.parse().ok()?;
@@ -80,7 +80,7 @@ fn parse_stat(text: &str) -> Option<Stat> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Memory {
     pub(crate) resident: u64,
-    /// The most that ever was resident.
+    /// The peak resident size.
     pub(crate) peak: u64,
 }
 
@@ -98,7 +98,7 @@ fn kilobytes(text: &str, name: &str) -> anyhow::Result<u64> {
     Ok(number * 1024)
 }
 
-/// What a process, or several, hold besides processor time.
+/// The memory, threads and file descriptors of one or more processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footprint {
     pub(crate) memory: Memory,
@@ -132,16 +132,16 @@ impl Add for Footprint {
     }
 }
 
-/// Processor time of the whole machine in seconds, all processors together.
+/// The machine's CPU time in seconds, summed over all cores.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(crate) struct Machine {
-    /// Running programs and the kernel for them, without interrupts.
+    /// User, nice and system time, without interrupts.
     pub(crate) busy: f64,
     pub(crate) interrupts: f64,
     /// Taken by the hypervisor.
     pub(crate) steal: f64,
     pub(crate) all: f64,
-    /// Of `busy`: threads of the kernel itself (writing back, for example).
+    /// The part of `busy` used by kernel threads, such as writeback.
     pub(crate) kernel: f64,
 }
 
@@ -179,7 +179,7 @@ fn parse_machine(text: &str) -> Option<Machine> {
         busy: at(0) + at(1) + at(2),
         interrupts: at(5) + at(6),
         steal: at(7),
-        // Guests' time stands in user time already.
+        // Guest time is already included in user time.
         all: numbers.iter().take(8).sum(),
         kernel: 0.0,
     })
@@ -190,7 +190,7 @@ pub(crate) fn dirty_bytes() -> anyhow::Result<u64> {
     kilobytes(&fs::read_to_string("/proc/meminfo")?, "Dirty:")
 }
 
-/// Bytes that programs could take without pushing anything out to a swap.
+/// The memory available without swapping, in bytes.
 pub(crate) fn available_bytes() -> anyhow::Result<u64> {
     kilobytes(&fs::read_to_string("/proc/meminfo")?, "MemAvailable:")
 }

@@ -1,4 +1,4 @@
-//! A broker process under measurement: started, asked, read from `/proc`, stopped by its id.
+//! Starts, probes, measures and stops a broker process for the `node` benchmark.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 /// ApiVersions v0, correlation id 7, no client id: the smallest request every broker answers.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
-/// How long a broker may take to answer at all.
+/// Timeout for the broker's first response.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running broker; killed when dropped.
@@ -32,7 +32,7 @@ impl Broker {
         Ok(Self { child, address, started })
     }
 
-    /// Asks until the first answer; the time since the process was started.
+    /// Polls until the broker responds, and returns the time since the process started.
     pub(crate) fn first_answer(&mut self) -> anyhow::Result<Duration> {
         loop {
             if let Ok(()) = self.ask() {
@@ -70,7 +70,7 @@ impl Broker {
 
     /// User and system time of all threads so far.
     pub(crate) fn processor_time(&self) -> anyhow::Result<Duration> {
-        // Nanoseconds on the run queue's account, thread by thread: finer than the ticks of `stat`.
+        // `schedstat` has nanoseconds per thread, which is finer than the ticks of `stat`.
         let mut nanoseconds = 0;
         for task in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
             let schedstat = fs::read_to_string(task?.path().join("schedstat")).unwrap_or_default();
@@ -86,7 +86,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // The child is ours and not yet reaped, so its id cannot be anybody else's.
+        // The child is not reaped yet, so its PID cannot have been reused.
         let _ended = self.child.kill();
         let _reaped = self.child.wait();
     }
@@ -101,7 +101,7 @@ pub(crate) fn complete(mut command: Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `server.properties` of a node of one, in both brokers' words.
+/// Writes a single-node `server.properties` that both brokers accept.
 pub(crate) fn write_properties(dir: &Path, port: u16, controller: u16) -> anyhow::Result<()> {
     let log = dir.join("log");
     let text = format!(

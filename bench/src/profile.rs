@@ -1,8 +1,8 @@
-//! Where a broker's processor time goes: some loads under `perf`, as flame graphs.
+//! Profiles the broker under several workloads with `perf` and draws flame graphs.
 //!
-//! `cargo xtask bench profile` builds the release binary once more, with names and frame pointers,
-//! so that call graphs are whole. The graphs are `p1-flame.svg` and so on; what each
-//! function took by itself goes to `profile.jsonl`, from which the report makes its tables.
+//! `cargo xtask bench profile` rebuilds the release binary with symbols and frame pointers, so that
+//! call graphs are complete. The graphs are `p1-flame.svg` and so on. Each function's self time
+//! goes to `profile.jsonl`, from which the report builds its tables.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -26,23 +26,24 @@ use crate::server::{Server, complete, pause};
 use crate::subject::{Program, Subject};
 use crate::tools::Tools;
 
-/// The raw figures of the profiles, one line each.
+/// The raw results, one line per profile.
 pub(crate) const FILE: &str = "profile.jsonl";
 
-/// Samples a second of each processor; no round number, so that nothing keeps in step with it.
+/// Samples per second per core. An odd number avoids lockstep with periodic work.
 const FREQUENCY: &str = "997";
 
-/// Load before the samples, and how long they are taken.
+/// The warm-up time and the sampling time.
 const WARMING: Duration = Duration::from_secs(2);
 const SECONDS: u64 = 8;
 
-/// Memory that a load fills until retention takes it back; its first touch would be half of a graph.
+/// The memory that a workload fills before retention frees it. Its first-touch faults would
+/// otherwise take half of a graph.
 const MEMORY_BYTES: u64 = 5 << 30;
 
-/// A flame graph is not to be larger.
+/// Maximum size of a flame graph.
 const SVG_BYTES_MAX: u64 = 200_000;
 
-/// Functions that are named in the tables.
+/// The number of functions listed in each table.
 const FUNCTIONS: usize = 15;
 
 const PERF_IS_MISSING: &str = "\
@@ -51,9 +52,9 @@ sysctl kernel.perf_event_paranoid=1 kernel.kptr_restrict=0";
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// What to profile: p1, p1f, p2, p4, p6, p7; all without one
+    /// Workloads to profile: p1, p1f, p2, p4, p6, p7 (default: all)
     scenarios: Vec<String>,
-    /// The release binary, with names and frame pointers
+    /// The release binary, built with symbols and frame pointers
     #[arg(long)]
     keld: PathBuf,
     /// The librdkafka client
@@ -61,7 +62,7 @@ pub(crate) struct Arguments {
     client: PathBuf,
     #[arg(long, default_value = "target/bench")]
     scratch: PathBuf,
-    /// Where the graphs go
+    /// Directory for the graphs
     #[arg(long, default_value = "docs/benchmarks")]
     out: PathBuf,
 }
@@ -151,7 +152,7 @@ const LOADS: [Load; 6] = [
     },
 ];
 
-/// librdkafka, writing so many records a second with acks=all.
+/// A librdkafka producer that sends `rate` records per second with `acks=all`.
 fn in_batches(tools: &Tools, server: &Server, rate: u64, seconds: u64) -> Command {
     let mut client = tools.client("rate", server.address(), TOPIC);
     client.args(["--rate", &rate.to_string(), "--seconds", &seconds.to_string(), "--size", "1024"]);
@@ -205,7 +206,7 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
     fs::write(&path, lines.join("\n") + "\n").with_context(|| format!("write {}", path.display()))
 }
 
-/// Stacks and how long they were seen, in ns of processor time, one a line.
+/// Profiles a workload and returns folded stacks with their CPU time in nanoseconds.
 fn record(tools: &Tools, load: &Load) -> anyhow::Result<String> {
     let options = [("log.retention.check.interval.ms", "1000")];
     let cluster = Cluster::start(Program::Keld, tools, load.nodes, &options)?;
@@ -252,7 +253,7 @@ fn fold(data: &Path) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Draws the graph, without the thinnest towers where it would be too large.
+/// Draws the graph, raising the minimum frame width until the file fits the size limit.
 fn draw(load: &Load, folded: &str, path: &Path) -> anyhow::Result<()> {
     for min_width in [0.05, 0.1, 0.2, 0.4, 0.8] {
         let mut options = flamegraph::Options::default();
@@ -269,7 +270,7 @@ fn draw(load: &Load, folded: &str, path: &Path) -> anyhow::Result<()> {
     bail!("{} is larger than {SVG_BYTES_MAX} bytes", path.display())
 }
 
-/// Shares of what functions took by themselves, the greatest first.
+/// The functions with the most self time, as percentages in descending order.
 fn figures(load: &Load, folded: &str, session: &str) -> serde_json::Value {
     let mut own: BTreeMap<&str, u64> = BTreeMap::new();
     let mut all = 0;
@@ -289,7 +290,7 @@ fn figures(load: &Load, folded: &str, session: &str) -> serde_json::Value {
            "seconds": (all as f64 / 1e7).round() / 1e2, "functions": functions})
 }
 
-/// A folded line: the stack, and how long it was seen.
+/// Parses a folded line into its stack and CPU time.
 fn stack_of(line: &str) -> Option<(&str, u64)> {
     let (stack, count) = line.rsplit_once(' ')?;
     Some((stack, count.parse().ok()?))

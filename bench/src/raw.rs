@@ -1,9 +1,9 @@
-//! The raw driver: prepared requests on plain sockets, so that the broker alone is measured.
+//! The raw driver: sends prepared requests on plain sockets, so that only the broker is measured.
 //!
-//! `keld-bench raw KIND --bootstrap HOST:PORT …` runs as a process of its own, which keeps its
-//! processor time apart from the harness', and prints one JSON line: `requests`, `errors`,
-//! `first_error`, `seconds`, `bytes` and `records` of uncompressed values, `p50_ms` to `max_ms`,
-//! `client_user_s` and `client_sys_s`. It speaks to one broker that leads every partition.
+//! `keld-bench raw KIND --bootstrap HOST:PORT …` runs as a separate process, which keeps its CPU
+//! time apart from the harness's. It prints one JSON line: `requests`, `errors`, `first_error`,
+//! `seconds`, `bytes` and `records` of uncompressed values, `p50_ms` to `max_ms`, `client_user_s`
+//! and `client_sys_s`. It talks to one broker, which must lead every partition.
 
 mod acceptance;
 mod avro;
@@ -49,56 +49,56 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum RequestKind {
-    /// One record batch a request, partitions in turn.
+    /// Produce one batch per request, round-robin over the partitions.
     Produce(Produce),
-    /// Every partition from its first offset to its end.
+    /// Fetch every partition from start to end.
     Fetch(Fetch),
-    /// Records sent at a rate and read by long polling: time from when due until read.
+    /// Produce at a fixed rate and long-poll, measuring latency from the scheduled time.
     EndToEnd(EndToEndArguments),
-    /// Records with keys at random, lz4, every batch different.
+    /// Produce distinct lz4 batches with random keys.
     Keyed(keyed::Keyed),
-    /// Batches of 63 records to partition 0 by TLS, five requests under way.
+    /// Produce batches of 63 records to partition 0 over TLS, with five requests in flight.
     Protected(protected::Protected),
     /// Metadata of the topics NAME0 to NAMEn.
     Metadata(Metadata),
     /// ApiVersions.
     ApiVersions(Common),
-    /// One offset a request, a group for every connection.
+    /// Commit one offset per request, with one group per connection.
     OffsetCommit(OffsetCommit),
-    /// The topics NAME0 to NAMEn, waiting for their leaders at the end.
+    /// Create the topics NAME0 to NAMEn, then wait for their leaders.
     CreateTopics(CreateTopics),
-    /// Schemas by their ids, of the schema registry.
+    /// Look up schemas by ID in the schema registry.
     Lookups(lookups::Lookups),
-    /// Members that join a new group, each for a partition.
+    /// Join a new group with one member per partition.
     Members(groups::Members),
-    /// Members of a share group that accept all records of a topic.
+    /// Accept all records of a topic with the members of a share group.
     Shares(groups::Shares),
-    /// One offset for each of many groups.
+    /// Commit one offset for each of many groups.
     Groups(groups::Groups),
 }
 
-/// What all kinds take.
+/// Options common to all request kinds.
 #[derive(Clone, Debug, Args)]
 struct Common {
     /// The broker, HOST:PORT.
     #[arg(long)]
     bootstrap: String,
-    /// Connections.
+    /// Number of connections.
     #[arg(long, default_value_t = 1)]
     connections: usize,
-    /// Requests under way on a connection.
+    /// In-flight requests per connection.
     #[arg(long, default_value_t = 1)]
     depth: usize,
-    /// Requests in all.
+    /// Total number of requests.
     #[arg(long)]
     requests: Option<u64>,
-    /// Requests a second; none: as fast as they are answered.
+    /// Requests per second (default: closed loop).
     #[arg(long)]
     rate: Option<f64>,
     /// No request is sent after this many seconds.
     #[arg(long)]
     seconds: Option<f64>,
-    /// What is due in the first seconds is not in the latencies.
+    /// Warm-up time, excluded from the latencies.
     #[arg(long, default_value_t = 0.0)]
     warm_seconds: f64,
 }
@@ -109,19 +109,19 @@ struct Produce {
     common: Common,
     #[arg(long)]
     topic: String,
-    /// Partitions 0 to this.
+    /// Number of partitions.
     #[arg(long, default_value_t = 1)]
     partitions: i32,
-    /// Records a batch.
+    /// Records per batch.
     #[arg(long, default_value_t = 1)]
     records: usize,
     /// Bytes of a record's value.
     #[arg(long, default_value_t = 1024)]
     record_size: usize,
-    /// 0, 1 or -1 for all; 0 is never answered and so not for this driver.
+    /// 1, or -1 for all. 0 is not supported because it gets no response.
     #[arg(long, default_value_t = 1, allow_negative_numbers = true)]
     acks: i16,
-    /// Values are events in Avro behind this id of their schema; none: random bytes.
+    /// Send Avro events with this schema ID instead of random bytes.
     #[arg(long)]
     schema: Option<u32>,
 }
@@ -130,7 +130,7 @@ struct Produce {
 struct EndToEndArguments {
     #[command(flatten)]
     produce: Produce,
-    /// Where the records are read: a broker, HOST:PORT, that has a mirror of the topic.
+    /// Consume from this broker (HOST:PORT), which mirrors the topic.
     #[arg(long)]
     mirror: Option<String>,
 }
@@ -146,7 +146,7 @@ struct Fetch {
     /// `partition_max_bytes` of a request.
     #[arg(long, default_value_t = 1 << 20)]
     partition_bytes_max: i32,
-    /// Begin anew at the end, until the seconds are over.
+    /// Restart from the beginning until --seconds have passed.
     #[arg(long)]
     again: bool,
 }
@@ -155,10 +155,10 @@ struct Fetch {
 struct Metadata {
     #[command(flatten)]
     common: Common,
-    /// What the names begin with.
+    /// Topic name prefix.
     #[arg(long)]
     topic: String,
-    /// How many topics a request names.
+    /// Topics per request.
     #[arg(long, default_value_t = 1)]
     topics: usize,
 }
@@ -177,19 +177,19 @@ struct OffsetCommit {
 struct CreateTopics {
     #[command(flatten)]
     common: Common,
-    /// What the names begin with.
+    /// Topic name prefix.
     #[arg(long)]
     topic: String,
     #[arg(long, default_value_t = 1)]
     topics: usize,
-    /// Topics a request.
+    /// Topics per request.
     #[arg(long, default_value_t = 1)]
     each: usize,
     #[arg(long, default_value_t = 1)]
     partitions: i32,
 }
 
-/// Sends the requests of `keld-bench raw`; its figures.
+/// Runs the requested workload and returns its results.
 pub(crate) fn line(arguments: Arguments) -> anyhow::Result<Map<String, Value>> {
     Ok(match arguments.kind {
         RequestKind::Produce(produce) => produce.run()?,
@@ -253,7 +253,7 @@ impl Common {
         })
     }
 
-    /// A plan that ends by itself.
+    /// Like `plan`, but requires a request or time limit.
     fn bounded_plan(&self) -> anyhow::Result<Plan> {
         if self.requests.is_none() && self.seconds.is_none() {
             bail!("--requests or --seconds must end the run");
@@ -334,7 +334,7 @@ impl EndToEndArguments {
             produce,
             fetch: requests::fetch(topic, 0, limits)?,
             first_offset: offset + 1,
-            // All that can be due, so that the list never grows while records run.
+            // Preallocate for every record, so that the list never grows during the run.
             records: (rate * seconds) as usize + 1024,
             warm_until: now() + plan.warm,
             mirror,

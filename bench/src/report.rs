@@ -1,9 +1,9 @@
-//! The report: tables and plots from the raw lines, and from nothing else.
+//! Generates the report's tables and plots from the raw results.
 //!
-//! For every scenario that has raw lines, `<scenario>.md`; over all of them `README.md` and the
-//! plots; `profiles.md`; in short in the project's README. What people wrote in `notes.md` comes
-//! along. The same lines always give the same text. Of each case the latest session counts; of each
-//! round its last attempt; void runs only where a subject has no other, and then marked.
+//! It writes `<scenario>.md` for each scenario with results, an overview `README.md` with plots,
+//! `profiles.md`, and the summary in the project's README. Hand-written text comes from `notes.md`.
+//! The output is deterministic. It uses each case's latest session and each round's last attempt.
+//! Invalid runs are used, and marked, only if a subject has no valid one.
 
 mod figures;
 mod notes;
@@ -24,10 +24,10 @@ use crate::scenarios;
 use figures::{CaseResult, results_of};
 use notes::Notes;
 
-/// Where the results of the project are, whose README tells them in short.
+/// The directory of the official results, which the project's README summarizes.
 const DIRECTORY: &str = "docs/benchmarks";
 
-/// What was measured of one scenario.
+/// The results of one scenario.
 pub(crate) struct Results {
     scenario: Scenario,
     cases: Vec<CaseResult>,
@@ -57,8 +57,7 @@ pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What was measured of every scenario, in the order of their numbers, which is not the one in
-/// which they are run.
+/// Loads the results of every scenario, sorted by number rather than run order.
 fn results(directory: &Path) -> anyhow::Result<Vec<Results>> {
     let mut all = Vec::new();
     for scenario in scenarios::all() {
@@ -84,7 +83,7 @@ fn results(directory: &Path) -> anyhow::Result<Vec<Results>> {
     Ok(all)
 }
 
-/// Other pages that there are.
+/// Which optional pages exist.
 #[derive(Clone, Copy, Debug)]
 struct Beside {
     node: bool,
@@ -98,7 +97,7 @@ fn number(id: &str) -> (u32, &str) {
     (rest[..end].parse().unwrap_or(u32::MAX), &rest[end..])
 }
 
-/// `P1f`, as the texts have it.
+/// A scenario's display name, such as `P1f`.
 fn code(results: &Results) -> String {
     let id = results.scenario.id;
     id.strip_prefix('p').map_or_else(|| id.to_owned(), |rest| format!("P{rest}"))

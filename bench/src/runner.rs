@@ -1,4 +1,4 @@
-//! Runs the cases of scenarios in turned order, repeats what does not count, keeps every line.
+//! Runs cases with the subjects in alternating order, retries invalid runs and stores every result.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -19,20 +19,20 @@ use crate::subject::Subject;
 use crate::summary;
 use crate::tools::Tools;
 
-/// How often a run is done at most until it counts.
+/// Maximum number of attempts to get a valid run.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// How often a run is done at most that fails.
+/// Maximum number of attempts for a run that fails.
 const FAILURES_MAX: u32 = 2;
 
-/// So much later than asked for, further rounds are left out.
+/// Further rounds are skipped once the projected time exceeds the budget by this factor.
 const LATE: f64 = 1.05;
 
-/// After so many seconds, what is left is expected to take as much longer than estimated, or less,
-/// as what is done.
+/// After this many seconds of estimated work, the remaining estimate is scaled by the observed
+/// error.
 const LEARNING: f64 = 120.0;
 
-/// A session of the command.
+/// A benchmark session.
 #[derive(Debug)]
 pub(crate) struct Runner {
     plan: Plan,
@@ -42,7 +42,7 @@ pub(crate) struct Runner {
     fixed: Map<String, Value>,
     estimates: Estimates,
     began: Instant,
-    /// Seconds that all runs, and the runs to come, take by the estimates.
+    /// The estimated seconds of all runs, and of the remaining ones.
     planned: f64,
     left: f64,
 }
@@ -71,8 +71,8 @@ impl Runner {
         })
     }
 
-    /// Runs whole scenarios. A run that fails does not keep the others from running; what failed to
-    /// the end comes back.
+    /// Runs the scenarios and returns the runs that failed after all retries. A failure does not
+    /// stop the others.
     pub(crate) fn run(&mut self, scenarios: &[Scenario]) -> Vec<String> {
         self.left = scenarios.iter().map(|scenario| self.estimates.of(scenario)).sum();
         self.planned = self.left;
@@ -131,20 +131,20 @@ impl Runner {
         }
     }
 
-    /// Whether the session will be over too late, by this factor of the time that it has.
+    /// Whether the projected total exceeds the time budget times `factor`.
     fn is_late(&self, factor: f64) -> bool {
         let most = self.plan.within.map_or(f64::MAX, |minutes| f64::from(minutes) * 60.0);
         self.began.elapsed().as_secs_f64() + self.seconds_left() > most * factor
     }
 
-    /// Seconds until the end, by the estimates and how well they held so far.
+    /// The remaining seconds, corrected by the accuracy of the estimates so far.
     fn seconds_left(&self) -> f64 {
         let (done, took) = (self.planned - self.left, self.began.elapsed().as_secs_f64());
         let factor = if done > LEARNING { (took / done).clamp(0.5, 2.0) } else { 1.0 };
         self.left * factor
     }
 
-    /// Runs until it counts; the last attempt's line.
+    /// Retries until a run is valid or attempts run out, and returns the last attempt.
     fn run_subject(
         &mut self,
         scenario: &Scenario,
@@ -169,7 +169,7 @@ impl Runner {
             };
             if let Err(error) = self.attempt(case, &mut measurement) {
                 measurement.void = Some(Measurement::failure(&error));
-                // Whatever state the server is in, the next run gets a new one.
+                // The server's state is unknown, so replace it.
                 self.arena.forget(subject);
             }
             if let Err(error) = self.keep(&measurement) {

@@ -1,10 +1,10 @@
-//! The plain interface between scenarios, runner and report.
+//! The interface between the scenarios, the runner and the report.
 //!
-//! A [`Scenario`] is one table: its [`Case`]s are the lines, the [`Subject`]s of a case its columns.
-//! The runner takes the cases one after another and runs every subject of a case once a round,
-//! in turned order every other round (A B B A), each time by calling [`Case::run`] with the
-//! [`Arena`], which owns the servers. `run` makes a fresh topic, lets a client process work, and
-//! returns the figures; the arena adds what it measured of the server around the client:
+//! A [`Scenario`] is a table: its [`Case`]s are the rows and their [`Subject`]s the columns. The
+//! runner runs each subject of a case once per round, reversing the order every other round (A B B
+//! A). It calls [`Case::run`] with the [`Arena`], which owns the servers. `run` creates a topic,
+//! runs a client process and returns its metrics, to which the arena adds the server's resource
+//! usage:
 //!
 //! ```text
 //! |arena, subject| {
@@ -14,7 +14,8 @@
 //! }
 //! ```
 //!
-//! A scenario that starts and stops servers itself (start-up times) uses `Server` directly.
+//! A scenario that starts and stops its own servers, such as for startup times, uses `Server`
+//! directly.
 
 use crate::arena::Arena;
 use crate::metric::Figures;
@@ -23,16 +24,15 @@ use crate::subject::Subject;
 /// How thoroughly to measure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Plan {
-    /// Small volumes, little warming, no repetition of void runs: shows that everything works.
+    /// Smoke test mode: small volumes, short warm-up and no retries.
     pub(crate) quick: bool,
     /// Rounds of every case.
     pub(crate) rounds: u32,
-    /// How long the soak lasts.
+    /// The soak duration.
     pub(crate) minutes: u32,
-    /// In how many minutes all should be done, if it was said: then void runs are not repeated, and
-    /// further rounds left out, when it would take longer.
+    /// The time budget in minutes. Retries and further rounds are skipped to stay within it.
     pub(crate) within: Option<u32>,
-    /// What a case's name must have in it, if not all are run.
+    /// If set, only cases whose name contains this text are run.
     pub(crate) only: Option<&'static str>,
 }
 
@@ -58,49 +58,49 @@ impl Plan {
 /// One page of results.
 #[derive(Clone, Copy)]
 pub(crate) struct Scenario {
-    /// `p1`; names the files of its results.
+    /// The ID, such as `p1`, which also names the result files.
     pub(crate) id: &'static str,
     pub(crate) title: &'static str,
-    /// What a reader must know to judge the figures: acks, partitions, record size, batch, linger,
-    /// client, volume.
+    /// The setup that a reader needs to interpret the results: acks, partitions, record size,
+    /// batch, linger, client and volume.
     pub(crate) about: &'static str,
     pub(crate) cases: fn(Plan) -> Vec<Case>,
 }
 
-/// Which ratio is taken, always ours over theirs in the same round.
+/// A pair of subjects whose ratio, `ours / theirs`, is computed per round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Comparison {
     pub(crate) ours: Subject,
     pub(crate) theirs: Subject,
 }
 
-/// What should be reached: `ours / theirs` of a comparison, at least or at most by the direction of
-/// the metric.
+/// A target for the ratio of a comparison. It is a minimum or a maximum, depending on the metric's
+/// direction.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Goal {
-    /// The place of the comparison among those of the case.
+    /// The index into the case's comparisons.
     pub(crate) comparison: usize,
     pub(crate) metric: &'static str,
     pub(crate) ratio: f64,
 }
 
-/// What our side of the first comparison should reach by itself, whatever theirs does.
+/// An absolute target for our side of the first comparison.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Limit {
     pub(crate) metric: &'static str,
     pub(crate) value: f64,
 }
 
-/// How one subject is run once.
+/// Runs one subject once.
 pub(crate) type Run = Box<dyn Fn(&mut Arena, Subject) -> anyhow::Result<Figures>>;
 
-/// One line of a table.
+/// One row of a table.
 pub(crate) struct Case {
     /// Unique within the scenario.
     pub(crate) name: String,
     /// In the order of the first round.
     pub(crate) subjects: Vec<Subject>,
-    /// Those of them that are measured in the first round only. The ceiling is: it is no side of a ratio.
+    /// Subjects measured only in the first round, such as the ceiling, which is in no ratio.
     pub(crate) once: Vec<Subject>,
     /// The first is the like-for-like one.
     pub(crate) comparisons: Vec<Comparison>,
@@ -108,11 +108,11 @@ pub(crate) struct Case {
     pub(crate) metrics: &'static [&'static str],
     pub(crate) goals: Vec<Goal>,
     pub(crate) limits: Vec<Limit>,
-    /// More rounds than the plan's, for what is noisy.
+    /// The minimum number of rounds, for noisy cases.
     pub(crate) rounds_min: u32,
-    /// Fewer rounds than the plan's, for what takes minutes.
+    /// The maximum number of rounds, for cases that take minutes.
     pub(crate) rounds_max: u32,
-    /// How long a run takes about, as long as no raw line tells it.
+    /// The estimated duration of a run, used until there are recorded results.
     pub(crate) run_seconds: u64,
     /// How many nodes the arena's shared servers have.
     pub(crate) nodes: usize,
@@ -123,20 +123,20 @@ pub(crate) struct Case {
     pub(crate) run: Run,
 }
 
-/// Keld as Kafka is by default, then Keld's default, both against Kafka's default.
+/// Keld with Kafka's default durability, then Keld's own default, both against Kafka's default.
 pub(crate) const DEFAULTS: [Comparison; 2] = [
     Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka },
     Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka },
 ];
 
-/// With a flush before every answer on both sides, then Keld's default against Kafka's.
+/// Both sides with an fsync before every ack, then Keld's default against Kafka's.
 pub(crate) const FLUSHED: [Comparison; 2] = [
     Comparison { ours: Subject::KeldFsync, theirs: Subject::KafkaFlush },
     Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka },
 ];
 
-/// A case of the usual kind. `comparisons` decide the subjects; the ceiling is put before them when
-/// `ceiling` is set.
+/// Builds a case with the subjects of `comparisons`, preceded by the null broker if `ceiling` is
+/// set.
 pub(crate) fn case(
     name: impl Into<String>,
     ceiling: bool,
@@ -172,49 +172,49 @@ pub(crate) fn case(
 }
 
 impl Case {
-    /// One more goal: `ours / theirs` of `metric` in the first comparison.
+    /// Adds a target ratio for `metric` in the first comparison.
     pub(crate) fn goal(mut self, metric: &'static str, ratio: f64) -> Self {
         self.goals.push(Goal { comparison: 0, metric, ratio });
         self
     }
 
-    /// One more goal in the second comparison.
+    /// Adds a target ratio in the second comparison.
     pub(crate) fn second_goal(mut self, metric: &'static str, ratio: f64) -> Self {
         self.goals.push(Goal { comparison: 1, metric, ratio });
         self
     }
 
-    /// One more limit: `metric` of our side, at least or at most by its direction.
+    /// Adds an absolute target for our side's `metric`.
     pub(crate) fn limit(mut self, metric: &'static str, value: f64) -> Self {
         self.limits.push(Limit { metric, value });
         self
     }
 
-    /// Says that nobody else has what is measured: only this subject is run.
+    /// Runs only this subject, for features that have no counterpart.
     pub(crate) fn only(mut self, subject: Subject) -> Self {
         self.subjects = vec![subject];
         self
     }
 
-    /// Says that a subject takes minutes, and no goal hangs on it.
+    /// Runs a slow subject that no goal depends on only once.
     pub(crate) fn once(mut self, subject: Subject) -> Self {
         self.once.push(subject);
         self
     }
 
-    /// At most so many rounds, because one takes minutes.
+    /// Caps the rounds of a slow case.
     pub(crate) fn rounds_at_most(mut self, rounds: u32) -> Self {
         self.rounds_max = rounds;
         self
     }
 
-    /// At least so many rounds (a quick look has one), because one says little.
+    /// Sets the minimum rounds of a noisy case. Quick mode ignores it.
     pub(crate) fn rounds_at_least(mut self, rounds: u32) -> Self {
         self.rounds_min = rounds;
         self
     }
 
-    /// Three rounds, however few the others have: the project is judged by it.
+    /// Gives a headline case at least three rounds.
     pub(crate) fn foremost(self) -> Self {
         self.rounds_at_least(3)
     }
@@ -225,30 +225,30 @@ impl Case {
         plan.rounds.min(self.rounds_max).max(least)
     }
 
-    /// Half the plan's rounds: for what takes long, and for what no goal hangs on.
+    /// Halves the plan's rounds, for slow cases and those without a goal.
     pub(crate) fn half_the_rounds(self, plan: Plan) -> Self {
         self.rounds_at_most(plan.rounds.div_ceil(2))
     }
 
-    /// Says how long a run takes about, with what comes before and after it.
+    /// Sets the estimated duration of a run, including setup and cleanup.
     pub(crate) fn takes(mut self, seconds: u64) -> Self {
         self.run_seconds = seconds;
         self
     }
 
-    /// Says that each program is a cluster of so many nodes.
+    /// Runs each program as a cluster of `nodes` nodes.
     pub(crate) fn with_nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
     }
 
-    /// Says that `run` starts its servers itself, with the machine to themselves.
+    /// Declares that `run` starts its own servers. The shared ones are stopped first.
     pub(crate) fn with_own_servers(mut self) -> Self {
         self.own_servers = true;
         self
     }
 
-    /// Says how much page cache a run fills.
+    /// Declares how much page cache a run fills.
     pub(crate) fn memory(mut self, bytes: u64) -> Self {
         self.memory_bytes = bytes;
         self

@@ -1,5 +1,4 @@
-//! A node's place in its cluster: its id, its ports, who votes, and the `server.properties` that
-//! follow from it.
+//! A node's identity in its cluster (ID, ports, voters) and the resulting `server.properties`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,34 +10,34 @@ use keld_env::os::free_port;
 
 use crate::subject::Program;
 
-/// Replicas of a topic where there are nodes enough for them.
+/// The replication factor, if there are enough nodes.
 const REPLICAS: usize = 3;
 
 /// A cluster id; any valid one serves.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// Heap of a Kafka that has the machine, and of each of several that share it.
+/// Kafka's heap size as a single node, and as one of several on the machine.
 const HEAP: &str = "1g";
 const HEAP_SHARED: &str = "512m";
 
-/// A node's place in its cluster.
+/// A node's ID, ports and cluster membership.
 #[derive(Clone, Debug)]
 pub(crate) struct Seat {
     id: i32,
     port: u16,
-    /// Where it listens as a controller; one that is only a broker does not.
+    /// The controller port. `None` for a broker-only node.
     controller_port: Option<u16>,
     /// `controller.quorum.voters`.
     voters: String,
     /// How many nodes the cluster began with.
     nodes: usize,
-    /// A second listener for clients, by TLS, and the folder of its certificates.
+    /// The port of an additional TLS listener, and its certificate directory.
     protected: Option<(u16, PathBuf)>,
     cluster_id: &'static str,
 }
 
 impl Seat {
-    /// The seats of so many nodes from id 1 on, each a broker and a voter.
+    /// Allocates `nodes` combined broker and controller nodes, with IDs starting at 1.
     pub(crate) fn of_cluster(nodes: usize) -> anyhow::Result<Vec<Self>> {
         let ports = free_ports(2 * nodes)?;
         let ids = 1..=i32::try_from(nodes)?;
@@ -60,26 +59,26 @@ impl Seat {
         Ok(ids.zip(&ports).zip(ports.iter().skip(nodes)).map(seat).collect())
     }
 
-    /// The seat of a broker that comes to this seat's cluster later, and does not vote.
+    /// Allocates a broker-only node that joins this cluster later.
     pub(crate) fn of_newcomer(&self, id: i32) -> anyhow::Result<Self> {
         let port = free_port()?;
         Ok(Self { id, port, controller_port: None, protected: None, ..self.clone() })
     }
 
-    /// Has the node listen by TLS besides, with the certificates of a folder.
+    /// Adds a TLS listener with the certificates in a directory.
     pub(crate) fn protect(&mut self, certificates: &Path) -> anyhow::Result<()> {
         self.protected = Some((free_port()?, certificates.to_owned()));
         Ok(())
     }
 
-    /// Where clients find it by TLS, and the authority that they have to trust.
+    /// The TLS address and the CA certificate to trust.
     pub(crate) fn protected(&self) -> Option<(SocketAddr, PathBuf)> {
         let (port, certificates) = self.protected.as_ref()?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
         Some((address, certificates.join("ca.pem")))
     }
 
-    /// The seat of a node alone, in a cluster that can tell itself from all others.
+    /// Allocates a single node with a different cluster ID.
     pub(crate) fn of_another_cluster() -> anyhow::Result<Self> {
         let seat = Self::of_cluster(1)?.pop().context("one seat was asked for")?;
         Ok(Self { cluster_id: "b3RoZXItb3RoZXItb3RoZQ", ..seat })
@@ -93,17 +92,17 @@ impl Seat {
         self.cluster_id
     }
 
-    /// Where clients find it.
+    /// The client address.
     pub(crate) fn address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
 
-    /// The heap of a JVM in this seat.
+    /// The JVM heap size for this node.
     pub(crate) fn heap(&self) -> &'static str {
         if self.nodes == 1 { HEAP } else { HEAP_SHARED }
     }
 
-    /// `server.properties`: the values of Kafka's stock file, then what a measurement needs.
+    /// Generates `server.properties`: Kafka's stock values, then the benchmark's overrides.
     pub(crate) fn properties(&self, program: Program, log: &Path) -> String {
         let Self { id, port, voters, nodes, .. } = self;
         let (roles, controller) = match self.controller_port {
@@ -139,14 +138,14 @@ impl Seat {
             log.display()
         );
         if matches!(program, Program::Keld | Program::KeldGuarded) {
-            // Two nodes of one machine cannot have one port.
+            // Disable HTTP, because nodes on one machine would share its default port.
             text.push_str("keld.http.listeners=\n");
         }
         text
     }
 }
 
-/// So many free ports, no two alike.
+/// Finds `count` distinct free ports.
 fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let mut ports = BTreeSet::new();
     while ports.len() < count {

@@ -1,4 +1,4 @@
-//! A server process under measurement: formatted, started, asked, read from `/proc`, stopped by its id.
+//! Formats, starts, probes, measures and stops a server process.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ use crate::tools::Tools;
 /// ApiVersions v0, correlation id 7, no client id: the smallest request every broker answers.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
-/// How long a server may take to answer at all, or to stop.
+/// Timeout for a server's first response, and for its shutdown.
 const PATIENCE: Duration = Duration::from_secs(180);
 
 /// A server with a directory of its own; killed when dropped.
@@ -34,9 +34,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Formats a fresh directory for a node of its own, starts the program and waits for its first
-    /// answer.
-    /// `options` are lines of `server.properties` after the usual ones; a later line wins.
+    /// Formats a single node, starts it and waits for its first response. `options` are appended to
+    /// `server.properties` and override earlier lines.
     pub(crate) fn start(
         program: Program,
         tools: &Tools,
@@ -47,7 +46,7 @@ impl Server {
         Ok(server)
     }
 
-    /// A formatted directory of a node of its own, nothing started yet.
+    /// Formats a single node without starting it.
     pub(crate) fn prepare(
         program: Program,
         tools: &Tools,
@@ -57,7 +56,7 @@ impl Server {
         Self::prepare_in(seat, program, tools, options)
     }
 
-    /// A formatted directory of a node in a cluster, nothing started yet.
+    /// Formats a cluster node without starting it.
     pub(crate) fn prepare_in(
         seat: Seat,
         program: Program,
@@ -81,7 +80,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts the process; the time from then to its first answer.
+    /// Starts the process and returns the time to its first response.
     pub(crate) fn start_again(&mut self) -> anyhow::Result<Duration> {
         self.spawn()?;
         self.first_answer()
@@ -98,7 +97,7 @@ impl Server {
         Ok(())
     }
 
-    /// Asks until the first answer; the time since the process was started.
+    /// Polls until the server responds, and returns the time since the process started.
     pub(crate) fn first_answer(&mut self) -> anyhow::Result<Duration> {
         loop {
             if ask(self.address()).is_ok() {
@@ -118,7 +117,7 @@ impl Server {
         self.started
     }
 
-    /// Asks the process to stop; how long it took.
+    /// Sends SIGTERM and returns the shutdown time.
     pub(crate) fn stop(&mut self) -> anyhow::Result<Duration> {
         let began = now();
         kill_process(self.process()?, Signal::TERM)?;
@@ -168,7 +167,7 @@ impl Server {
         Ok(has_ended)
     }
 
-    /// Sends a signal, without waiting for what it does.
+    /// Sends a signal without waiting for its effect.
     pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         Ok(kill_process(self.process()?, signal)?)
     }
@@ -181,7 +180,7 @@ impl Server {
         Pid::from_raw(i32::try_from(self.pid()?)?).context("a process id is above 0")
     }
 
-    /// Where the partitions are.
+    /// The log directory.
     pub(crate) fn data_directory(&self) -> PathBuf {
         self.directory.path().join("log")
     }
@@ -194,14 +193,14 @@ impl Server {
         self.directory.path().join("output")
     }
 
-    /// The end of what the process printed.
+    /// The tail of the process's output.
     pub(crate) fn last_words(&self) -> String {
         let text = fs::read(self.log_file()).unwrap_or_default();
         let from = text.len().saturating_sub(2000);
         String::from_utf8_lossy(&text[from..]).into_owned()
     }
 
-    /// Processor time so far, of all threads.
+    /// The CPU time of all threads so far.
     pub(crate) fn cpu(&self) -> anyhow::Result<Cpu> {
         Cpu::of(self.pid()?)
     }
@@ -214,7 +213,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // The child is ours and not yet reaped, so its id cannot be anybody else's.
+            // The child is not reaped yet, so its PID cannot have been reused.
             let _ended = child.kill();
             let _reaped = child.wait();
         }

@@ -1,9 +1,9 @@
-//! Medians, ratios and how sure they are.
+//! Medians, ratios and confidence intervals.
 
-/// Resamplings of a bootstrap; 2.5 % of them still are 50.
+/// The number of bootstrap resamples. Each 2.5 % tail still has 50.
 const RESAMPLES: usize = 2000;
 
-/// Median, least and greatest of some values.
+/// The median, minimum and maximum of some values.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Spread {
     pub(crate) median: f64,
@@ -13,7 +13,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// Nothing for no values.
+    /// Returns `None` for an empty slice.
     pub(crate) fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -51,9 +51,9 @@ pub(crate) struct Ratio {
 }
 
 impl Ratio {
-    /// Of `ours / theirs`, pair by pair; pairs with a figure of 0 below the line do not count.
-    /// The interval is a percentile bootstrap with a fixed seed: the same pairs give the same text.
-    /// With one pair it is that pair's ratio.
+    /// Computes `ours / theirs` for each pair, skipping zero denominators. The interval is a
+    /// percentile bootstrap with a fixed seed, so the output is reproducible. With one pair it is
+    /// that pair's ratio.
     pub(crate) fn of(pairs: &[(f64, f64)]) -> Option<Self> {
         let ratios: Vec<f64> = pairs
             .iter()
@@ -79,7 +79,7 @@ impl Ratio {
         })
     }
 
-    /// Whether the interval leaves out 1, without which nothing may be claimed.
+    /// Whether the interval excludes 1. Otherwise no difference may be claimed.
     pub(crate) fn is_sure(self) -> bool {
         self.low > 1.0 || self.high < 1.0
     }
@@ -97,7 +97,7 @@ impl Random {
         self.0
     }
 
-    /// A number below `bound`, which is small beside 2^32.
+    /// A number below `bound`, which must be much smaller than 2^32.
     fn below(&mut self, bound: usize) -> usize {
         let drawn = (self.next() >> 32) as usize;
         drawn % bound.max(1)
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn ratios_are_taken_pair_by_pair() {
-        // The machine was half as fast in the second pair; the ratio does not see it.
+        // The machine was half as fast for the second pair, which does not affect the ratio.
         let ratio = Ratio::of(&[(200.0, 100.0), (100.0, 50.0), (220.0, 100.0)]).unwrap();
         assert_eq!(ratio.median, 2.0);
         assert!(ratio.low >= 2.0 && ratio.high <= 2.2 && ratio.is_sure());

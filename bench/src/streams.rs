@@ -1,5 +1,5 @@
-//! An application of `keld-streams` as a process of its own. Its twin of Kafka Streams is
-//! `tests/java/StreamsLoad.java`: the same arguments, the same steps, the same figures.
+//! A `keld-streams` application that runs as a separate process. `tests/java/StreamsLoad.java` is
+//! its Kafka Streams equivalent, with the same arguments, topology and output.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,23 +22,23 @@ use crate::server::{now, pause};
 /// Partitions of every topic.
 pub(crate) const PARTITIONS: u32 = 4;
 
-/// Words of a line, and how many there are.
+/// The words per line, and the vocabulary size.
 pub(crate) const WORDS: u64 = 8;
 const VOCABULARY: u64 = 10_000;
 
-/// How long an application may take.
+/// Timeout for an application's run.
 const PATIENCE: Duration = Duration::from_mins(30);
 
-/// What an application does.
+/// An application's workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Task {
-    /// Lines become words, which are counted
+    /// Word count
     Words,
-    /// Records of each key are counted for each minute
+    /// Count per key in one-minute windows
     Minutes,
-    /// Records are completed from a table
+    /// Stream-table join
     Join,
-    /// The last value of each key is kept
+    /// Keep the last value of each key
     Last,
 }
 
@@ -59,19 +59,20 @@ pub(crate) struct Arguments {
     bootstrap: String,
     application: String,
     input: String,
-    /// The topic of the table
+    /// The table's topic
     table: String,
     output: String,
-    /// Where state is
+    /// The state directory
     directory: PathBuf,
-    /// How often the last step is called until all is done; at least 8
+    /// Total number of calls to the last operator (at least 8)
     calls: u64,
-    /// Ends then as a crash would, with each record committed; the last step is called once for each
+    /// Exit as in a crash once every record is committed. The last operator is called once per
+    /// record
     #[arg(long)]
     dies: bool,
 }
 
-/// Notes when a quarter of the calls is done, since a JVM compiles until then, and when all are.
+/// Signals when a quarter of the calls are done, which ends the JVM's warm-up, and when all are.
 #[derive(Debug)]
 struct Counter {
     calls: AtomicU64,
@@ -83,13 +84,13 @@ impl Counter {
     fn call(&self) {
         let call = self.calls.fetch_add(1, Ordering::Relaxed) + 1;
         if call == self.all / 4 || call == self.all {
-            // Nobody listens any more once it is over.
+            // The receiver is gone once the run has ended.
             self.notes.send(now()).ok();
         }
     }
 }
 
-/// Runs an application until it has done all, and prints its figures.
+/// Runs an application to completion and prints its results.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let began = now();
     let (sender, notes) = mpsc::channel();
@@ -181,14 +182,15 @@ pub(crate) struct FillArguments {
     bootstrap: String,
     topic: String,
     records: u64,
-    /// How many keys they have; 0 for lines of words
+    /// Number of distinct keys, or 0 for lines of words
     keys: u64,
-    /// How long the values are that are no words
+    /// Value size for keyed records
     #[arg(long, default_value_t = 100)]
     value_bytes: usize,
 }
 
-/// Writes records, a millisecond apart until now. A key is always in the same partition.
+/// Produces records with timestamps one millisecond apart, ending now. Each key maps to one
+/// partition.
 pub(crate) fn fill(arguments: &FillArguments) -> anyhow::Result<()> {
     let runtime = OsRuntime::start(1, 1)?;
     let env = runtime.env();
@@ -201,7 +203,7 @@ pub(crate) fn fill(arguments: &FillArguments) -> anyhow::Result<()> {
         let client = Client::connect(env, config).await?;
         let producer = Producer::new(&client, ProducerConfig::default())?;
         for number in 0..records {
-            // A prime: all keys come equally often, and neighbours have nothing in common.
+            // A prime stride uses all keys equally and makes consecutive keys unrelated.
             let spread = |number: u64, of: u64| number * 7_919 % of;
             let (key, value) = if keys == 0 {
                 let words = (0..WORDS).map(|at| spread(number * WORDS + at, VOCABULARY));

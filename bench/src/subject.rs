@@ -1,10 +1,10 @@
-//! What is compared: a program with a durability, each a column of the tables.
+//! The subjects being compared: a program with a durability setting. Each is a table column.
 
-/// The server program behind a subject; one process serves all subjects of a program, as what
-/// differs between them is set for each topic.
+/// The server program behind a subject. One process serves all its subjects, because they differ
+/// only in topic configs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Program {
-    /// Answers produce requests at once and throws the records away: what client and machine can do.
+    /// The null broker, which acks immediately and discards records.
     Ceiling,
     Keld,
     /// Keld with an authorizer; its ACLs and quotas are set by the case.
@@ -26,7 +26,7 @@ impl Program {
         }
     }
 
-    /// What is set otherwise than in the stock `server.properties`.
+    /// The overrides of the stock `server.properties`.
     pub(crate) fn options(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::KafkaTuned => &[("num.network.threads", "2"), ("num.io.threads", "2")],
@@ -52,11 +52,11 @@ pub(crate) enum Subject {
     KeldReplicated,
     /// `keld.durability=memory`.
     KeldMemory,
-    /// `keld.durability=replicated`, with rights to check and quotas to count.
+    /// `keld.durability=replicated`, with ACL checks and quota accounting.
     KeldGuarded,
-    /// Kafka's defaults: no flush before an answer.
+    /// Kafka's defaults: no fsync before an ack.
     Kafka,
-    /// Kafka with `flush.messages=1`: a flush before every answer.
+    /// Kafka with `flush.messages=1`: an fsync before every ack.
     KafkaFlush,
     /// Kafka's defaults with two network and two I/O threads.
     KafkaTuned,
@@ -130,7 +130,7 @@ impl Subject {
         }
     }
 
-    /// The options by which a topic gets this durability.
+    /// The topic configs that select this durability.
     pub(crate) fn topic_options(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Ceiling

@@ -1,4 +1,4 @@
-//! Figures of runs and cases in lines for a person who waits.
+//! Progress summaries of runs and cases for the terminal.
 
 use crate::measurement::Measurement;
 use crate::metric::metric;
@@ -6,7 +6,7 @@ use crate::scenario::{Case, Comparison};
 use crate::stats::{Ratio, Spread};
 use crate::subject::Subject;
 
-/// The figures of one run that its case shows.
+/// Formats the metrics of one run that its case reports.
 pub(crate) fn of_run(case: &Case, measurement: &Measurement) -> String {
     let words: Vec<String> = case
         .metrics
@@ -54,8 +54,8 @@ pub(crate) fn of_case(case: &Case, lines: &[Measurement]) -> String {
     text
 }
 
-/// The ratio of a figure between two subjects, round by round. `lines` are of one case and one
-/// session, one a subject and round.
+/// The per-round ratio of a metric between two subjects. `lines` must be from one case and session,
+/// with one line per subject and round.
 pub(crate) fn ratio(lines: &[Measurement], comparison: Comparison, key: &str) -> Option<Ratio> {
     let theirs: Vec<(u32, f64)> = figures(lines, comparison.theirs, key).collect();
     let pairs: Vec<(f64, f64)> = figures(lines, comparison.ours, key)
@@ -67,7 +67,7 @@ pub(crate) fn ratio(lines: &[Measurement], comparison: Comparison, key: &str) ->
     Ratio::of(&pairs)
 }
 
-/// Round and value of a figure in the lines of a subject.
+/// The round and value of a metric in each of a subject's runs.
 pub(crate) fn figures(
     lines: &[Measurement],
     subject: Subject,

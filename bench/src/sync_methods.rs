@@ -1,8 +1,8 @@
-//! How to make appends to many files durable: what a round of the group commit costs by each method.
+//! Compares the cost of a group commit round under different fsync strategies.
 //!
-//! `keld-bench sync-methods DIR` appends 4 KiB to each of N files and makes them durable, again and
-//! again, and prints one JSON line a method and N: median and 99th percentile of the time a round
-//! takes, and processor time a round and a file. `docs/adr/0002-group-commit.md` has the decision.
+//! `keld-bench sync-methods DIR` repeatedly appends 4 KiB to each of N files and makes them
+//! durable. It prints one JSON line per method and N, with the p50 and p99 round time and the CPU
+//! time. `docs/adr/0002-group-commit.md` records the decision.
 
 #![expect(
     clippy::disallowed_methods,
@@ -27,9 +27,9 @@ const FILES: [usize; 7] = [1, 8, 32, 64, 128, 512, 2000];
 /// How long each combination is measured, and in how many rounds at least.
 const TIME: Duration = Duration::from_secs(2);
 const ROUNDS_MIN: usize = 5;
-/// The write-ahead file is written anew from its start when it is full.
+/// The write-ahead file wraps around at this size.
 const WAL_BYTES: u64 = 64 << 20;
-/// What another process may have dirtied on the volume meanwhile.
+/// The dirty data of a simulated neighbouring process.
 const NEIGHBOUR_BYTES: usize = 64 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,9 +40,9 @@ enum Method {
     Volume,
     /// `syncfs` while other files of the volume have dirty data.
     VolumeBesideOthers,
-    /// One file that takes a copy of all appends, grown by them, and one `fdatasync`.
+    /// Copy all appends to one growing write-ahead file and `fdatasync` it.
     WalGrowing,
-    /// The same, over bytes that were written before.
+    /// Like `WalGrowing`, but overwrite a preallocated file.
     WalOverwriting,
 }
 
@@ -68,14 +68,14 @@ impl Method {
     }
 }
 
-/// Threads that sync what they are handed.
+/// A pool of threads that sync files.
 struct Pool {
     work: Vec<SyncSender<Arc<Vec<File>>>>,
     done: Receiver<std::io::Result<()>>,
 }
 
 impl Pool {
-    /// Each thread takes the files of its number, modulo the threads.
+    /// Thread `n` syncs the files whose index is `n` modulo `threads`.
     fn start(threads: usize) -> Self {
         let (finished, done) = sync_channel(threads);
         let work = (0..threads)
@@ -190,7 +190,7 @@ fn micros(time: Duration) -> f64 {
     (time.as_secs_f64() * 1e7).round() / 10.0
 }
 
-/// Processor time of all threads of this process.
+/// The CPU time of all threads of this process.
 fn cpu_time() -> anyhow::Result<Duration> {
     let mut total = 0;
     for entry in fs::read_dir("/proc/self/task")? {
@@ -201,7 +201,7 @@ fn cpu_time() -> anyhow::Result<Duration> {
     Ok(Duration::from_nanos(total))
 }
 
-/// What it costs to hand work to a thread that waits for it, median.
+/// The median latency of handing work to a waiting thread.
 fn handoff_us() -> anyhow::Result<f64> {
     type Queue = (Mutex<VecDeque<Instant>>, std::sync::Condvar);
     let queue: Arc<Queue> = Arc::default();

@@ -1,4 +1,4 @@
-//! When a client got its acknowledgements, around a moment at which something happened.
+//! A client's ack times around a marked event, such as a broker failure.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::metric::Figures;
 /// The width of a window of the time line.
 pub(crate) const WINDOW: Duration = Duration::from_millis(100);
 
-/// How much of the time before the moment the time line has, and its windows in all: 20 s after it.
+/// The timeline starts this long before the event. Its `WINDOWS` extend to 20 s after it.
 pub(crate) const BEFORE: Duration = Duration::from_secs(2);
 const WINDOWS: usize = 220;
 
@@ -30,8 +30,8 @@ impl Timeline {
         Ok(Self { times_us: times.iter().map(|time| u32::from_le_bytes(*time)).collect(), mark_us })
     }
 
-    /// The longest time between two acknowledgements that ended after the moment, and the longest
-    /// one before it, in seconds. Nothing when none came after it.
+    /// The longest gap between acks that ended after the event, and the longest before it, in
+    /// seconds. `None` if no ack followed the event.
     pub(crate) fn gaps(&self) -> Option<(f64, f64)> {
         let (mut after, mut before) = (None, 0);
         for pair in self.times_us.windows(2) {
@@ -80,7 +80,7 @@ fn key(at: usize) -> String {
     format!("window_{at:03}_acks")
 }
 
-/// Seconds since the moment and acknowledgements of every window in the figures of a run.
+/// Extracts each window's time relative to the event, in seconds, and its ack count.
 pub(crate) fn points(figures: &Figures) -> Vec<(f64, f64)> {
     let counts = (0..).map_while(|at| figures.get(&key(at)).copied());
     counts

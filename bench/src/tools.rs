@@ -1,4 +1,4 @@
-//! The programs that a measurement is made with, and what they are called with.
+//! Builds the command lines of the programs that the benchmarks use.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use anyhow::ensure;
 use crate::seat::Seat;
 use crate::subject::{Program, Subject};
 
-/// Paths of what was built and fetched before.
+/// The paths of the built and downloaded programs.
 #[derive(Clone, Debug)]
 pub(crate) struct Tools {
     /// The release binary of Keld.
@@ -18,17 +18,17 @@ pub(crate) struct Tools {
     pub(crate) kafka: PathBuf,
     /// The librdkafka client of `bench/client`.
     pub(crate) librdkafka: PathBuf,
-    /// Where servers keep their data while they are measured: a folder on a real disk.
+    /// The servers' data directory, which must be on a real disk.
     pub(crate) scratch: PathBuf,
 }
 
-/// The version of the jars in a folder, which carries it in its name: `kafka-4.4.0`.
+/// Parses the Kafka version from a jar directory's name, such as `kafka-4.4.0`.
 pub(crate) fn version(jars: &Path) -> String {
     let name = jars.file_name().unwrap_or_default().to_string_lossy();
     name.strip_prefix("kafka-").unwrap_or("of unknown version").to_owned()
 }
 
-/// What Kafka's own scripts give the JVM, with a heap that is there from the start.
+/// The JVM options of Kafka's own scripts, plus a pre-touched heap.
 const JVM: [&str; 7] = [
     "-server",
     "-XX:+UseG1GC",
@@ -40,7 +40,7 @@ const JVM: [&str; 7] = [
 ];
 
 impl Tools {
-    /// A folder with a certificate for this machine, made at its first use.
+    /// The directory with a loopback certificate, generated on first use.
     pub(crate) fn certificates(&self) -> anyhow::Result<PathBuf> {
         let folder = self.scratch.join("certificates");
         if !folder.join("node.pem").exists() {
@@ -75,7 +75,7 @@ impl Tools {
         Some(command)
     }
 
-    /// The command that runs the server of `properties` in its seat.
+    /// The command that starts a server.
     pub(crate) fn serve(
         &self,
         program: Program,
@@ -104,14 +104,14 @@ impl Tools {
         })
     }
 
-    /// A JVM with Kafka's jars; the main class is still to be named.
+    /// A JVM command with Kafka's jars. The caller adds the main class.
     pub(crate) fn java(&self, options: &[&str]) -> Command {
         let mut command = Command::new("java");
         command.args(options).arg("-cp").arg(format!("{}/*", self.kafka.display()));
         command
     }
 
-    /// MirrorMaker 2 as Kafka's own script runs it; its settings are still to be named.
+    /// MirrorMaker 2 with the options of Kafka's own script. The caller adds its config file.
     pub(crate) fn mirror_maker(&self) -> anyhow::Result<Command> {
         let jars = self.kafka.with_file_name("kafka-connectors");
         let is_there = jars.join("connect-mirror-4.3.1.jar").is_file();
@@ -124,7 +124,7 @@ impl Tools {
         Ok(command)
     }
 
-    /// A standalone worker of Kafka Connect with Debezium; its two files are still to be named.
+    /// A standalone Kafka Connect worker with Debezium. The caller adds its two config files.
     pub(crate) fn debezium(&self) -> anyhow::Result<Command> {
         let [worker, connector] =
             ["kafka-connectors", "debezium"].map(|name| self.kafka.with_file_name(name));
@@ -138,15 +138,15 @@ impl Tools {
         Ok(command)
     }
 
-    /// This program itself with another verb, as a process of its own.
+    /// A command that runs a subcommand of this program.
     pub(crate) fn own(&self, verb: &str) -> anyhow::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg(verb);
         Ok(command)
     }
 
-    /// An application under measurement; its arguments are in `streams`. Kafka Streams and the compiled
-    /// program lie beside Kafka's jars.
+    /// A streams application, with the arguments defined in `streams`. The Kafka Streams jars and
+    /// the compiled program are next to Kafka's jars.
     pub(crate) fn streams(&self, subject: Subject) -> anyhow::Result<Command> {
         if subject == Subject::KeldStreams {
             return self.own("streams");

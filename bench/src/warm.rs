@@ -1,4 +1,4 @@
-//! Load before the first measurement, so that a JVM has compiled what will be measured.
+//! Warms up a server before the first measurement, so that the JVM has compiled the hot paths.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use crate::server::now;
 use crate::subject::Program;
 use crate::tools::Tools;
 
-/// How long Kafka is warmed; the others have nothing to compile.
+/// Kafka's warm-up time. The other programs have no JIT.
 const KAFKA: Duration = Duration::from_secs(32);
 const KAFKA_QUICK: Duration = Duration::from_secs(6);
 
-/// Of a cluster each node compiles for itself, on the same two processors.
+/// A cluster takes longer, because each node compiles separately on the same two cores.
 const KAFKA_CLUSTER: Duration = Duration::from_secs(60);
 
-/// Topics of the warming, made anew each time so that they stay small.
+/// The prefix of the warm-up topics. Each round uses a new one to keep them small.
 const TOPIC: &str = "warming";
 
-/// Produces and consumes small and large batches until the time is over; a server that needs no
-/// time is asked once.
+/// Produces and consumes small and large batches until the warm-up time has passed, and at least
+/// once.
 pub(crate) fn up(cluster: &Cluster, tools: &Tools, plan: Plan) -> anyhow::Result<()> {
     let time = match cluster.program() {
         Program::Ceiling => return Ok(()),

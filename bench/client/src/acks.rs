@@ -1,8 +1,8 @@
-//! Records at a steady rate while something happens to the cluster: when each was acknowledged, and
-//! whether each is there afterwards.
+//! Produces at a steady rate during a cluster event, records each ack's time, and then checks that
+//! every record is present.
 //!
-//! The harness speaks on standard input: the line `mark` says that it happens now, the end of the
-//! input that it is over. The line `running` on standard output says that records are acknowledged.
+//! The harness writes `mark` to standard input at the moment of the event, and closes it to end the
+//! run. The client prints `running` once records are being acknowledged.
 
 use std::io::{BufRead as _, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use crate::librdkafka::{self, ACKNOWLEDGED, Consumer, FAILED};
 use crate::{Job, Poller, Result, SILENCE, ZERO, payload};
 
-/// Numbers of acknowledged records, from 1 on, with the microsecond since [`ZERO`] of each.
+/// Each acknowledged record's number, starting at 1, and ack time in microseconds since [`ZERO`].
 static ACKNOWLEDGEMENTS: Mutex<Vec<(u64, u32)>> = Mutex::new(Vec::new());
 
 fn now_us() -> u32 {
-    // Runs last minutes, and an hour would fit.
+    // A `u32` holds over an hour, and runs last minutes.
     u32::try_from(ZERO.elapsed().as_micros()).unwrap_or(u32::MAX)
 }
 
@@ -26,9 +26,9 @@ fn acknowledged(number: u64) {
     }
 }
 
-/// What the harness said so far.
+/// The signals received from the harness.
 struct Told {
-    /// Microseconds of the last mark; 0 without one.
+    /// The time of the last mark in microseconds, or 0.
     mark_us: AtomicU64,
     is_over: AtomicBool,
 }
@@ -48,7 +48,7 @@ fn listen() -> Arc<Told> {
     told
 }
 
-/// Writes until it is over, then reads everything back.
+/// Produces until the run ends, then reads everything back.
 pub fn run(job: &Job) -> Result<()> {
     LazyLock::force(&ZERO);
     let producer = job.producer()?;
@@ -93,7 +93,7 @@ pub fn run(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// Writes when records were acknowledged, in microseconds of four bytes each.
+/// Writes the ack times in microseconds, four bytes each.
 fn keep_times(job: &Job, all: &[(u64, u32)]) -> Result<()> {
     let Some(path) = &job.times else { return Ok(()) };
     let bytes: Vec<u8> = all.iter().flat_map(|(_, us)| us.to_le_bytes()).collect();
@@ -102,11 +102,11 @@ fn keep_times(job: &Job, all: &[(u64, u32)]) -> Result<()> {
         .map_err(|error| format!("{path}: {error}"))
 }
 
-/// How often each record was found, by its number less 1.
+/// How often each record was read, indexed by its number minus 1.
 struct Found(Vec<u32>);
 
 impl Found {
-    /// Reads the topic from its beginning to its end, in which nobody else writes.
+    /// Reads the whole topic, which must have no other producer.
     fn read(job: &Job, sent: u64) -> Result<Self> {
         let properties = job.consumer_properties(None);
         let consumer = Consumer::assign(&properties, &job.topic, job.partitions, false)?;

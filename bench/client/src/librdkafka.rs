@@ -1,7 +1,7 @@
-//! librdkafka through its C interface: the only unsafe code of the client.
+//! Bindings to librdkafka's C API. This is the client's only unsafe code.
 //!
-//! A producer and a consumer are made once and live until the process ends, so nothing is ever
-//! destroyed here and every pointer stays valid.
+//! Producers and consumers live until the process exits and are never destroyed, so every pointer
+//! stays valid.
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::ptr::{null, null_mut};
@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rdkafka_sys::bindings as c;
 
-/// Messages that one call for consumed ones returns at most.
+/// Maximum number of messages per consume call.
 const BATCH: usize = 5000;
 
-/// Records that were acknowledged, and that failed, in the whole process.
+/// Process-wide counts of acknowledged and failed records.
 pub static ACKNOWLEDGED: AtomicU64 = AtomicU64::new(0);
 pub static FAILED: AtomicU64 = AtomicU64::new(0);
 
-/// What to do with the tag of an acknowledged message that has one.
+/// The callback for acknowledged messages that have a tag.
 static ON_ACKNOWLEDGED: Mutex<Option<fn(u64)>> = Mutex::new(None);
 
 type Result<T> = std::result::Result<T, String>;
@@ -42,7 +42,7 @@ fn name(error: c::rd_kafka_resp_err_t) -> String {
     unsafe { CStr::from_ptr(c::rd_kafka_err2name(error)) }.to_string_lossy().into_owned()
 }
 
-/// What a call about transactions came to.
+/// Converts the result of a transaction call.
 fn checked(error: *mut c::rd_kafka_error_t) -> Result<()> {
     if error.is_null() {
         return Ok(());
@@ -55,7 +55,7 @@ fn checked(error: *mut c::rd_kafka_error_t) -> Result<()> {
     }
 }
 
-/// Called by librdkafka for each produced message that was acknowledged or given up.
+/// The delivery report callback, called for each acknowledged or failed message.
 unsafe extern "C" fn delivered(
     _: *mut c::rd_kafka_t,
     message: *const c::rd_kafka_message_t,
@@ -77,7 +77,7 @@ unsafe extern "C" fn delivered(
     }
 }
 
-/// A handle of either kind.
+/// A producer or consumer handle.
 struct Handle(*mut c::rd_kafka_t);
 
 // SAFETY: librdkafka's handles may be used by any thread at any time.
@@ -88,8 +88,8 @@ unsafe impl Sync for Handle {}
 impl Handle {
     fn new(kind: c::rd_kafka_type_t, properties: &[(String, String)]) -> Result<Self> {
         let mut text = [0 as c_char; 512];
-        // SAFETY: the configuration is made here, each string lives during its call, the error
-        // buffer has the length that is passed, and `rd_kafka_new` takes the configuration over.
+        // SAFETY: the configuration is created here, each string outlives its call, the error
+        // buffer has the length passed, and `rd_kafka_new` takes ownership of the configuration.
         unsafe {
             let conf = c::rd_kafka_conf_new();
             for (key, value) in properties {
@@ -129,7 +129,7 @@ unsafe impl Send for Producer {}
 unsafe impl Sync for Producer {}
 
 impl Producer {
-    /// Makes it and waits until the topic's partitions are known.
+    /// Creates a producer and waits for the topic's metadata.
     pub fn new(properties: &[(String, String)], topic: &str) -> Result<Self> {
         let handle = Handle::new(c::rd_kafka_type_t::RD_KAFKA_PRODUCER, properties)?;
         let text = string(topic)?;
@@ -147,8 +147,8 @@ impl Producer {
 
     fn knows_topic(&self) -> bool {
         let mut metadata: *const c::rd_kafka_metadata = null();
-        // SAFETY: handle and topic are valid; a metadata that is returned without an error is
-        // valid until it is destroyed, with as many topics as it says.
+        // SAFETY: handle and topic are valid. Metadata returned without an error is valid until it
+        // is destroyed and has `topic_cnt` topics.
         unsafe {
             let error = c::rd_kafka_metadata(self.handle.0, 0, self.topic, &mut metadata, 5000);
             if error != c::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
@@ -162,13 +162,13 @@ impl Producer {
         }
     }
 
-    /// Queues a copy; waits while the queue is full. Without a partition the partitioner chooses.
-    /// `tag` comes back when it is acknowledged.
+    /// Queues a copy of the record, blocking while the queue is full. Without a partition the
+    /// partitioner chooses. `tag` is passed to the ack callback.
     pub fn send(&self, partition: Option<i32>, key: &[u8], value: &[u8], tag: u64) -> Result<()> {
         let key_at = if key.is_empty() { null() } else { key.as_ptr().cast::<c_void>() };
         loop {
-            // SAFETY: with the flag COPY librdkafka reads the value during the call only and never
-            // writes to it; key and value are as long as is said.
+            // SAFETY: with the COPY flag librdkafka only reads the value, and only during the call.
+            // Key and value have the lengths passed.
             let result = unsafe {
                 c::rd_kafka_produce(
                     self.topic,
@@ -184,7 +184,7 @@ impl Producer {
             if result == 0 {
                 return Ok(());
             }
-            // SAFETY: it reads what the call above left for this thread.
+            // SAFETY: it only reads the thread-local error of the call above.
             let error = unsafe { c::rd_kafka_last_error() };
             if error != c::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR__QUEUE_FULL {
                 return Err(name(error));
@@ -193,7 +193,7 @@ impl Producer {
         }
     }
 
-    /// Serves acknowledgements for so long.
+    /// Serves delivery reports for up to `timeout_ms`.
     pub fn poll(&self, timeout_ms: c_int) {
         // SAFETY: the handle is valid.
         unsafe { c::rd_kafka_poll(self.handle.0, timeout_ms) };
@@ -210,19 +210,20 @@ impl Producer {
         }
     }
 
-    /// Makes this the only producer of its `transactional.id`; once, before the first transaction.
+    /// Fences earlier producers with this `transactional.id`. Call once, before the first
+    /// transaction.
     pub fn init_transactions(&self) -> Result<()> {
         // SAFETY: the handle is valid.
         checked(unsafe { c::rd_kafka_init_transactions(self.handle.0, 60_000) })
     }
 
-    /// Begins a transaction, of which all is that is sent until it is committed.
+    /// Begins a transaction.
     pub fn begin(&self) -> Result<()> {
         // SAFETY: the handle is valid.
         checked(unsafe { c::rd_kafka_begin_transaction(self.handle.0) })
     }
 
-    /// Waits for what is not acknowledged yet, then until the coordinator has committed.
+    /// Flushes outstanding records and waits for the coordinator to commit.
     pub fn commit(&self) -> Result<()> {
         // SAFETY: the handle is valid.
         checked(unsafe { c::rd_kafka_commit_transaction(self.handle.0, 60_000) })
@@ -287,13 +288,14 @@ impl Consumer {
         }
     }
 
-    /// How many records the first `partitions` partitions hold: offsets without holes.
+    /// The number of records in the first `partitions` partitions, assuming no offset gaps.
     pub fn records(&self, topic: &str, partitions: i32) -> Result<u64> {
         let topic = string(topic)?;
         let mut records = 0;
         for partition in 0..partitions {
             let (mut low, mut high) = (0, 0);
-            // SAFETY: the handle is valid, the name lives during the call, which writes the two.
+            // SAFETY: the handle is valid, the name outlives the call, and the call writes only
+            // `low` and `high`.
             let error = unsafe {
                 c::rd_kafka_query_watermark_offsets(
                     self.handle.0,
@@ -312,7 +314,7 @@ impl Consumer {
         Ok(records)
     }
 
-    /// Joins the group of the properties.
+    /// Joins the group named in `properties`.
     pub fn subscribe(properties: &[(String, String)], topic: &str) -> Result<Self> {
         let consumer = Self::new(properties)?;
         let topic = string(topic)?;
@@ -331,7 +333,7 @@ impl Consumer {
         }
     }
 
-    /// How many partitions this consumer has.
+    /// The number of assigned partitions.
     pub fn assigned(&self) -> usize {
         let mut list = null_mut();
         // SAFETY: the list that is returned without an error is valid until it is destroyed.
@@ -346,20 +348,19 @@ impl Consumer {
         }
     }
 
-    /// Waits for a message, then takes what else is there, and calls `each` with the value of every
-    /// one without an error. The library's own batches would be waited for until they are full or
-    /// the time is over, which makes latencies those of the timeout.
+    /// Waits for one message, drains those already queued, and calls `each` with every value. A
+    /// plain batch call would wait for a full batch or the timeout, which would distort latencies.
     pub fn poll(&self, timeout_ms: c_int, mut each: impl FnMut(&[u8])) {
         if self.take(1, timeout_ms, &mut each) > 0 {
             self.take(BATCH, 0, &mut each);
         }
     }
 
-    /// Takes up to `most` messages, waiting for all of them; how many came.
+    /// Waits for up to `most` messages and returns how many arrived.
     fn take(&self, most: usize, timeout_ms: c_int, each: &mut impl FnMut(&[u8])) -> usize {
         let mut messages = [null_mut::<c::rd_kafka_message_t>(); BATCH];
-        // SAFETY: the array has the length that is passed; the first so many of it are valid
-        // messages until each is destroyed, with values as long as they say.
+        // SAFETY: the array has at least the length passed. Its first `count` entries are valid
+        // messages until destroyed, with payloads of `len` bytes.
         unsafe {
             let count = c::rd_kafka_consume_batch_queue(
                 self.queue,

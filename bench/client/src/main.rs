@@ -1,19 +1,19 @@
-//! librdkafka as a load: one job, then one JSON object of figures on standard output.
+//! A librdkafka load generator. It runs one job and prints the results as one JSON object.
 //!
 //! ```text
 //! keld-bench-client produce --bootstrap HOST:PORT --topic T --records N --size BYTES
-//!     [--partitions N] [--keyed] [--json]      records to partitions in turn, or by random keys
+//!     [--partitions N] [--keyed] [--json]      round-robin, or partitioned by random keys
 //! keld-bench-client consume --records N [--partitions N] [--group G]      from the beginning
-//! keld-bench-client latency --rate N --seconds N --size BYTES    one producer, one consumer; from
-//!     the time a record was due to the time it was consumed
-//! keld-bench-client rate    --rate N --seconds N --size BYTES    producer only; to the acknowledgement
-//! keld-bench-client fanout  --groups N --records N --size BYTES  one producer, N groups that follow it
-//! keld-bench-client acks    --rate N --seconds MOST --size BYTES [--times FILE]    until standard input
-//!     ends; when records were acknowledged around its line `mark`, and whether all are there
-//! keld-bench-client transactions --records N --size BYTES [--every MS [--each N]]    committed when MS
-//!     have passed since the begin; or of N records each, one every MS; without `--every` in none
+//! keld-bench-client latency --rate N --seconds N --size BYTES    one producer, one consumer;
+//!     latency from a record's scheduled time to its consumption
+//! keld-bench-client rate    --rate N --seconds N --size BYTES    producer only; latency to the ack
+//! keld-bench-client fanout  --groups N --records N --size BYTES  one producer, N consumer groups
+//! keld-bench-client acks    --rate N --seconds MOST --size BYTES [--times FILE]    until standard
+//!     input closes; ack times around the input line `mark`, and lost or duplicated records
+//! keld-bench-client transactions --records N --size BYTES [--every MS [--each N]]    commit MS after
+//!     each begin, or N records every MS; no transactions without `--every`
 //! keld-bench-client version
-//! -X name=value   a property of producers; -C name=value of consumers
+//! -X name=value   a producer property; -C name=value   a consumer property
 //! ```
 
 mod acks;
@@ -32,10 +32,10 @@ use librdkafka::{ACKNOWLEDGED, Consumer, FAILED, Producer};
 
 type Result<T> = std::result::Result<T, String>;
 
-/// A consumer that got nothing for so long gives up.
+/// A consumer fails after this long without a record.
 const SILENCE: Duration = Duration::from_secs(15);
 
-/// Of an open loop, the part before which nothing is recorded.
+/// The maximum warm-up of an open-loop run, during which latencies are not recorded.
 const WARMING: Duration = Duration::from_secs(2);
 
 struct Job {
@@ -60,7 +60,7 @@ struct Job {
 
 fn main() -> ExitCode {
     match run() {
-        // The library's threads need no farewell.
+        // The library's threads need no explicit shutdown.
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("keld-bench-client: {error}");
@@ -179,7 +179,7 @@ impl Job {
         all
     }
 
-    /// The partition of a record, if the partitioner has no say.
+    /// A record's partition, or `None` to leave it to the partitioner.
     fn partition(&self, at: u64) -> Option<i32> {
         (!self.keyed)
             .then(|| i32::try_from(at % u64::from(self.partitions.unsigned_abs())).unwrap_or(0))
@@ -190,7 +190,7 @@ fn properties(list: &[(&str, &str)]) -> Vec<(String, String)> {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Serves acknowledgements on a thread until stopped.
+/// Serves delivery reports on a thread until stopped.
 struct Poller {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,
@@ -214,7 +214,7 @@ impl Poller {
     }
 }
 
-/// Sends all records and waits for their acknowledgements; bytes and time.
+/// Sends all records and waits for their acks. Returns the bytes sent and the elapsed time.
 fn send_all(job: &Job, producer: &Arc<Producer>) -> Result<(u64, Duration)> {
     let values = payload::values(job.size, job.json);
     let mut random = payload::Random::new();
@@ -271,7 +271,7 @@ fn consume(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// Reads so many records; an error when they do not come.
+/// Consumes `wanted` records. Fails if they stop arriving.
 fn drain(consumer: &Consumer, wanted: u64, mut seen: impl FnMut()) -> Result<(u64, u64)> {
     let (mut records, mut bytes, mut last) = (0, 0, Instant::now());
     while records < wanted {
@@ -325,7 +325,7 @@ fn fanout(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// Time zero of the tags: nanoseconds since it, never 0 for what is recorded.
+/// The time origin of tags. A tag is nanoseconds since then, and 0 means not recorded.
 static ZERO: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Latencies in microseconds.
@@ -350,7 +350,7 @@ fn open_loop(job: &Job, consumed: bool) -> Result<()> {
     if consumed {
         let properties = job.consumer_properties(None);
         let consumer = Consumer::assign(&properties, &job.topic, job.partitions, true)?;
-        // The first fetch is on its way before the first record is due.
+        // Start the first fetch before the first record is due.
         consumer.poll(500, |_| ());
         let (stop, got) = (Arc::clone(&stop), Arc::clone(&got));
         reader = Some(std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! Values to send, made beforehand so that making them costs nothing while it is measured.
+//! Record values, generated in advance to keep that cost out of the measurement.
 
 use std::fmt::Write as _;
 

@@ -1,8 +1,8 @@
-//! Records in transactions that follow each other, or the same records without any.
+//! Produces records in consecutive transactions, or without any for comparison.
 //!
-//! Without `--each` a transaction takes what can be sent until it is to be committed.
-//! With it, so many records are sent and committed at once, and the next transaction begins when the
-//! time of this one is over; the first quarter is then not in the times.
+//! Without `--each`, a transaction takes as many records as can be sent within its interval. With
+//! it, each transaction sends that many records, commits, and waits for the rest of the interval.
+//! The first quarter of such a run is excluded from the latencies.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -12,15 +12,15 @@ use hdrhistogram::Histogram;
 use crate::librdkafka::{ACKNOWLEDGED, FAILED};
 use crate::{Job, Result, payload};
 
-/// Acknowledgements are served whenever so many records more are queued. No thread does it beside,
-/// since a flush would then hear of the last one up to 10 ms late.
+/// Delivery reports are served after this many records. With a separate polling thread, a flush
+/// would see the last ack up to 10 ms late.
 const SERVED: u64 = 64;
 
-/// Records that may wait for their acknowledgement. Then half of them are waited for at once: taking
-/// each place as it becomes free, the library would send small batches.
+/// Maximum number of unacknowledged records. At the limit the client waits until half are
+/// acknowledged, because refilling one slot at a time would produce small batches.
 const WAITING: u64 = 12_000;
 
-/// Sends all records and prints what it took.
+/// Sends all records and prints the results.
 pub fn run(job: &Job) -> Result<()> {
     let is_transactional = job.every_ms > 0;
     let every = match job.every_ms {
@@ -79,17 +79,17 @@ pub fn run(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// Of the records that were sent, those that are neither acknowledged nor given up.
+/// The number of sent records that are neither acknowledged nor failed.
 fn waiting(sent: u64) -> u64 {
     sent - ACKNOWLEDGED.load(Ordering::Relaxed) - FAILED.load(Ordering::Relaxed)
 }
 
-/// How long transactions took, in microseconds.
+/// Transaction latencies in microseconds.
 struct Times {
     commits: u64,
-    /// From when all records were acknowledged until the transaction was committed.
+    /// From the last ack to the completed commit.
     commit: Histogram<u64>,
-    /// From its begin until then.
+    /// From the begin to the completed commit.
     whole: Histogram<u64>,
 }
 
@@ -105,7 +105,7 @@ impl Times {
         self.whole.saturating_record(us(whole));
     }
 
-    /// Further members of the line, if there were transactions.
+    /// The additional JSON fields for a transactional run.
     fn text(&self) -> String {
         if self.commit.is_empty() {
             return String::new();

@@ -1,4 +1,4 @@
-//! Whether partitions accept records, asked of all the nodes that may lead them.
+//! Measures when all partitions accept writes, by trying every node that may lead them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,10 +13,10 @@ use super::client::Client;
 use super::requests::{self, PRODUCE_VERSION};
 use crate::server::pause;
 
-/// A node's id and where it listens.
+/// A node's ID and address.
 pub(crate) type Place = (i32, SocketAddr);
 
-/// Partitions to which a record is sent, again until all replicas in sync have one of each.
+/// Retries one record per partition until each is acknowledged with `acks=all`.
 #[derive(Debug)]
 pub(crate) struct Acceptance {
     topic: String,
@@ -33,8 +33,8 @@ impl Acceptance {
         })
     }
 
-    /// Sends until every partition has acknowledged a record; the time since `began`. Nodes that
-    /// cannot be reached are asked again.
+    /// Sends until every partition has acknowledged a record, and returns the time since `began`.
+    /// Unreachable nodes are retried.
     pub(crate) fn wait(
         mut self,
         nodes: &[Place],
@@ -62,7 +62,7 @@ impl Acceptance {
         }
     }
 
-    /// Sends to those partitions that a node leads; which of them acknowledged.
+    /// Produces to the pending partitions that a node leads, and returns those that acknowledged.
     fn ask(&self, (id, address): Place) -> anyhow::Result<BTreeSet<i32>> {
         let mut client = Client::connect(address)?;
         let mut partitions = client.led_by(&self.topic, id)?;

@@ -1,4 +1,4 @@
-//! Events in Avro, each behind the id of its schema, as serializers write them.
+//! Avro events prefixed with their schema ID, as serializers write them.
 
 use anyhow::ensure;
 use bytes::Bytes;
@@ -6,7 +6,7 @@ use keld_record::{BatchBuilder, Compression};
 
 use super::requests::{Payload, Random};
 
-/// What the values are: a visit to a shop with what was done in it.
+/// The schema of the values: a shop visit with its events.
 pub(crate) const SCHEMA: &str = r#"{"type":"record","name":"Visit","namespace":"shop","fields":[
 {"name":"id","type":"string"},
 {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
@@ -21,8 +21,8 @@ pub(crate) const SCHEMA: &str = r#"{"type":"record","name":"Visit","namespace":"
 {"name":"ok","type":"boolean"}]}}},
 {"name":"agent","type":"string"}]}"#;
 
-/// Bytes that are left to the last field, which fills the value up to its size: more than one event
-/// and little enough that the length before it has two bytes.
+/// The bytes reserved for the last field, which pads the value to its size. The padding's length
+/// prefix must take exactly two bytes.
 const LEFT_MIN: usize = 100;
 
 /// A batch of events of `size` bytes each.
@@ -78,7 +78,7 @@ fn text(to: &mut Vec<u8>, text: &[u8]) {
     to.extend_from_slice(text);
 }
 
-/// Seven bits a byte, the lowest first; the sign is the lowest of all.
+/// Writes a zigzag varint.
 fn long(to: &mut Vec<u8>, number: i64) {
     let mut rest = ((number << 1) ^ (number >> 63)).cast_unsigned();
     while rest > 0x7f {

@@ -1,5 +1,5 @@
-//! A blocking client for what comes before and after a measurement: topics made and deleted,
-//! leaders waited for, the first acknowledged record of a node that starts.
+//! A blocking client for setup and teardown: it creates and deletes topics, waits for leaders, and
+//! times a starting node's first ack.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -16,13 +16,13 @@ use super::replies;
 use super::requests::{self, Coordinated, NewTopic, Resource};
 use crate::server::{now, pause};
 
-/// How long an answer may take before the connection is given up.
+/// The response timeout.
 const ANSWER_MAX: Duration = Duration::from_mins(2);
 
-/// An answer larger than this is not one.
+/// Maximum plausible response size.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// A connection that asks and waits.
+/// A blocking connection.
 #[derive(Debug)]
 pub(crate) struct Client {
     stream: TcpStream,
@@ -37,7 +37,7 @@ impl Client {
         Ok(Self { stream })
     }
 
-    /// Sends a frame; the answer without its length.
+    /// Sends a frame and returns the response without its length prefix.
     fn exchange(&mut self, frame: &[u8]) -> anyhow::Result<Bytes> {
         self.stream.write_all(frame)?;
         let mut prefix = [0; 4];
@@ -56,7 +56,7 @@ impl Client {
         Ok(parse_response(answer, R::API_KEY, version)?.1)
     }
 
-    /// Makes topics in one request; how many were refused, and the first refusal.
+    /// Creates topics in one request and returns a summary of the errors.
     pub(crate) fn create_topics(&mut self, topics: &[NewTopic]) -> anyhow::Result<Refused> {
         let request = requests::create_topics(topics);
         match self.call(request, requests::CREATE_TOPICS_VERSION)? {
@@ -89,7 +89,7 @@ impl Client {
         self.alter(Resource::Topic, topic, options)
     }
 
-    /// Sets options of a broker; this connection is to it.
+    /// Sets a broker's configs. The connection must be to that broker.
     pub(crate) fn alter_broker(&mut self, id: i32, options: &[(&str, &str)]) -> anyhow::Result<()> {
         self.alter(Resource::Broker, &id.to_string(), options)
     }
@@ -158,8 +158,8 @@ impl Client {
         }
     }
 
-    /// Waits until the broker serves every partition as its leader: metadata may name it before it
-    /// knows so itself. Nothing is written.
+    /// Waits until the broker serves every partition as leader, without writing. Metadata may name
+    /// a leader before the leader itself knows.
     pub(crate) fn wait_until_served(
         &mut self,
         topic: &str,
@@ -170,7 +170,7 @@ impl Client {
         self.wait_until_all_served(topic, &all, patience)
     }
 
-    /// The same of some partitions.
+    /// Like `wait_until_served`, for the given partitions.
     pub(crate) fn wait_until_all_served(
         &mut self,
         topic: &str,
@@ -205,7 +205,7 @@ impl Client {
         }
     }
 
-    /// Where partitions end; `None` while one of them is not served.
+    /// The end offsets, or `None` while any partition is not served.
     pub(crate) fn ends(
         &mut self,
         topic: &str,
@@ -218,7 +218,7 @@ impl Client {
         Ok((ends.len() == all.len()).then_some(ends))
     }
 
-    /// Waits until the first partition of a topic has so many records.
+    /// Waits until partition 0 of a topic reaches offset `end`.
     pub(crate) fn wait_for_end(
         &mut self,
         topic: &str,
@@ -235,7 +235,7 @@ impl Client {
         Ok(())
     }
 
-    /// Asks for a coordinator until there is one, which makes the topic that it keeps its state in.
+    /// Polls until a coordinator is available, which also creates its internal topic.
     pub(crate) fn wait_for_coordinator(
         &mut self,
         whose: Coordinated<'_>,
@@ -255,7 +255,8 @@ impl Client {
         }
     }
 
-    /// Commits a prepared offset until the coordinator has loaded its part and takes it.
+    /// Retries a prepared offset commit until the coordinator has loaded its partition and accepts
+    /// it.
     pub(super) fn wait_for_commit(
         &mut self,
         frame: &[u8],
@@ -279,7 +280,7 @@ impl Client {
     }
 }
 
-/// What of a request for several things was refused.
+/// The error count and first error of a batched request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refused {
     pub(crate) count: usize,
@@ -293,7 +294,7 @@ impl Refused {
         Self { count: refused.count(), first }
     }
 
-    /// An error when anything was refused.
+    /// Fails if there was any error.
     pub(crate) fn none(self) -> anyhow::Result<()> {
         match self.count {
             0 => Ok(()),
@@ -302,7 +303,7 @@ impl Refused {
     }
 }
 
-/// When a node that starts became of use.
+/// The startup milestones of a node.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct FirstAnswer {
     /// Until a connection was accepted.
@@ -313,8 +314,8 @@ pub(crate) struct FirstAnswer {
     pub(crate) acknowledged: Duration,
 }
 
-/// Tries until a record of 100 bytes is acknowledged by partition 0 of `topic`, which is made
-/// when the node makes topics by itself. Times count from `began`.
+/// Retries until partition 0 of `topic` acknowledges a 100-byte record. The topic is auto-created
+/// if the node allows it. Times are measured from `began`.
 pub(crate) fn first_acknowledged(
     address: SocketAddr,
     topic: &str,

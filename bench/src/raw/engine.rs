@@ -1,10 +1,9 @@
-//! One thread, many connections: sends prepared requests and takes the answers.
+//! The raw driver's event loop: one thread that sends prepared requests on many connections.
 //!
-//! Closed loop: each connection has at most `depth` requests under way and sends the next when an
-//! answer comes. Open loop: requests are due at a fixed rate; a request that could not be sent in
-//! time still counts from when it was due, so a broker that stalls cannot hide it. Nothing is
-//! allocated once the buffers have their size. A frame's first twelve bytes are written by the
-//! connection, the rest is shared and never changed.
+//! In a closed loop, each connection has at most `depth` requests in flight. In an open loop,
+//! requests are scheduled at a fixed rate and latency counts from the scheduled time, which avoids
+//! coordinated omission. Nothing is allocated once the buffers have grown. Each connection writes
+//! its own copy of a frame's first twelve bytes; the rest is shared and immutable.
 
 use std::io::{ErrorKind, IoSlice, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -19,36 +18,37 @@ use super::latency::Latencies;
 use super::requests::HEAD_LENGTH;
 use crate::server::now;
 
-/// A sleep ends up to this much late; before a request is due, this long is spun.
+/// A sleep can overshoot by this much, so the driver spins for this long before a request is due.
 const SPIN: Duration = Duration::from_micros(60);
 
-/// A broker that answers nothing for this long has failed.
+/// The run fails if the broker sends no response for this long.
 const SILENCE_MAX: Duration = Duration::from_mins(2);
 
-/// What is sent and what is made of the answers.
+/// A workload: supplies requests and handles responses.
 pub(super) trait Load {
-    /// Prepares the connection's next request, which is due at `due`; the number by which
-    /// [`Load::frame`] knows it. `None` when the connection has nothing to send now.
+    /// Prepares the connection's next request, scheduled for `due`, and returns its index for
+    /// [`Load::frame`]. Returns `None` if there is nothing to send now.
     fn next(&mut self, connection: usize, due: Instant) -> Option<usize>;
 
     /// The prepared request.
     fn frame(&self, connection: usize, request: usize) -> &[u8];
 
-    /// Takes the body of an answer; `due` is when its request was due. The error code in it.
+    /// Handles a response body and returns its error code. `due` is the request's scheduled time.
     fn answer(&mut self, connection: usize, body: &[u8], due: Instant) -> anyhow::Result<i16>;
 
-    /// The server that a connection is to, where that is not the plan's.
+    /// The connection's server, if it differs from the plan's.
     fn place(&self, _connection: usize) -> Option<SocketAddr> {
         None
     }
 
-    /// Whether the connection sends whenever it can, beside the plan's requests and its rate.
+    /// Whether this is an auxiliary connection, which sends whenever it can, outside the plan's
+    /// count and rate.
     fn is_aside(&self, _connection: usize) -> bool {
         false
     }
 
-    /// Whether the connections aside have done their work, once all planned requests have been
-    /// answered.
+    /// Whether the auxiliary connections are done. Checked once all planned requests have
+    /// completed.
     fn is_complete(&self) -> bool {
         true
     }
@@ -59,19 +59,19 @@ pub(super) trait Load {
 pub(super) struct Plan {
     pub(super) address: SocketAddr,
     pub(super) connections: usize,
-    /// Requests under way on one connection.
+    /// Maximum in-flight requests per connection.
     pub(super) depth: usize,
-    /// Requests in all.
+    /// The total number of requests.
     pub(super) requests: u64,
-    /// Requests a second, all connections together; none: as fast as they are answered.
+    /// Requests per second over all connections. `None` means a closed loop.
     pub(super) rate: Option<f64>,
     /// Sending ends after this long at the latest.
     pub(super) duration: Duration,
-    /// What is due earlier than this is not in the latencies.
+    /// The warm-up time, which is excluded from the latencies.
     pub(super) warm: Duration,
 }
 
-/// What came of it.
+/// The results of a run.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) answered: u64,
@@ -83,11 +83,11 @@ pub(super) struct Outcome {
 
 struct Connection {
     stream: TcpStream,
-    /// When the requests under way were due, by correlation id modulo depth.
+    /// The scheduled times of the in-flight requests, indexed by correlation ID modulo depth.
     due: Vec<Instant>,
     correlation_id: u32,
     under_way: usize,
-    /// The request being written: its number, its first bytes, and how much of it is out.
+    /// The request being written. `head` holds its first bytes and `written` the progress.
     writing: Option<usize>,
     head: [u8; HEAD_LENGTH],
     written: usize,
@@ -200,7 +200,7 @@ impl<L: Load> Engine<'_, L> {
         }
     }
 
-    /// Requests of the plan that are not answered yet.
+    /// The number of planned requests in flight.
     fn planned_under_way(&self) -> usize {
         let planned = |(index, _): &(usize, &Connection)| !self.load.is_aside(*index);
         self.connections.iter().enumerate().filter(planned).map(|(_, one)| one.under_way).sum()
@@ -211,17 +211,17 @@ impl<L: Load> Engine<'_, L> {
         self.began + Duration::from_secs_f64(self.sent as f64 / rate)
     }
 
-    /// How long to wait for answers: until shortly before the next request is due.
+    /// The epoll timeout: until shortly before the next request is due.
     fn patience(&self) -> Timespec {
         let second = Timespec { tv_sec: 1, tv_nsec: 0 };
         let Some(rate) = self.plan.rate else { return second };
         if self.drained || self.full {
-            // Only an answer can help.
+            // Nothing can be sent until a response arrives.
             return second;
         }
         let left = self.due(rate).saturating_duration_since(now());
         if left <= SPIN {
-            // Spinning, but never while the broker waits for this processor.
+            // Spin, but yield in case the broker needs this core.
             rustix::thread::sched_yield();
         }
         let left = left.saturating_sub(SPIN).min(Duration::from_secs(1));
@@ -296,7 +296,7 @@ impl<L: Load> Engine<'_, L> {
         Ok(true)
     }
 
-    /// Writes on; whether something is left.
+    /// Continues writing the current request. Returns whether any of it remains.
     fn write(&mut self, index: usize) -> anyhow::Result<bool> {
         let connection = &mut self.connections[index];
         let Some(request) = connection.writing else { return Ok(false) };
@@ -326,7 +326,7 @@ impl<L: Load> Engine<'_, L> {
         Ok(())
     }
 
-    /// Reads what is there, at most one buffer's worth, and takes the answers in it.
+    /// Reads once from the socket and handles all complete responses.
     fn receive(&mut self, index: usize) -> anyhow::Result<()> {
         let connection = &mut self.connections[index];
         let room = &mut connection.buffer[connection.filled..];
@@ -367,7 +367,7 @@ impl<L: Load> Engine<'_, L> {
             at += whole;
             whole = 0;
         }
-        // What is left is a piece of one answer: to the front, and room for all of it.
+        // Move the partial response to the front and make room for all of it.
         connection.buffer.copy_within(at..connection.filled, 0);
         connection.filled -= at;
         if connection.buffer.len() < whole {
@@ -385,7 +385,7 @@ mod tests {
     use super::super::loads::{Kind, Prepared};
     use super::*;
 
-    /// Answers each request with the error code of its last byte, then ends with its clients.
+    /// A fake broker that responds with each request's last byte as the error code.
     fn answer(listener: &TcpListener) {
         let (mut stream, _) = listener.accept().unwrap();
         let mut prefix = [0; 4];

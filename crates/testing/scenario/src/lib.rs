@@ -1,7 +1,8 @@
-//! Scenario files: commands, a line `----`, and what must come of them, up to an empty line.
+//! Data-driven tests. A scenario file has blocks of commands, a `----` line, and the expected
+//! output up to a blank line.
 //!
 //! ```text
-//! # What is shown here.
+//! # A description of the case.
 //! start 1 2
 //! create t on=1,2
 //! ----
@@ -11,9 +12,10 @@
 //! ----
 //! ```
 //!
-//! A test gives a folder of them to [`check`] with a [`Script`] that carries the commands out. A
-//! file whose outcome is another fails it, with the lines that differ; `UPDATE_EXPECT=1` writes the
-//! outcome into the file instead. For tests only: whatever is wrong panics.
+//! A test passes a directory of such files to [`check`], with a [`Script`] that executes the
+//! commands. If the output differs, the test fails and prints the differing lines.
+//! `UPDATE_EXPECT=1` rewrites the files instead. This crate is for tests only and panics on any
+//! error.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,30 +23,30 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-/// Carries out the commands of one file, one after the other.
+/// Executes the commands of one scenario file in order.
 pub trait Script {
-    /// Whether `name=value` is an option; a word otherwise.
+    /// Whether `name=value` is parsed as an option. Otherwise it is a positional word.
     fn is_option(_name: &str) -> bool {
         true
     }
 
-    /// Carries one command out; lines of what came of it, each with its end.
+    /// Executes a command and returns its output as newline-terminated lines.
     fn command(&mut self, command: &Given<'_>) -> String;
 }
 
-/// What a command gives: a verb, words, and `name=value` options.
+/// A parsed command: a verb, positional words and `name=value` options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Given<'a> {
     /// The first word.
     pub verb: &'a str,
-    /// The others, in their order.
+    /// The positional words, in order.
     pub words: Vec<&'a str>,
-    /// Values by names; the last one of a name counts.
+    /// Option values by name. The last occurrence wins.
     pub options: BTreeMap<&'a str, &'a str>,
 }
 
 impl<'a> Given<'a> {
-    /// Reads a line in which every `name=value` is an option.
+    /// Parses a line, treating every `name=value` as an option.
     pub fn parse(line: &'a str) -> Self {
         Self::parse_with(line, |_| true)
     }
@@ -77,21 +79,22 @@ impl<'a> Given<'a> {
         })
     }
 
-    /// Whether a word is among the words.
+    /// Whether `word` is one of the positional words.
     pub fn has(&self, word: &str) -> bool {
         self.words.contains(&word)
     }
 }
 
-/// `1,2,3`; nothing for `-` or an empty text. Panics on anything else.
+/// Parses a list such as `1,2,3`. `-` and the empty string are the empty list. Panics on other
+/// input.
 pub fn ids(text: &str) -> Vec<i32> {
     let parts = text.split(',').filter(|part| !matches!(*part, "" | "-"));
     let id = |part: &str| part.parse().unwrap_or_else(|_| panic!("{part} in {text} is no id"));
     parts.map(id).collect()
 }
 
-/// Runs every file of a folder, each with a script of its own, and panics when there are fewer than
-/// `at_least` or when one has another outcome than is written in it.
+/// Runs every file of a directory with a new script. Panics if there are fewer than `at_least`
+/// files or if any output differs from the expected one.
 #[track_caller]
 pub fn check<S: Script>(folder: &Path, at_least: usize, begin: impl Fn() -> S) {
     let update = std::env::var_os("UPDATE_EXPECT").is_some();
@@ -99,7 +102,7 @@ pub fn check<S: Script>(folder: &Path, at_least: usize, begin: impl Fn() -> S) {
     assert!(differing.is_empty(), "{differing}");
 }
 
-/// The files that have another outcome, with the lines that differ.
+/// Runs the files and returns a diff of those whose output differs.
 #[track_caller]
 fn run<S: Script>(folder: &Path, at_least: usize, begin: impl Fn() -> S, update: bool) -> String {
     let paths = files(folder);
@@ -132,7 +135,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// A file with the outcomes that came.
+/// Runs a file and returns its text with the actual output filled in.
 #[track_caller]
 fn outcome<S: Script>(text: &str, script: &mut S) -> String {
     let mut out = String::new();
@@ -159,7 +162,7 @@ fn outcome<S: Script>(text: &str, script: &mut S) -> String {
     out
 }
 
-/// The lines that differ, with their place.
+/// A line-by-line diff with line numbers.
 fn difference(expected: &str, actual: &str) -> String {
     let mut out = String::new();
     let (mut left, mut right) = (expected.lines(), actual.lines());
@@ -169,7 +172,7 @@ fn difference(expected: &str, actual: &str) -> String {
             (expected, actual) if expected == actual => {}
             (expected, actual) => {
                 let (expected, actual) = (expected.unwrap_or("∅"), actual.unwrap_or("∅"));
-                // A string takes whatever is written to it.
+                // Writing to a `String` cannot fail.
                 writeln!(out, "{number}: -{expected}\n{number}: +{actual}").ok();
             }
         }
