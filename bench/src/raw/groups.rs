@@ -1,4 +1,5 @@
-//! Groups: many members that join one, members that share a topic, and many groups that commit.
+//! Group workloads: many members joining one group, a share group consuming a topic, and many
+//! groups committing offsets.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -23,35 +24,35 @@ use super::requests::{self, Coordinated};
 use super::resolve;
 use crate::server::{now, pause};
 
-/// How long any of it may take.
+/// Timeout for each workload in this module.
 const PATIENCE: Duration = Duration::from_mins(3);
 
-/// `keld-bench raw members`: time until every member of a new group has its partition.
+/// `keld-bench raw members`: measures the time until every member of a new group has a partition.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Members {
     #[arg(long)]
     bootstrap: String,
-    /// A topic with a partition for each member.
+    /// A topic with one partition per member.
     #[arg(long)]
     topic: String,
     #[arg(long)]
     members: usize,
 }
 
-/// `keld-bench raw shares`: members of a share group that take and accept all records of a topic.
+/// `keld-bench raw shares`: a share group acquires and accepts all records of a topic.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Shares {
     #[arg(long)]
     bootstrap: String,
     #[arg(long)]
     topic: String,
-    /// Members, each with a connection and one request under way.
+    /// Number of members, each with its own connection and one request in flight.
     #[arg(long, default_value_t = 8)]
     members: usize,
-    /// How many records there are.
+    /// Number of records in the topic.
     #[arg(long)]
     records: u64,
-    /// Bytes of a record's value.
+    /// Size of a record's value in bytes.
     #[arg(long, default_value_t = 1024)]
     record_size: u64,
 }
@@ -75,13 +76,13 @@ type Owned = Vec<consumer_group_heartbeat_request::TopicPartitions>;
 struct Member {
     id: Str,
     epoch: i32,
-    /// What it was given, as long as it has not said that it has it.
+    /// A new assignment that the member has not acknowledged yet.
     news: Option<Owned>,
     partitions: usize,
 }
 
 impl Member {
-    /// What it asks for next.
+    /// Builds the member's next heartbeat.
     fn heartbeat(&mut self, group: &str, topic: &str) -> ConsumerGroupHeartbeatRequest {
         let base = ConsumerGroupHeartbeatRequest {
             group_id: group.into(),
@@ -164,7 +165,7 @@ impl Members {
     }
 }
 
-/// One member of a share group on a connection of its own.
+/// A share group member with its own connection.
 struct Sharer {
     client: Client,
     group: String,
@@ -173,11 +174,11 @@ struct Sharer {
     partitions: Vec<i32>,
 }
 
-/// Records that a member has, by partition.
+/// A member's acquired records, as `(partition, first offset, last offset)`.
 type Held = Vec<(i32, i64, i64)>;
 
 impl Sharer {
-    /// Joins, and waits until it has partitions.
+    /// Joins the group and waits for an assignment.
     fn join(
         address: SocketAddr,
         group: &str,
@@ -213,7 +214,7 @@ impl Sharer {
         }
     }
 
-    /// Accepts what it has, and asks for more.
+    /// Accepts the `held` records and fetches more.
     fn fetch(&mut self, session_epoch: i32, held: &Held) -> anyhow::Result<ShareFetchResponse> {
         const ACCEPT: i8 = 1;
         let accepted = |partition: i32| -> Vec<AcknowledgementBatch> {
@@ -243,7 +244,7 @@ impl Sharer {
             max_wait_ms: 100,
             min_bytes: 1,
             max_bytes: 50 << 20,
-            // What Kafka's consumer asks for.
+            // The Java share consumer's defaults.
             max_records: 500,
             batch_size: 500,
             topics: vec![topic],
@@ -256,7 +257,7 @@ impl Sharer {
     }
 }
 
-/// What a fetch brought, or why it did not.
+/// Returns the records that a fetch acquired, or its error.
 fn taken(response: &ShareFetchResponse) -> anyhow::Result<Held> {
     ensure!(response.error_code.is_none(), "{} {:?}", response.error_code, response.error_message);
     let mut held = Held::new();
@@ -352,13 +353,13 @@ impl Groups {
     }
 }
 
-/// Asks a node that starts until it tells the offsets of so many groups, spread over all parts of
-/// their topic.
+/// Polls a starting node until it returns committed offsets for a sample of the `groups` groups,
+/// spread over all partitions of the offsets topic.
 pub(crate) fn wait_for_groups(address: SocketAddr, groups: usize) -> anyhow::Result<()> {
     let began = now();
     let asked = |number: usize| OffsetFetchRequestGroup {
         group_id: group_name(number).as_str().into(),
-        // All that it has.
+        // All topics.
         topics: None,
         ..OffsetFetchRequestGroup::default()
     };

@@ -1,6 +1,6 @@
-//! What a compaction needs: many records with keys at random, so that most are superseded.
+//! Generates input for compaction: many records with random keys, so that most are superseded.
 //!
-//! Every batch differs, so batches are made while sending; this load says nothing about speed.
+//! Every batch is different and is built while sending, so this workload does not measure speed.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::engine::{self, Plan};
 use super::loads::Made;
 use super::requests::{self, Payload, Random};
 
-/// Different values; records take them in turn.
+/// Number of distinct values, which records use in turn.
 const VALUES: usize = 4096;
 
 /// `keld-bench raw keyed`.
@@ -24,16 +24,16 @@ pub(super) struct Keyed {
     bootstrap: String,
     #[arg(long)]
     topic: String,
-    /// Records in all.
+    /// Total number of records.
     #[arg(long)]
     count: u64,
-    /// Different keys.
+    /// Number of distinct keys.
     #[arg(long, default_value_t = 500_000)]
     keys: u64,
-    /// Records a batch.
+    /// Records per batch.
     #[arg(long, default_value_t = 500)]
     records: usize,
-    /// Bytes of a record's value.
+    /// Size of a record's value in bytes.
     #[arg(long, default_value_t = 1024)]
     record_size: usize,
 }

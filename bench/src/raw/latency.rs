@@ -1,18 +1,18 @@
-//! Latencies of many requests in fixed memory.
+//! A fixed-size latency histogram.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-/// The longest latency told apart; longer ones count as this.
+/// Longer latencies are clamped to this value.
 const LONGEST: Duration = Duration::from_mins(5);
 
-/// What a result line says of the latencies; those of few samples only as far as they carry them.
+/// The reported percentiles. Those above p99 are omitted if there are too few samples.
 const POINTS: [(&str, f64); 5] =
     [("p50_ms", 0.5), ("p90_ms", 0.9), ("p99_ms", 0.99), ("p999_ms", 0.999), ("p9999_ms", 0.9999)];
 
-/// A histogram of latencies, three digits from a nanosecond up.
+/// A latency histogram with three significant digits, starting at one nanosecond.
 #[derive(Clone, Debug)]
 pub(crate) struct Latencies {
     histogram: Histogram<u64>,
@@ -23,7 +23,7 @@ impl Latencies {
         let longest = u64::try_from(LONGEST.as_nanos()).unwrap_or(u64::MAX);
         let mut histogram = Histogram::new_with_bounds(1, longest, 3)
             .expect("one is below the longest, and three digits are allowed");
-        // All of its memory at once: nothing is allocated while requests run.
+        // Disable resizing, so that nothing is allocated during a run.
         histogram.auto(false);
         Self { histogram }
     }
@@ -41,7 +41,7 @@ impl Latencies {
         milliseconds(self.histogram.value_at_quantile(quantile))
     }
 
-    /// What a result line says of it: `p50_ms` to `max_ms`.
+    /// Adds the percentiles, maximum, mean and sample count to a result.
     pub(crate) fn describe(&self, line: &mut serde_json::Map<String, Value>) {
         if self.histogram.is_empty() {
             return;
@@ -78,7 +78,7 @@ mod tests {
         latencies.describe(&mut line);
         assert_eq!(line["samples"], 1000);
         assert!(near(line["max_ms"].as_f64().unwrap(), 1.0));
-        // A thousand samples carry one in a thousand, not one in ten thousand.
+        // A thousand samples are enough for p99.9 but not for p99.99.
         assert!(line.contains_key("p999_ms") && !line.contains_key("p9999_ms"));
     }
 

@@ -1,4 +1,4 @@
-//! The loads: what each kind of request sends next and makes of an answer.
+//! The raw driver's workloads: each picks the next request and interprets responses.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use super::replies;
 use super::requests::Template;
 use crate::server::now;
 
-/// The same frames again and again: Produce over partitions in turn, Metadata, ApiVersions.
+/// Cycles through pre-encoded frames: Produce for each partition, Metadata or ApiVersions.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) frames: Vec<Vec<u8>>,
@@ -20,12 +20,12 @@ pub(super) struct Prepared {
     pub(super) kind: Kind,
 }
 
-/// Whose answers come back.
+/// How responses are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The error code of the one partition is looked at.
+    /// Checks the error code of the single partition.
     Produce,
-    /// Any answer is a good one.
+    /// Accepts any response.
     Unread,
 }
 
@@ -48,9 +48,9 @@ impl Load for Prepared {
     }
 }
 
-/// Frames made while sending: what cannot be prepared because every request differs.
+/// Builds each frame while sending, for workloads in which every request is different.
 pub(super) struct Made<F> {
-    /// One frame a connection, made anew for each request; so one under way at a time.
+    /// One frame per connection, rebuilt for each request, so only one request can be in flight.
     pub(super) frames: Vec<Vec<u8>>,
     pub(super) make: F,
 }
@@ -70,14 +70,14 @@ impl<F: FnMut(&mut Vec<u8>)> Load for Made<F> {
     }
 }
 
-/// Reads partitions from their first offset to their end; each connection takes the next one.
+/// Reads partitions from start to end. An idle connection takes the next partition.
 #[derive(Debug)]
 pub(super) struct Fetches {
     pub(super) waiting: VecDeque<Template>,
     pub(super) reading: Vec<Option<Reading>>,
     pub(super) bytes: u64,
     pub(super) records: u64,
-    /// Begin anew at the end, so that reading never stops by itself.
+    /// Restarts at offset 0 after reaching the end, so that reading never finishes.
     pub(super) again: bool,
 }
 
@@ -139,10 +139,10 @@ impl Load for Fetches {
     }
 }
 
-/// Commits offsets, each connection for its own group, partitions in turn.
+/// Commits offsets round-robin over the partitions, with one group per connection.
 #[derive(Debug)]
 pub(super) struct Commits {
-    /// By connection, then partition.
+    /// Indexed by connection, then by partition.
     pub(super) templates: Vec<Vec<Template>>,
     pub(super) offset: i64,
 }
@@ -165,31 +165,31 @@ impl Load for Commits {
     }
 }
 
-/// The connection of [`EndToEnd`] that reads; the other one writes.
+/// The consuming connection of [`EndToEnd`]. The other connection produces.
 const READER: usize = 1;
 
-/// Produces on the first connection and reads the same partition on the second, long polling:
-/// the time from when a record was due to be sent until it was read.
+/// Measures the time from a record's scheduled send until it is consumed. The first connection
+/// produces, and the second long-polls the same partition.
 ///
-/// One record a request, one connection: a partition that nobody else writes to gives the records
-/// the offsets in the order of their requests, so an offset tells when its record was due.
+/// Each request holds one record and the partition has no other producer, so offsets follow request
+/// order and identify each record's scheduled time.
 #[derive(Debug)]
 pub(super) struct EndToEnd {
     produce: Vec<u8>,
     fetch: Template,
-    /// The partition's end before the first record.
+    /// The partition's end offset before the run.
     first_offset: i64,
     next_offset: i64,
     fetching: bool,
-    /// When the records were due, by offset from the first.
+    /// Each record's scheduled time, indexed by offset relative to `first_offset`.
     due: Vec<Instant>,
     warm_until: Instant,
-    /// Where the records are read, if not where they are written.
+    /// The broker to consume from, if it is not the one produced to.
     mirror: Option<SocketAddr>,
     pub(super) latencies: Latencies,
 }
 
-/// What an end-to-end load is made of.
+/// Arguments of [`EndToEnd::new`].
 #[derive(Debug)]
 pub(super) struct EndToEndParts {
     pub(super) produce: Vec<u8>,
@@ -277,7 +277,7 @@ mod tests {
 
     const LIMITS: FetchLimits = FetchLimits { partition_bytes_max: 1 << 20, wait_ms_max: 500 };
 
-    /// A Fetch v11 answer of one partition.
+    /// A Fetch v11 response for one partition.
     fn fetch_answer(high_watermark: i64, records: &[u8]) -> Vec<u8> {
         let mut body = vec![0; 10];
         body.extend_from_slice(&1_i32.to_be_bytes());

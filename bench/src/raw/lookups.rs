@@ -1,7 +1,7 @@
-//! Look-ups of schemas by their ids: what serializers ask a registry.
+//! Looks up schemas by ID, as serializers do.
 //!
-//! Each connection is kept and has one request under way. Answers are taken in the order of their
-//! requests, so one that overtook another counts as long as that.
+//! Each keep-alive connection has one request in flight. Responses are read in request order, so
+//! one that overtakes another is counted as arriving after it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,12 +20,12 @@ pub(super) struct Lookups {
     /// The registry, HOST:PORT.
     #[arg(long)]
     bootstrap: String,
-    /// Ids 1 to this, in turn.
+    /// Looks up IDs from 1 to this value in turn.
     #[arg(long)]
     schemas: u64,
     #[arg(long, default_value_t = 16)]
     connections: usize,
-    /// No request is sent after this many seconds.
+    /// Stops sending after this many seconds.
     #[arg(long)]
     seconds: f64,
 }

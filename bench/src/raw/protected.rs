@@ -1,6 +1,7 @@
-//! Prepared batches by TLS: stock clients spend more on a record than either broker does.
+//! Produces pre-built batches over TLS, because stock clients spend more CPU per record than either
+//! broker.
 //!
-//! The connection is `keld-client`'s, whose producer of whole batches is idempotent.
+//! It uses `keld-client`'s idempotent batch producer.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -18,11 +19,11 @@ use serde_json::{Map, Value, json};
 use super::record_batch;
 use crate::server::now;
 
-/// As P1's raw driver has them.
+/// The same batch shape as the raw driver uses in P1.
 const RECORDS: usize = 63;
 const RECORD_BYTES: usize = 1024;
 
-/// Batches that are handed over and not answered: more than the five under way, so that one is ready.
+/// Unacknowledged batches to queue. This exceeds the five in flight, so the next is always ready.
 const AHEAD: usize = 16;
 
 /// `keld-bench raw protected`.
@@ -33,10 +34,10 @@ pub(super) struct Protected {
     bootstrap: String,
     #[arg(long)]
     topic: String,
-    /// The certificate of the authority to be trusted.
+    /// The CA certificate to trust.
     #[arg(long)]
     authority: PathBuf,
-    /// Requests in all, of one batch each.
+    /// Total number of requests, each with one batch.
     #[arg(long)]
     requests: usize,
 }
@@ -58,7 +59,7 @@ impl Protected {
             let (acks, linger) = (RequiredAcks::Leader, Duration::ZERO);
             let config = ProducerConfig { acks, linger, ..ProducerConfig::default() };
             let producer = Producer::of_batches(&client, config)?;
-            // Handshake and producer id are not timed.
+            // Keep the handshake and producer ID allocation out of the measurement.
             producer.send_batch(&partition, &batch).await?.await?;
             let (began, mut ahead) = (now(), VecDeque::new());
             for _ in 0..requests {

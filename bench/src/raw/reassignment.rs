@@ -1,4 +1,4 @@
-//! Replicas moved to other nodes.
+//! Partition reassignment requests.
 
 use anyhow::{bail, ensure};
 use keld_wire::Response;
@@ -13,7 +13,7 @@ use super::requests::text;
 const VERSION: i16 = 0;
 
 impl Client {
-    /// Begins to move every partition of a topic to one node.
+    /// Starts reassigning every partition of a topic to `node`.
     pub(crate) fn move_topic(
         &mut self,
         topic: &str,
@@ -43,7 +43,7 @@ impl Client {
         }
     }
 
-    /// How many partitions are being moved.
+    /// The number of partitions being reassigned.
     pub(crate) fn moving(&mut self) -> anyhow::Result<usize> {
         let request = ListPartitionReassignmentsRequest {
             topics: None,

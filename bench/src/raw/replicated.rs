@@ -1,4 +1,4 @@
-//! What is asked of a cluster of several nodes: who leads, who is in sync, who the controller is.
+//! Queries a multi-node cluster for its leaders, ISRs and active controller.
 
 use anyhow::{Context, bail, ensure};
 use keld_wire::Response;
@@ -12,14 +12,14 @@ use super::requests::{METADATA_VERSION, text};
 const DESCRIBE_QUORUM_VERSION: i16 = 0;
 
 impl Client {
-    /// The partitions of a topic as this node knows them; none of a topic that it does not know.
+    /// A topic's partitions according to this node. Empty if it does not know the topic.
     fn partitions(&mut self, topic: &str) -> anyhow::Result<Vec<MetadataResponsePartition>> {
         let metadata = self.metadata(&[topic.to_owned()], false)?;
         let found = metadata.topics.into_iter().next().context("no topic in an answer")?;
         Ok(if found.error_code.is_none() { found.partitions } else { Vec::new() })
     }
 
-    /// Whether every partition of a topic has a leader and no replica that is out of sync.
+    /// Whether every partition of a topic has a leader and a full ISR.
     pub(crate) fn is_in_sync(&mut self, topic: &str, partitions: u32) -> anyhow::Result<bool> {
         let found = self.partitions(topic)?;
         Ok(found.len() == usize::try_from(partitions)?
@@ -35,7 +35,7 @@ impl Client {
         Ok(led.map(|one| one.partition_index).collect())
     }
 
-    /// Of all topics, how many replicas a node has, and how many of them are in sync.
+    /// Counts a node's replicas and in-sync replicas over all topics.
     pub(crate) fn replicas_of(&mut self, node: i32) -> anyhow::Result<ReplicasOf> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         match self.call(request, METADATA_VERSION)? {
@@ -44,7 +44,7 @@ impl Client {
         }
     }
 
-    /// The node that is the active controller.
+    /// The ID of the active controller.
     pub(crate) fn controller(&mut self) -> anyhow::Result<i32> {
         let partition = PartitionData { partition_index: 0, ..PartitionData::default() };
         let topic = TopicData {
@@ -69,7 +69,7 @@ impl Client {
     }
 }
 
-/// The replicas that a node has.
+/// A node's replica counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ReplicasOf {
     pub(crate) all: usize,

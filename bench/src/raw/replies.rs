@@ -1,11 +1,10 @@
-//! Answers read where they lie, without allocation: only what a load must know.
+//! Parses responses in place, without allocating, and only as far as the workloads need.
 //!
-//! The bytes come from a broker under measurement; a short or odd answer is an error, never a
-//! panic.
+//! A truncated or unexpected response is an error, never a panic.
 
 use anyhow::{Context, bail};
 
-/// A cursor over an answer.
+/// A cursor over a response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reply<'a> {
     bytes: &'a [u8],
@@ -51,7 +50,7 @@ impl<'a> Reply<'a> {
     }
 }
 
-/// Produce v8 of one partition: the error code and the base offset.
+/// Parses a single-partition Produce v8 response into its error code and base offset.
 pub(super) fn produce(body: &[u8]) -> anyhow::Result<(i16, i64)> {
     let mut reply = Reply::new(body);
     reply.one("topics")?;
@@ -61,7 +60,7 @@ pub(super) fn produce(body: &[u8]) -> anyhow::Result<(i16, i64)> {
     Ok((reply.i16()?, reply.i64()?))
 }
 
-/// OffsetCommit v7 of one partition: the error code.
+/// Parses a single-partition OffsetCommit v7 response into its error code.
 pub(super) fn offset_commit(body: &[u8]) -> anyhow::Result<i16> {
     let mut reply = Reply::new(body);
     reply.i32()?;
@@ -72,7 +71,7 @@ pub(super) fn offset_commit(body: &[u8]) -> anyhow::Result<i16> {
     reply.i16()
 }
 
-/// What a Fetch brought.
+/// One partition of a Fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fetched<'a> {
     pub(super) error: i16,
@@ -80,7 +79,7 @@ pub(super) struct Fetched<'a> {
     pub(super) records: &'a [u8],
 }
 
-/// Fetch v11 of one partition.
+/// Parses a single-partition Fetch v11 response.
 pub(super) fn fetch(body: &[u8]) -> anyhow::Result<Fetched<'_>> {
     let mut reply = Reply::new(body);
     reply.i32()?;
@@ -107,7 +106,7 @@ pub(super) fn fetch(body: &[u8]) -> anyhow::Result<Fetched<'_>> {
     Ok(Fetched { error, high_watermark, records: reply.take(length)? })
 }
 
-/// A batch of a fetched range.
+/// The offsets and record count of a fetched batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FetchedBatch {
     pub(super) base_offset: i64,
@@ -115,7 +114,7 @@ pub(super) struct FetchedBatch {
     pub(super) records: u64,
 }
 
-/// The whole batches of a fetched range; a batch cut off at its end is left out.
+/// Iterates over the complete batches in `records`, ignoring a truncated last one.
 pub(super) fn batches(mut records: &[u8]) -> impl Iterator<Item = FetchedBatch> {
     std::iter::from_fn(move || {
         let header = records.get(..61)?;
@@ -173,7 +172,7 @@ mod tests {
         let batch = record_batch(3, 10, 1).unwrap();
         let mut records = batch.to_vec();
         records.extend_from_slice(&batch);
-        // A third batch, cut off.
+        // A truncated third batch.
         records.extend_from_slice(&batch[..batch.len() - 1]);
         let partition = PartitionData {
             high_watermark: 9,

@@ -1,9 +1,8 @@
-//! Requests prepared once and sent many times.
+//! Builds requests that are encoded once and sent many times.
 //!
-//! The versions are the newest without tagged fields, spoken alike by Apache Kafka 4.4.0 and Keld:
-//! Produce 8, Fetch 11, ListOffsets 5, Metadata 8, OffsetCommit 7, CreateTopics 4, DeleteTopics 3,
-//! IncrementalAlterConfigs 0, FindCoordinator 2, ApiVersions 2. A frame is the whole of what goes over the socket; its
-//! correlation id (bytes 8 to 11) is written by who sends it.
+//! The versions are the newest without tagged fields, and both Apache Kafka 4.4.0 and Keld support
+//! them. A frame includes its length prefix. The sender fills in the correlation ID (bytes 8 to
+//! 11).
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -28,10 +27,10 @@ use keld_wire::messages::{
 };
 use keld_wire::{Records, Request, Rpc, Str, encode_request};
 
-/// Bytes of length, API key, version and correlation id: what a sender writes anew.
+/// The prefix that the sender rewrites: length, API key, version and correlation ID.
 pub(super) const HEAD_LENGTH: usize = 12;
 
-/// Marks the place of an offset in a template; no length, epoch or name looks like it.
+/// Placeholder for the offset in a template. No length, epoch or name has these bytes.
 const OFFSET_MARK: i64 = 0x0123_4567_89ab_cdef;
 
 pub(super) const PRODUCE_VERSION: i16 = 8;
@@ -45,27 +44,27 @@ pub(super) const ALTER_CONFIGS_VERSION: i16 = 0;
 pub(super) const FIND_COORDINATOR_VERSION: i16 = 2;
 pub(super) const API_VERSIONS_VERSION: i16 = 2;
 
-/// A text on the wire.
+/// Converts to the protocol's string type.
 pub(super) fn text(text: &str) -> Str {
     Str::from_utf8(Bytes::copy_from_slice(text.as_bytes())).expect("a str is UTF-8")
 }
 
-/// A request as it goes over the socket, with correlation id 0.
+/// Encodes a request frame with correlation ID 0.
 pub(super) fn frame(request: &Request, version: i16) -> anyhow::Result<Vec<u8>> {
     let encoded = encode_request(0, Some(Str::from_static("keld-bench")), request, version)?;
     Ok(encoded.to_bytes().context("a request without external records")?.to_vec())
 }
 
-/// What fills a record's value, and how the batch is compressed.
+/// The content of record values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Payload {
-    /// Printable bytes at random: nothing compresses them much.
+    /// Random printable bytes, which barely compress.
     Random,
-    /// Words at random, some three to five times smaller when compressed.
+    /// Random words, which compress by a factor of about three to five.
     Words,
 }
 
-/// A small generator (xorshift64): the same bytes in every run.
+/// An xorshift64 generator with a fixed seed, so every run uses the same bytes.
 #[derive(Debug)]
 pub(super) struct Random(u64);
 
@@ -149,7 +148,7 @@ pub(super) fn produce(
     frame(&Request::Produce(request), PRODUCE_VERSION)
 }
 
-/// A Produce of one batch to each of some partitions, acknowledged by all replicas in sync.
+/// A Produce request with `acks=all` that sends `batch` to each of `partitions`.
 pub(super) fn produce_each(topic: &str, partitions: &[i32], batch: &Bytes) -> ProduceRequest {
     let partition = |index: &i32| PartitionProduceData {
         index: *index,
@@ -183,20 +182,19 @@ impl Template {
         Ok(Self { bytes, offset_at })
     }
 
-    /// Writes the offset.
     pub(super) fn set_offset(&mut self, offset: i64) {
         self.bytes[self.offset_at..self.offset_at + 8].copy_from_slice(&offset.to_be_bytes());
     }
 }
 
-/// What a Fetch waits for and brings.
+/// The size and wait limits of a Fetch request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchLimits {
     pub(super) partition_bytes_max: i32,
     pub(super) wait_ms_max: i32,
 }
 
-/// A Fetch request of one partition.
+/// A Fetch request for one partition.
 pub(super) fn fetch(topic: &str, partition: i32, limits: FetchLimits) -> anyhow::Result<Template> {
     let request = FetchRequest {
         max_wait_ms: limits.wait_ms_max,
@@ -216,7 +214,7 @@ pub(super) fn fetch(topic: &str, partition: i32, limits: FetchLimits) -> anyhow:
     Template::new(frame(&Request::Fetch(request), FETCH_VERSION)?)
 }
 
-/// An OffsetCommit of one partition by a group without members.
+/// An OffsetCommit request for one partition, from a group without members.
 pub(super) fn offset_commit(group: &str, topic: &str, partition: i32) -> anyhow::Result<Template> {
     let request = OffsetCommitRequest {
         group_id: text(group),
@@ -237,7 +235,7 @@ pub(super) fn offset_commit(group: &str, topic: &str, partition: i32) -> anyhow:
     Template::new(frame(&Request::OffsetCommit(request), OFFSET_COMMIT_VERSION)?)
 }
 
-/// Metadata of the named topics.
+/// A Metadata request for the named topics.
 pub(super) fn metadata(topics: &[String], create: bool) -> MetadataRequest {
     let topic =
         |name: &String| MetadataRequestTopic { name: Some(text(name)), ..Default::default() };
@@ -248,7 +246,7 @@ pub(super) fn metadata(topics: &[String], create: bool) -> MetadataRequest {
     }
 }
 
-/// The ends of partitions of a topic: what a broker tells only of partitions that it leads.
+/// A ListOffsets request for end offsets, which only a partition's leader answers.
 pub(super) fn list_offsets(topic: &str, partitions: &[i32]) -> ListOffsetsRequest {
     const LATEST: i64 = -1;
     let partition = |index: &i32| ListOffsetsPartition {
@@ -268,31 +266,31 @@ pub(super) fn list_offsets(topic: &str, partitions: &[i32]) -> ListOffsetsReques
     }
 }
 
-/// ApiVersions as old clients ask it.
+/// An ApiVersions request as older clients send it.
 pub(super) fn api_versions() -> anyhow::Result<Vec<u8>> {
     frame(&Request::ApiVersions(ApiVersionsRequest::default()), API_VERSIONS_VERSION)
 }
 
-/// Where the replicas of a new topic are.
+/// The replica placement of a new topic.
 #[derive(Clone, Debug)]
 pub(crate) enum Replicas {
-    /// So many, wherever the controller puts them.
+    /// A replication factor. The controller places the replicas.
     Count(i16),
-    /// Those of each partition on these nodes, of which the first leads.
+    /// Explicit replicas for each partition, with the leader first.
     On(Vec<Vec<i32>>),
 }
 
-/// A topic to be made.
+/// A topic to create.
 #[derive(Clone, Debug)]
 pub(crate) struct NewTopic {
     pub(crate) name: String,
-    /// Of a topic whose replicas are placed, as many as there are places.
+    /// With [`Replicas::On`], this equals the number of assignments.
     pub(crate) partitions: i32,
     pub(crate) replicas: Replicas,
     pub(crate) configs: Vec<(String, String)>,
 }
 
-/// CreateTopics of several topics.
+/// A CreateTopics request.
 pub(super) fn create_topics(topics: &[NewTopic]) -> CreateTopicsRequest {
     let config = |(name, value): &(String, String)| CreatableTopicConfig {
         name: text(name),
@@ -306,7 +304,7 @@ pub(super) fn create_topics(topics: &[NewTopic]) -> CreateTopicsRequest {
     };
     let topic = |topic: &NewTopic| CreatableTopic {
         name: text(&topic.name),
-        // With places, both numbers are told by them.
+        // With explicit assignments, both counts must be -1.
         num_partitions: match topic.replicas {
             Replicas::Count(_) => topic.partitions,
             Replicas::On(_) => -1,
@@ -329,7 +327,7 @@ pub(super) fn create_topics(topics: &[NewTopic]) -> CreateTopicsRequest {
     }
 }
 
-/// Whose options are set.
+/// The type of a config resource.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Resource {
     Topic,
@@ -337,7 +335,7 @@ pub(super) enum Resource {
     Group,
 }
 
-/// IncrementalAlterConfigs that sets options of one thing.
+/// An IncrementalAlterConfigs request that sets configs on one resource.
 pub(super) fn alter(
     resource: Resource,
     name: &str,
@@ -365,7 +363,7 @@ pub(super) fn alter(
     }
 }
 
-/// DeleteTopics of several topics.
+/// A DeleteTopics request.
 pub(super) fn delete_topics(topics: &[String]) -> DeleteTopicsRequest {
     DeleteTopicsRequest {
         topic_names: topics.iter().map(|name| text(name)).collect(),
@@ -374,7 +372,7 @@ pub(super) fn delete_topics(topics: &[String]) -> DeleteTopicsRequest {
     }
 }
 
-/// Who has a coordinator.
+/// The key of a coordinator lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Coordinated<'a> {
     Group(&'a str),
@@ -382,7 +380,7 @@ pub(crate) enum Coordinated<'a> {
     Producer(&'a str),
 }
 
-/// FindCoordinator.
+/// A FindCoordinator request.
 pub(super) fn find_coordinator(whose: Coordinated<'_>) -> FindCoordinatorRequest {
     let (key, key_type) = match whose {
         Coordinated::Group(group) => (group, 0),
@@ -391,7 +389,7 @@ pub(super) fn find_coordinator(whose: Coordinated<'_>) -> FindCoordinatorRequest
     FindCoordinatorRequest { key: text(key), key_type, ..FindCoordinatorRequest::default() }
 }
 
-/// The frame of any request.
+/// Like [`frame`], for a typed request.
 pub(super) fn frame_of<R: Rpc>(request: R, version: i16) -> anyhow::Result<Vec<u8>> {
     frame(&request.into(), version)
 }

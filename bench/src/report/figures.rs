@@ -1,4 +1,4 @@
-//! Which runs of a case count, and what follows from them: spreads, ratios, verdicts.
+//! Selects the runs that count for a case, and derives spreads, ratios and verdicts from them.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use crate::summary;
 /// A case with the runs that count.
 pub(crate) struct CaseResult {
     pub(super) case: Case,
-    /// At most one a subject and round, all of one session.
+    /// At most one run per subject and round, all from one session.
     pub(super) lines: Vec<Measurement>,
-    /// Attempts that were void.
+    /// Number of invalid attempts.
     pub(super) void_attempts: usize,
-    /// Subjects of which only void runs are there.
+    /// Subjects that have only invalid runs.
     pub(super) noisy: Vec<Subject>,
-    /// Runs that failed to the end, and why.
+    /// Runs whose last attempt failed, as `(subject, round, reason)`.
     pub(super) failed: Vec<(Subject, u32, String)>,
 }
 
@@ -54,9 +54,9 @@ pub(super) fn results_of(case: Case, lines: &[Measurement]) -> Option<CaseResult
 /// Whether a goal was reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// The median reaches it, and so does every value of the interval.
+    /// The median and the whole interval reach the goal.
     Reached,
-    /// The median reaches it, the interval does not.
+    /// The median reaches the goal, but part of the interval does not.
     Barely,
     Missed,
 }
@@ -71,15 +71,15 @@ impl Verdict {
     }
 }
 
-/// A goal or a limit with what was measured.
+/// A goal or limit, with the measured result.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Judged {
     pub(super) metric: &'static Metric,
-    /// Whose it is, where that is not our side of the first comparison.
+    /// The subject, if it is not Keld's side of the first comparison.
     pub(super) other: Option<Subject>,
-    /// What was asked for: `≥ 1.60×`, `≤ 0.05 s`.
+    /// The target, such as `≥ 1.60×` or `≤ 0.05 s`.
     pub(super) wanted: String,
-    /// The medians of both sides and their ratio, where there are both.
+    /// Each side's median and their ratio, if measured.
     pub(super) ours: Option<f64>,
     pub(super) theirs: Option<f64>,
     pub(super) ratio: Option<Ratio>,
@@ -87,7 +87,7 @@ pub(super) struct Judged {
 }
 
 impl Judged {
-    /// The heading of its figure, with whose it is where that is not understood.
+    /// The metric's title, followed by the subject if it is not the default one.
     pub(super) fn title(&self) -> String {
         let other = self.other.map_or(String::new(), |other| format!(", {}", other.name()));
         format!("{}{other}", self.metric.title)
@@ -95,7 +95,7 @@ impl Judged {
 }
 
 impl CaseResult {
-    /// The subjects that have a run, in the order of the tables: the ceiling, Keld, Kafka.
+    /// The subjects that have a run, in table order: the null broker, Keld, Kafka.
     pub(super) fn subjects(&self) -> Vec<Subject> {
         let has = |subject: &Subject| self.lines.iter().any(|line| line.subject == *subject);
         Subject::ALL.into_iter().filter(has).collect()
@@ -116,7 +116,7 @@ impl CaseResult {
         self.case.comparisons.first().copied()
     }
 
-    /// Ratios that were asked for, then limits.
+    /// Evaluates the ratio goals, then the limits.
     pub(super) fn judged(&self) -> Vec<Judged> {
         let Some(comparison) = self.first() else { return Vec::new() };
         let median = |subject, key| self.spread(subject, key).map(|spread| spread.median);
@@ -176,7 +176,7 @@ fn judge(better: Better, wanted: f64, median: f64, (low, high): (f64, f64)) -> V
     }
 }
 
-/// A figure as the tables show it: the metric's decimals, but at least two digits.
+/// Formats a value with the metric's decimals, or with one decimal if it would be a single digit.
 pub(super) fn shown(metric: &Metric, value: f64) -> String {
     let small = value != 0.0 && value.abs() < 10.0 && metric.decimals == 0;
     let decimals = if small { 1 } else { metric.decimals };
@@ -186,7 +186,7 @@ pub(super) fn shown(metric: &Metric, value: f64) -> String {
     rest.map_or(grouped.clone(), |rest| format!("{grouped}.{rest}"))
 }
 
-/// Thousands apart.
+/// Inserts thousands separators.
 fn group(whole: &str) -> String {
     let (sign, digits) = whole.strip_prefix('-').map_or(("", whole), |digits| ("-", digits));
     let mut text = String::from(sign);
@@ -199,7 +199,7 @@ fn group(whole: &str) -> String {
     text
 }
 
-/// `1.52 [1.48..1.55]`, with a question mark where the interval holds 1.
+/// Formats as `1.52× [1.48..1.55]`, with a question mark if the interval contains 1.
 pub(super) fn ratio_text(ratio: Ratio) -> String {
     let mark = if ratio.is_sure() { "" } else { " ?" };
     if ratio.pairs == 1 {
@@ -208,7 +208,7 @@ pub(super) fn ratio_text(ratio: Ratio) -> String {
     format!("{}× [{}..{}]{mark}", factor(ratio.median), factor(ratio.low), factor(ratio.high))
 }
 
-/// Two digits that matter, whatever the size.
+/// Formats a factor with at least two significant digits.
 pub(super) fn factor(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -1,22 +1,22 @@
-//! What people write beside the figures: `notes.md`, which no command writes.
+//! Reads `notes.md`, the hand-written commentary on the results.
 //!
-//! A part begins with a heading of the second order, whose text is where it goes: `overview`, the id
-//! of a scenario (`p1`), or a profile (`p1-flame`).
+//! Each section starts with a `##` heading that names its destination: `overview`, a scenario ID
+//! (`p1`) or a profile (`p1-flame`).
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context;
 
-/// The file of the notes, beside the raw lines.
+/// The notes file, in the same directory as the raw results.
 const FILE: &str = "notes.md";
 
-/// Texts by where they go.
+/// Section texts by destination.
 #[derive(Debug, Default)]
 pub(super) struct Notes(BTreeMap<String, String>);
 
 impl Notes {
-    /// The notes of a folder; none without the file.
+    /// Reads the notes in `directory`. A missing file means no notes.
     pub(super) fn read(directory: &Path) -> anyhow::Result<Self> {
         let path = directory.join(FILE);
         match std::fs::read_to_string(&path) {
@@ -41,7 +41,7 @@ impl Notes {
         Self(parts)
     }
 
-    /// The paragraphs that go to a place, with an empty line before them; nothing without any.
+    /// The section for `place`, preceded by a blank line. Empty if there is none.
     pub(super) fn paragraphs(&self, place: &str) -> String {
         let text = self.0.get(place).map_or("", |text| text.trim());
         if text.is_empty() { String::new() } else { format!("\n{text}\n") }

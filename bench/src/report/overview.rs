@@ -1,4 +1,4 @@
-//! The page over all scenarios: what was wanted, what was measured, the plots.
+//! The overview page: goals, results and plots for all scenarios.
 
 use super::figures::{CaseResult, Judged, Verdict, ratio_text, shown};
 use super::notes::Notes;
@@ -7,10 +7,10 @@ use crate::metric::metric;
 use crate::scenario::Comparison;
 use crate::subject::Subject;
 
-/// As both are when nobody sets anything.
+/// Compares both systems with their default settings.
 const AS_IT_COMES: Comparison = Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka };
 
-/// The whole page.
+/// Renders the page.
 pub(super) fn of(all: &[Results], plots: &[Plot], beside: Beside, notes: &Notes) -> String {
     let mut text = String::from(
         "# Benchmarks\n\n\
@@ -67,8 +67,8 @@ pub(super) fn of(all: &[Results], plots: &[Plot], beside: Beside, notes: &Notes)
     text
 }
 
-/// Keld's default, on stable storage, beside Kafka's, in memory: the headline and what was wanted like
-/// for like, without a goal.
+/// Compares Keld's default durability (`fsync`) with Kafka's (page cache). It shows the metrics
+/// that have like-for-like goals, without applying those goals.
 fn defaults(all: &[Results]) -> String {
     let mut text = String::from(
         "\n## Each with its default\n\n\
@@ -121,7 +121,7 @@ pub(super) struct Plot {
     pub(super) caption: &'static str,
 }
 
-/// How many goals were reached.
+/// Reports how many goals were reached.
 fn tally(all: &[Results]) -> String {
     let verdicts: Vec<Verdict> = all
         .iter()

@@ -1,4 +1,4 @@
-//! The page of one scenario: a table a case.
+//! The page of one scenario, with one table per case.
 
 use serde_json::{Map, Value};
 
@@ -7,7 +7,7 @@ use super::figures::{CaseResult, ratio_text, shown};
 use super::notes::Notes;
 use crate::metric::metric;
 
-/// The whole page.
+/// Renders the page.
 pub(super) fn of(results: &Results, notes: &Notes) -> String {
     let scenario = &results.scenario;
     let mut text = format!("# {}\n\n", scenario.title);
@@ -36,12 +36,12 @@ pub(super) fn of(results: &Results, notes: &Notes) -> String {
     text
 }
 
-/// One sentence a line.
+/// Reflows text to one sentence per line.
 fn sentences(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ").replace(". ", ".\n")
 }
 
-/// What the machine was.
+/// Describes the machine and the software versions.
 fn machine(session: &str, environment: &Map<String, Value>) -> String {
     let word = |key: &str| match environment.get(key) {
         Some(Value::String(text)) if !text.is_empty() => text.clone(),
@@ -67,7 +67,7 @@ fn machine(session: &str, environment: &Map<String, Value>) -> String {
     )
 }
 
-/// A line a metric: the subjects, then the ratios.
+/// One row per metric, with columns for the subjects and then the ratios.
 fn table(case: &CaseResult) -> String {
     let subjects = case.subjects();
     let mut head = String::from("|  |");
@@ -109,7 +109,7 @@ fn table(case: &CaseResult) -> String {
     text
 }
 
-/// What was wanted, and whether it was reached.
+/// Lists the goals and whether each was reached.
 fn goals(case: &CaseResult) -> String {
     let judged = case.judged();
     let (Some(pair), false) = (case.first(), judged.is_empty()) else { return String::new() };
@@ -135,7 +135,7 @@ fn goals(case: &CaseResult) -> String {
     text
 }
 
-/// Which runs do not count.
+/// Lists invalid and failed runs.
 fn void(case: &CaseResult) -> String {
     let mut text = String::new();
     if case.void_attempts > 0 {

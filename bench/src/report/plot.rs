@@ -1,7 +1,7 @@
-//! The plots, as SVG: all ratios, percentiles end to end, throughput against partitions, failovers.
+//! SVG plots: all ratios, end-to-end percentiles, throughput by partition count, and failovers.
 //!
-//! Text is left to who shows the SVG, so no font is needed here and the same lines give the same
-//! bytes. Axes that compare are logarithmic.
+//! The SVG viewer renders the text, so no font is needed here and the same results give the same
+//! bytes. Axes for comparisons are logarithmic.
 
 mod lines;
 mod ratios;
@@ -17,17 +17,17 @@ use super::overview::Plot;
 use crate::subject::Subject;
 use lines::{Chart, Curve};
 
-/// Numbers that the names of the end-to-end cases and of P3's cases carry.
+/// IDs of the scenarios that have their own plot.
 const END_TO_END: &str = "p6";
 const PARTITIONS: &str = "p3";
 const FAILOVER: &str = "p11";
 const SOAK: &str = "p16";
 
-/// Quantiles by the keys of figures.
+/// Metric keys and their quantiles.
 const QUANTILES: [(&str, f64); 5] =
     [("p50_ms", 0.5), ("p90_ms", 0.9), ("p99_ms", 0.99), ("p999_ms", 0.999), ("p9999_ms", 0.9999)];
 
-/// Writes the plots for which there are figures.
+/// Writes the plots that have data.
 pub(super) fn write(directory: &Path, all: &[Results]) -> anyhow::Result<Vec<Plot>> {
     let mut plots = Vec::new();
     if ratios::write(&directory.join("ratios.svg"), all)? {
@@ -103,7 +103,7 @@ fn colour(subject: Subject) -> RGBColor {
     }
 }
 
-/// The ends of a logarithmic axis that shows all values with some room.
+/// The bounds of a logarithmic axis that fits all values with a margin.
 fn range(values: impl Iterator<Item = f64>) -> (f64, f64) {
     let (low, high) = values.fold((f64::MAX, f64::MIN_POSITIVE), |(low, high), value| {
         (low.min(value), high.max(value))
@@ -111,7 +111,7 @@ fn range(values: impl Iterator<Item = f64>) -> (f64, f64) {
     (low / 1.3, high * 1.3)
 }
 
-/// Where an axis has numbers: 1, 2 and 5 in every decade; only 1 where there are many decades.
+/// Tick positions: 1, 2 and 5 in each decade, or only 1 if there are many decades.
 fn ticks(low: f64, high: f64) -> Vec<f64> {
     let steps: &[f64] = if high / low > 3e3 { &[1.0] } else { &[1.0, 2.0, 5.0] };
     (-6..10)
@@ -120,7 +120,7 @@ fn ticks(low: f64, high: f64) -> Vec<f64> {
         .collect()
 }
 
-/// A curve a case and subject: how late one record in so many is.
+/// One latency percentile curve per case and subject.
 fn percentiles(results: &Results) -> Vec<Curve> {
     let mut curves = Vec::new();
     for (at, case) in results.cases.iter().enumerate() {
@@ -142,8 +142,7 @@ fn percentiles(results: &Results) -> Vec<Curve> {
     curves
 }
 
-/// A curve a subject and kind of case: what is left of a case's name without its number of
-/// partitions.
+/// One curve per subject and kind of case. The kind is the case's name without its partition count.
 fn by_partitions(results: &Results) -> Vec<Curve> {
     let mut curves: Vec<Curve> = Vec::new();
     let mut kinds: Vec<String> = Vec::new();
@@ -168,7 +167,7 @@ fn by_partitions(results: &Results) -> Vec<Curve> {
     curves
 }
 
-/// `1,000 partitions, raw` is `(1000, ", raw")`; `raw, 16 partitions` is `(16, "raw, ")`.
+/// Splits the partition count off a case name: `1,000 partitions, raw` gives `(1000, ", raw")`.
 fn split_partitions(name: &str) -> Option<(f64, String)> {
     let at = name.find(" partition")?;
     let before = &name[..at];

@@ -1,4 +1,4 @@
-//! The page of the profiles: flame graphs, what functions took, and what people write about them.
+//! The profiles page: flame graphs, self time per function, and notes.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::notes::Notes;
 use crate::profile::FILE;
 
-/// The page, if there are profiles.
+/// Renders the page, or returns `None` if there are no profiles.
 pub(super) fn of(directory: &Path, notes: &Notes) -> anyhow::Result<Option<String>> {
     let Ok(raw) = std::fs::read_to_string(directory.join(FILE)) else { return Ok(None) };
     let mut text = String::from(

@@ -1,22 +1,22 @@
-//! The table in short in the project's README, between two marks; the rest of the README is not
-//! touched.
+//! Updates the summary table between two markers in the project's README, leaving the rest
+//! unchanged.
 
 use super::Results;
 use super::figures::{CaseResult, Judged, factor, shown};
 use crate::metric::Metric;
 
-/// What the table stands between.
+/// The markers around the table.
 const BEGIN: &str = "<!-- bench: written by `cargo xtask bench report` -->\n";
 const END: &str = "<!-- /bench -->\n";
 
-/// The README with the table of today; nothing when it has no place for one.
+/// Returns the README with a current table, or `None` if it has no markers.
 pub(super) fn filled(readme: &str, all: &[Results]) -> Option<String> {
     let (before, rest) = readme.split_once(BEGIN)?;
     let (_, after) = rest.split_once(END)?;
     Some(format!("{before}{BEGIN}\n{}\n{END}{after}", table(all)))
 }
 
-/// What the README tells: scenario, case, and what that is, with the durability it was measured with.
+/// The README's rows: scenario, case, and a label that states the durability setting.
 const HEADLINES: [(&str, &str, &str); 6] = [
     ("p1", "librdkafka, 64 KiB batches, acks=all", "write, safe in the page cache (`replicated`)"),
     ("p1f", "librdkafka, 64 KiB batches", "write, safe on the disk (`fsync`)"),
@@ -30,7 +30,7 @@ const HEADLINES: [(&str, &str, &str); 6] = [
     ("p12", "empty", "memory of a node that idles"),
 ];
 
-/// A line for each headline that was measured.
+/// One row for each headline that was measured.
 fn table(all: &[Results]) -> String {
     let mut text = String::from("| what | Kafka | Keld | ratio |\n|---|---|---|---|\n");
     for (scenario, name, what) in HEADLINES {
@@ -56,7 +56,7 @@ fn line(what: &str, first: &Judged) -> String {
     )
 }
 
-/// A figure with the unit of its heading: its last word, or all of it for rates.
+/// Formats a value with its unit, which is normally the last word of the metric's title.
 fn with_unit(metric: &Metric, value: f64) -> String {
     let unit = metric.title.rsplit(' ').next().unwrap_or_default();
     let unit = if metric.title.contains('%') { "%" } else { unit };

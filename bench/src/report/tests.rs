@@ -1,4 +1,4 @@
-//! Pages made from lines that were made up.
+//! Tests report generation with synthetic results.
 
 use super::figures::{CaseResult, Verdict, factor, ratio_text, results_of, shown};
 use super::*;
@@ -60,7 +60,7 @@ fn a_void_attempt_is_replaced_and_void_rounds_do_not_count() {
     again.void = None;
     again.figures.insert("mb_s".to_owned(), 190.0);
     lines.push(again);
-    // Kafka's second round was void to the end.
+    // Every attempt of Kafka's second round was invalid.
     lines[4].void = Some("others".to_owned());
     let result = result(&lines);
     assert_eq!(result.void_attempts, 2);

@@ -1,4 +1,4 @@
-//! The console: with many topics, with much to look through, and what it costs to have it.
+//! Web console: page load times with many topics, search speed and memory overhead.
 
 mod search;
 
@@ -15,7 +15,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, pause};
 use crate::subject::Subject;
 
-/// The console.
+/// The web console scenario.
 pub(crate) const CONSOLE: Scenario = Scenario {
     id: "console",
     title: "The console: many topics, a search, and its memory",
@@ -62,7 +62,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.map(|case| case.only(SUBJECT).takes(60).with_own_servers().memory(256 << 20)).into()
 }
 
-/// A node, and where it serves HTTP.
+/// Starts a node and returns it with its HTTP address.
 fn node(arena: &mut Arena, has_console: bool) -> anyhow::Result<(Server, SocketAddr)> {
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let (listeners, enable) = (http.to_string(), has_console.to_string());

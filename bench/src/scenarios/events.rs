@@ -1,4 +1,5 @@
-//! Pipes: critical events among chatter, and sources beside the programs that others take for them.
+//! Pipes: the latency of critical events under overload, and sources compared with Debezium and
+//! rsyslog.
 
 mod database;
 
@@ -27,7 +28,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
 
-/// Events.
+/// The pipes scenario.
 pub(crate) const EVENTS: Scenario = Scenario {
     id: "events",
     title: "Events: critical ones among chatter, and sources beside Debezium and rsyslog",
@@ -51,7 +52,7 @@ const DEBEZIUM: [Comparison; 1] =
 const RSYSLOG: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::Rsyslog }];
 
-/// How long any of it may take.
+/// Timeout for each wait.
 const PATIENCE: Duration = Duration::from_mins(5);
 const STEP: Duration = Duration::from_millis(2);
 
@@ -86,12 +87,12 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.into_iter().map(|case| case.with_own_servers().takes(40)).collect()
 }
 
-/// A process beside the node; killed when dropped.
+/// A helper process, killed when dropped.
 struct Beside(Child);
 
 impl Drop for Beside {
     fn drop(&mut self) {
-        // The child is ours and not yet reaped, so its id cannot be anybody else's.
+        // The child is not reaped yet, so its PID cannot have been reused.
         let _ended = self.0.kill();
         let _reaped = self.0.wait();
     }
@@ -110,7 +111,7 @@ fn node(arena: &mut Arena) -> anyhow::Result<Server> {
     Server::start(Program::Keld, arena.tools(), &options)
 }
 
-/// Declares a pipe.
+/// Creates a pipe.
 fn declare(arena: &Arena, node: &Server, name: &str, settings: &[String]) -> anyhow::Result<()> {
     let mut command = Command::new(&arena.tools().keld);
     command.args(["pipe", "create", name, "-b", &node.address().to_string()]);
@@ -120,13 +121,13 @@ fn declare(arena: &Arena, node: &Server, name: &str, settings: &[String]) -> any
     complete(command)
 }
 
-/// How far a topic of one partition is; 0 before it is there.
+/// The end offset of a single-partition topic, or 0 if it does not exist yet.
 fn end(client: &mut Client, topic: &str) -> u64 {
     let ends = client.ends(topic, 1).ok().flatten().unwrap_or_default();
     ends.into_iter().next().and_then(|end| u64::try_from(end).ok()).unwrap_or_default()
 }
 
-/// Times how a topic grows from its first record after `from` until it has so many more.
+/// Measures from the first record after offset `from` until `records` records have been added.
 fn grown(
     node: &Server,
     worker: u32,
@@ -153,13 +154,13 @@ fn grown(
     Ok(figures)
 }
 
-/// Each waits for his answer, so it takes many to offer more than is written.
+/// Each sender waits for its response, so it takes many senders to overload the node.
 const CHATTERERS: u32 = 48;
 
-/// Events of chatter in a body.
+/// Low-priority events per request body.
 const BODY_EVENTS: u64 = 500;
 
-/// What became of chatter, as the answers say.
+/// Counts of low-priority events, according to the responses.
 #[derive(Clone, Copy, Default)]
 struct Told {
     sent: u64,
@@ -168,7 +169,7 @@ struct Told {
     left_out: u64,
 }
 
-/// Sends bodies of chatter, each so long after the last one at least, until it shall end.
+/// Sends one request of low-priority events every `apart`, until `is_over` is set.
 fn chat(
     at: SocketAddr,
     level: &str,
@@ -194,7 +195,7 @@ fn chat(
     Ok(told)
 }
 
-/// So many senders of chatter for a while, with work beside them.
+/// Runs `beside` while `senders` threads send low-priority events.
 fn crowd<T>(
     at: SocketAddr,
     senders: u32,
@@ -219,11 +220,11 @@ fn crowd<T>(
     })
 }
 
-/// Critical events a second, and who sends them in turn.
+/// Critical events per second, and the number of senders that take turns.
 const CRITICAL: u64 = 100;
 const SENDERS: usize = 8;
 
-/// Sends a critical event, and waits until it is safe.
+/// Sends a critical event and waits until it is durable.
 fn matter(connection: &mut Connection) -> anyhow::Result<()> {
     connection.send(&post("/", "{\"level\":\"error\",\"msg\":\"it matters\"}"))?;
     let status = connection.answer()?.status;
@@ -231,7 +232,7 @@ fn matter(connection: &mut Connection) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How long critical events take, which come at a steady rate from some senders.
+/// Measures the latency of critical events sent at a fixed rate.
 fn times(at: SocketAddr, seconds: u64) -> anyhow::Result<Histogram<u64>> {
     let began = now();
     thread::scope(|scope| {
@@ -273,7 +274,7 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
             Ok(())
         }
     };
-    // The topics are made with the first events.
+    // The first events create the topics.
     matter(&mut Connection::open(at)?)?;
     crowd(at, 1, "info", Duration::ZERO, wait(1))?;
     let (first, ()) = crowd(at, 6, "debug", Duration::ZERO, wait(seconds.div_ceil(3)))?;
@@ -285,7 +286,7 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
     let mut client = Client::connect(node.address())?;
     let missing = (seconds * CRITICAL + 1).saturating_sub(end(&mut client, "events-critical"));
     ensure!(offered.sent == offered.written + offered.left_out, "the counters do not add up");
-    // Chatter is answered before it is shown.
+    // Low-priority events are acknowledged before they become visible.
     let written = first.written + offered.written;
     client.wait_for_end("events-debug", i64::try_from(written)?, Duration::from_secs(10))?;
     let kept = end(&mut client, "events-debug");
@@ -357,7 +358,7 @@ fn tables(
         return grown(&node, worker, topic, (0, rows));
     }
     grown(&node, worker, topic, (0, there))?;
-    // Changes count from the first after the rows, which a slot has to be there for.
+    // Wait for one change after the snapshot, which proves that the replication slot exists.
     let (mut client, waited) = (Client::connect(node.address())?, now());
     insert(there + 1, there + 1)?;
     while end(&mut client, topic) <= there {
@@ -368,7 +369,8 @@ fn tables(
     let from = end(&mut client, topic);
     thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            // By one connection: a login for each transaction would be what is measured.
+            // Use one connection, or authentication for each transaction would dominate the
+            // measurement.
             let (first, last, each) = (there + 2, there + 1 + rows, inserted("at, at + 999"));
             database.ask(&format!(
                 "DO $$ BEGIN FOR at IN {first}..{last} BY 1000 LOOP {each}; COMMIT; END LOOP; END $$"

@@ -1,4 +1,4 @@
-//! What groups cost: members that join at once, records that are shared, groups that are loaded.
+//! Groups: concurrent joins, share group throughput, and loading groups at startup.
 
 use super::support::{BATCH, put};
 use crate::arena::{Arena, describe, run_client};
@@ -9,7 +9,7 @@ use crate::server::Server;
 use crate::subject::Subject;
 use std::time::Duration;
 
-/// Groups.
+/// The groups scenario.
 pub(crate) const GROUPS: Scenario = Scenario {
     id: "groups",
     title: "Groups: members, shared records, and loading",

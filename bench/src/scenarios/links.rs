@@ -1,4 +1,4 @@
-//! Another cluster mirrored: by a link, and by MirrorMaker 2.
+//! Mirroring with a cluster link, compared with MirrorMaker 2.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -17,7 +17,7 @@ use crate::seat::Seat;
 use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
 
-/// Links.
+/// The cluster links scenario.
 pub(crate) const LINKS: Scenario = Scenario {
     id: "links",
     title: "Links: another cluster mirrored, beside MirrorMaker 2",
@@ -39,7 +39,7 @@ pub(crate) const LINKS: Scenario = Scenario {
 const COMPARED: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::MirrorMaker }];
 
-/// How long any of it may take.
+/// Timeout for each wait.
 const PATIENCE: Duration = Duration::from_mins(2);
 const STEP: Duration = Duration::from_millis(2);
 const TOPIC: &str = "mirrored";
@@ -87,7 +87,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.into_iter().map(|case| case.with_own_servers().takes(25)).collect()
 }
 
-/// A source, the node with the mirrors, and who brings them.
+/// The source cluster, the target node and the process that sets up or performs mirroring.
 struct Place {
     source: Server,
     target: Server,
@@ -120,7 +120,7 @@ impl Place {
         Ok(())
     }
 
-    /// Has topics mirrored from now on.
+    /// Starts mirroring `topics`.
     fn mirror(&mut self, arena: &Arena, subject: Subject, topics: &str) -> anyhow::Result<()> {
         let (source, target) = (self.source.address(), self.target.address());
         let mut command = if subject == Subject::MirrorMaker {
@@ -150,7 +150,7 @@ impl Place {
         Ok(())
     }
 
-    /// The process that mirrors.
+    /// The PID of the process that does the mirroring.
     fn worker(&self, subject: Subject) -> anyhow::Result<u32> {
         match (&self.maker, subject) {
             (Some(maker), Subject::MirrorMaker) => Ok(maker.id()),
@@ -159,7 +159,7 @@ impl Place {
     }
 }
 
-/// How many records the partitions of a topic have.
+/// The total number of records in a topic.
 fn records_of(client: &mut Client, topic: &str, partitions: i32) -> anyhow::Result<i64> {
     let ends = client.ends(topic, partitions)?;
     Ok(ends.unwrap_or_default().into_iter().sum())
@@ -168,7 +168,7 @@ fn records_of(client: &mut Client, topic: &str, partitions: i32) -> anyhow::Resu
 impl Drop for Place {
     fn drop(&mut self) {
         if let Some(mut child) = self.maker.take() {
-            // The child is ours and not yet reaped, so its id cannot be anybody else's.
+            // The child is not reaped yet, so its PID cannot have been reused.
             let _ended = child.kill();
             let _reaped = child.wait();
         }
@@ -208,7 +208,7 @@ fn as_they_come(arena: &mut Arena, subject: Subject, seconds: u64) -> anyhow::Re
     let mut place = Place::start(arena)?;
     place.create(&[TOPIC.to_owned(), "warm".to_owned()], 1)?;
     place.mirror(arena, subject, TOPIC)?;
-    // A source that still compiles would be what is measured.
+    // Warm up the source, or its JIT compilation would dominate the measurement.
     let mut warm = arena.tools().raw("produce", place.source.address(), "warm")?;
     warm.args(["--requests", "20000", "--depth", "5"]);
     run_client(warm)?;

@@ -1,10 +1,10 @@
-//! P1: one partition, records of 1 KiB, librdkafka and the raw driver.
+//! P1: producing 1 KiB records to one partition, with librdkafka and the raw driver.
 
 use super::produce::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::arena::Arena;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// One partition.
+/// The single-partition scenario.
 pub(crate) const P1: Scenario = Scenario {
     id: "p1",
     title: "P1: one partition, records of 1 KiB",
@@ -59,7 +59,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// So many requests of the raw driver, each with a batch of so many records.
+/// A raw driver workload of `requests` requests, each with a batch of `records` records.
 pub(super) fn raw_load(records: u64, requests: u64) -> Raw {
     Raw {
         partitions: 1,

@@ -1,4 +1,4 @@
-//! P10: how long a node takes to be of use again.
+//! P10: a node's startup, recovery and shutdown times.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
-/// Start and stop.
+/// The startup and shutdown scenario.
 pub(crate) const P10: Scenario = Scenario {
     id: "p10",
     title: "P10: start and stop",
@@ -26,7 +26,7 @@ pub(crate) const P10: Scenario = Scenario {
     cases,
 };
 
-/// How long any of it may take.
+/// Timeout for each wait.
 const PATIENCE: Duration = Duration::from_mins(4);
 
 const EMPTY: &[&str] = &["start_s", "restart_s", "crash_s", "stop_s", "rss_mb"];
@@ -46,7 +46,7 @@ const LIKE: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
 fn cases(plan: Plan) -> Vec<Case> {
-    // A quick look does not wait for Kafka to make ten thousand.
+    // `--quick` does not wait for Kafka to create 10,000 partitions.
     let many = if plan.quick { 2 } else { 10 };
     let records = plan.amount(1_000_000);
     vec![
@@ -91,12 +91,12 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-/// A formatted server that nobody has started yet.
+/// A formatted server that has not been started.
 fn prepare(arena: &mut Arena, subject: Subject) -> anyhow::Result<Server> {
     Server::prepare(subject.program(), arena.tools(), &[])
 }
 
-/// Starts the process; from then to the first acknowledged record.
+/// Starts the process and returns the time until the first acknowledged record.
 fn start(server: &mut Server, topic: &str) -> anyhow::Result<Duration> {
     server.spawn()?;
     let first = first_acknowledged(server.address(), topic, server.started(), PATIENCE)
@@ -120,7 +120,7 @@ fn empty(arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-/// Topics of 1,000 partitions each.
+/// Runs the case with `topics` topics of 1,000 partitions each.
 fn partitions(arena: &mut Arena, subject: Subject, topics: usize) -> anyhow::Result<Figures> {
     let mut server = prepare(arena, subject)?;
     let names = names("many-", topics);
@@ -147,7 +147,7 @@ fn partitions(arena: &mut Arena, subject: Subject, topics: usize) -> anyhow::Res
     Ok(figures)
 }
 
-/// Makes the topics one after another and waits for their leaders.
+/// Creates the topics sequentially and waits for their leaders.
 pub(super) fn create(server: &Server, subject: Subject, names: &[String]) -> anyhow::Result<()> {
     let own = |text: &&str| (*text).to_owned();
     let configs: Vec<_> =
@@ -165,7 +165,7 @@ pub(super) fn create(server: &Server, subject: Subject, names: &[String]) -> any
     client.wait_for_leaders(names, PATIENCE)
 }
 
-/// Sends a record to every partition, again until all were acknowledged.
+/// Sends a record to every partition, retrying until all are acknowledged.
 fn all_accept(
     arena: &Arena,
     server: &Server,
@@ -187,7 +187,7 @@ fn all_accept(
     Ok(())
 }
 
-/// Waits until what a server does behind its answers is over; `cpu` is its processor time so far.
+/// Waits until a server's background work has finished. `cpu` returns its CPU time so far.
 pub(super) fn rest(cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result<()> {
     const STEP: Duration = Duration::from_millis(500);
     let began = now();
@@ -231,7 +231,7 @@ fn unflushed(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Resul
     Ok(figures)
 }
 
-/// What the process used and is, since its last start.
+/// Adds the process's CPU time since its last start, and its footprint, to `figures`.
 fn describe(server: &Server, figures: &mut Figures) -> anyhow::Result<()> {
     crate::arena::describe(server.footprint()?, server.cpu()?, figures);
     Ok(())

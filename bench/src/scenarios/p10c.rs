@@ -1,4 +1,4 @@
-//! P10c: how long a cluster with many partitions takes to start, to fail over, and to let a node go.
+//! P10c: startup, failover and shutdown times of a cluster with many partitions.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
 
-/// Start, failover and stop in a cluster.
+/// The cluster startup, failover and shutdown scenario.
 pub(crate) const P10C: Scenario = Scenario {
     id: "p10c",
     title: "P10c: three nodes, start, failover and stop",
@@ -44,13 +44,13 @@ const METRICS: &[&str] = &[
 const LIKE: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-/// How long any of it may take.
+/// Timeout for each wait.
 const PATIENCE: Duration = Duration::from_mins(3);
 
-/// How long a large cluster is left alone between events, and then watched.
+/// How long a large cluster settles between events, and how long idle CPU is sampled.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// How long nodes may take to stop whose quorum goes with them.
+/// Shutdown timeout when all nodes stop at once and so lose their quorum.
 const GRACE: Duration = Duration::from_secs(10);
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -66,7 +66,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             .half_the_rounds(plan)
             .takes(75)
             .with_own_servers()
-            // The heaps, too: they are touched when a Kafka starts.
+            // Includes the heaps, which Kafka touches at startup.
             .memory(2 << 30),
         case(format!("{},000 partitions, three replicas", many * 5), false, &LIKE, METRICS, large)
             .only(Subject::KeldReplicated)
@@ -100,7 +100,7 @@ fn cluster(
             |_, name: &String| Acceptance::of(name, partitions)?.wait(&places, began, PATIENCE);
         names.iter().try_fold(Duration::ZERO, of)
     };
-    // Followers of a hundred thousand partitions never come to rest by that measure.
+    // With 100,000 partitions, followers never fall below the idle threshold of `rest`.
     let settle = |cluster: &Cluster| match topics {
         1 => rest(&|| cluster.cpu()),
         _ => {

@@ -1,4 +1,4 @@
-//! P11: how long a client gets no acknowledgements when a node dies, stops or hangs.
+//! P11: the gap in a client's acks when a node crashes, stops or hangs.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
 
-/// Failover.
+/// The failover scenario.
 pub(crate) const P11: Scenario = Scenario {
     id: "p11",
     title: "P11: failover, as a client sees it",
@@ -35,16 +35,16 @@ const METRICS: &[&str] = &["gap_s", "isr_s", "lost", "duplicated", "gap_before_s
 const LIKE: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-/// How long a cluster may take to notice, or to take a node back.
+/// Timeout for the cluster to detect a failure or readmit a node.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Records flow for so long before the event, and after all of it.
+/// How long records flow before the event and after recovery.
 const CALM: Duration = Duration::from_secs(2);
 
 /// How long a leader hangs.
 const HANG: Duration = Duration::from_secs(15);
 
-/// What happens.
+/// The injected failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Event {
     LeaderKilled,
@@ -55,7 +55,7 @@ enum Event {
 }
 
 impl Event {
-    /// The nodes with replicas, the leader first, and the node to which it happens.
+    /// Returns the replicas, leader first, and the node to fail.
     fn places(self, controller: i32) -> (Vec<i32>, i32) {
         let ids = 1..=i32::try_from(NODES).unwrap_or(i32::MAX);
         let mut others: Vec<i32> = ids.filter(|id| *id != controller).collect();
@@ -73,8 +73,8 @@ impl Event {
         }
     }
 
-    /// Lets it happen, and the node come back; the time from its start, or from when it goes on,
-    /// until it is in sync.
+    /// Injects the failure and brings the node back. Returns the time from its restart or
+    /// resumption until it is in sync.
     fn happen(self, cluster: &mut Cluster, id: i32) -> anyhow::Result<Duration> {
         match self {
             Self::LeaderHangs => {

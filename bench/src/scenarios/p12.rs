@@ -1,4 +1,4 @@
-//! P12: what a node costs that nobody asks anything.
+//! P12: the resource use of an idle node.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
-/// Memory and idle processor time.
+/// The idle memory and CPU scenario.
 pub(crate) const P12: Scenario = Scenario {
     id: "p12",
     title: "P12: memory and idle processor time",
@@ -27,7 +27,7 @@ const METRICS: &[&str] = &["rss_mb", "peak_rss_mb", "cpu_percent", "threads", "d
 const LIKE: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-/// Threads that compile, and what follows the making of partitions, take a while.
+/// Time for JIT compilation and the background work after partition creation to finish.
 const SETTLE: Duration = Duration::from_secs(3);
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -77,7 +77,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.into_iter().map(|case| case.half_the_rounds(plan).with_own_servers()).collect()
 }
 
-/// Starts a server, does something to it, and watches it idle.
+/// Starts a server, runs `first` against it, and then measures it while idle.
 fn idle(
     arena: &mut Arena,
     subject: Subject,

@@ -1,4 +1,4 @@
-//! P13: connections by TLS 1.3.
+//! P13: producing and consuming over TLS 1.3.
 
 use super::produce::{Java, METRICS};
 use super::support::fill;
@@ -10,7 +10,7 @@ use anyhow::Context;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Clients by TLS.
+/// The TLS scenario.
 pub(crate) const P13: Scenario = Scenario {
     id: "p13",
     title: "P13: by TLS 1.3",
@@ -82,12 +82,12 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-/// Where a server speaks TLS, and the authority to be trusted.
+/// The server's TLS address and CA certificate.
 fn protected(arena: &mut Arena, subject: Subject) -> anyhow::Result<(SocketAddr, PathBuf)> {
     arena.server(subject)?.seat().protected().context("the server does not speak TLS")
 }
 
-/// Runs a job of the client by TLS, on a topic that has `filled` records.
+/// Runs a client job over TLS, on a topic prefilled with `filled` records.
 fn run(
     arena: &mut Arena,
     subject: Subject,

@@ -3,7 +3,7 @@
 use super::produce::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// Codecs.
+/// The compression scenario.
 pub(crate) const P14: Scenario = Scenario {
     id: "p14",
     title: "P14: compressed batches",

@@ -1,4 +1,4 @@
-//! P15: topics made, metadata asked for, offsets committed.
+//! P15: CreateTopics, Metadata and OffsetCommit requests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
 
-/// Metadata and offsets.
+/// The metadata and offsets scenario.
 pub(crate) const P15: Scenario = Scenario {
     id: "p15",
     title: "P15: topics, metadata, committed offsets",
@@ -28,7 +28,7 @@ const CREATE: &[&str] =
     &["operations_s", "cpu_us_operation", "seconds_until_led", "p50_ms", "p99_ms"];
 const REQUESTS: &[&str] = &["requests_s", "cpu_us_request", "p50_ms", "p99_ms", "p999_ms"];
 
-/// How long deleted topics' directories may stay.
+/// Timeout for the directories of deleted topics to disappear.
 const DELETION: Duration = Duration::from_mins(1);
 
 const LIKE: [Comparison; 1] =
@@ -109,8 +109,8 @@ fn requests_case(
         .memory(64 << 20)
 }
 
-/// Has committed offsets kept as the subject keeps topics: Kafka does not sync them, Keld does
-/// unless it is told otherwise.
+/// Gives `__consumer_offsets` the subject's durability. Kafka does not fsync it, but Keld does by
+/// default.
 fn keep_offsets_as(address: SocketAddr, subject: Subject) -> anyhow::Result<()> {
     let options = subject.topic_options();
     if options.is_empty() {
@@ -121,7 +121,7 @@ fn keep_offsets_as(address: SocketAddr, subject: Subject) -> anyhow::Result<()> 
     client.alter_topic("__consumer_offsets", options)
 }
 
-/// What the topics of a run begin with; no other run has it.
+/// A topic name prefix that is unique to this run.
 fn prefix(arena: &mut Arena, subject: Subject) -> anyhow::Result<String> {
     Ok(format!("{}-", arena.fresh_topic(subject, 1, &[])?))
 }
@@ -136,7 +136,7 @@ fn delete(arena: &mut Arena, subject: Subject, prefix: &str, count: u64) -> anyh
     let began = now();
     let data = server.data_directory();
     let of_run = |entry: std::fs::DirEntry| {
-        // The first topic of the run is the arena's, and has no second dash and number.
+        // Skip the arena's own topic, whose directory has no second dash and number.
         let name = entry.file_name().to_string_lossy().into_owned();
         name.strip_prefix(prefix).is_some_and(|rest| rest.contains('-'))
     };

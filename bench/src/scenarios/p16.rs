@@ -1,4 +1,4 @@
-//! P16: half of the top rate for a long time.
+//! P16: a soak test at half the maximum rate.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::server::Server;
 use crate::stats::median;
 use crate::subject::Subject;
 
-/// The soak.
+/// The soak scenario.
 pub(crate) const P16: Scenario = Scenario {
     id: "p16",
     title: "P16: soak at half of the top rate, with retention deleting",
@@ -42,8 +42,8 @@ const METRICS: &[&str] = &[
 
 const TOPIC: &str = "soak";
 
-/// Open files may differ by those of the segments that are rolled, and by those whose space is
-/// given back: a look every five seconds finds some fifteen.
+/// Allowed variation in open files, caused by segments being rolled or deleted. Each five-second
+/// retention check finds about fifteen.
 const DESCRIPTORS: f64 = 24.0;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -107,7 +107,7 @@ fn soak(arena: &mut Arena, subject: Subject, minutes: u32) -> anyhow::Result<Fig
     Ok(figures)
 }
 
-/// Produces with acks=all; at a rate from when a request was due, without one in a closed loop.
+/// Produces with `acks=all`, in an open loop at `rate` or else in a closed loop.
 fn load(
     arena: &Arena,
     server: &Server,
@@ -124,7 +124,7 @@ fn load(
     run_client(client)
 }
 
-/// The windows' figures, what they come to, and their drift.
+/// Combines the windows into totals, medians and drift, and keeps each window's metrics.
 fn summary(windows: &[Figures]) -> Figures {
     let column = |key: &str| -> Vec<f64> {
         windows.iter().filter_map(|window| window.get(key).copied()).collect()
@@ -152,7 +152,8 @@ fn summary(windows: &[Figures]) -> Figures {
     figures
 }
 
-/// By how many per cent the last third of the windows is above the first third after the first.
+/// The percentage by which the median of the last third exceeds that of the first third. The first
+/// window is ignored.
 fn drift(values: &[f64]) -> Option<f64> {
     let rest = values.get(1..)?;
     let third = (rest.len() / 3).max(1);

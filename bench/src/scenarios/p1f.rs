@@ -1,9 +1,9 @@
-//! P1f: P1 with records on stable storage before each acknowledgement.
+//! P1f: P1 with an fsync before each ack.
 
 use super::produce::{Librdkafka, METRICS, RAW_METRICS, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, FLUSHED, Plan, Scenario, case};
 
-/// One partition, flushed before each acknowledgement.
+/// The single-partition fsync scenario.
 pub(crate) const P1F: Scenario = Scenario {
     id: "p1f",
     title: "P1f: on stable storage before each acknowledgement",

@@ -1,4 +1,4 @@
-//! P1 with rights to check and quotas to count: what they cost.
+//! P1 with ACLs and quotas, to measure their overhead.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use crate::arena::Arena;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::subject::Subject;
 
-/// P1 on a node that is guarded.
+/// The authorization and quota scenario.
 pub(crate) const P1G: Scenario = Scenario {
     id: "p1g",
     title: "P1 with authorization and quotas",
@@ -40,11 +40,11 @@ fn cases(plan: Plan) -> Vec<Case> {
         case("raw driver, batches of 63 records", false, &GUARDED, RAW_METRICS, by_driver)
             .memory(raw.bytes()),
     ];
-    // Two runs differ by more than what is to be told.
+    // Run-to-run noise exceeds the effect, so many rounds are needed.
     cases.map(|case| case.goal("mb_s", 0.98).rounds_at_least(31)).into()
 }
 
-/// Gives the guarded node its ACL and its quotas, which it may have already.
+/// Sets the ACL and quotas on the node that has an authorizer. This is idempotent.
 fn guard(arena: &mut Arena, subject: Subject) -> anyhow::Result<&mut Arena> {
     const LINES: [&str; 2] = [
         "acl add ANONYMOUS all -t bench-*",

@@ -1,4 +1,4 @@
-//! P1 with Kafka tuned for this machine: whether its stock threads are what is measured.
+//! P1 with Kafka tuned for this machine, to check whether its default thread counts limit it.
 
 use super::p1::raw_load;
 use super::produce::{Librdkafka, METRICS, RAW_METRICS};

@@ -3,7 +3,7 @@
 use super::produce::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// Replication.
+/// The replication scenario.
 pub(crate) const P2: Scenario = Scenario {
     id: "p2",
     title: "P2: three nodes, three replicas, acks=all",
@@ -16,7 +16,7 @@ pub(crate) const P2: Scenario = Scenario {
     cases,
 };
 
-/// How many nodes there are.
+/// The cluster size.
 pub(super) const NODES: usize = 3;
 
 fn cases(plan: Plan) -> Vec<Case> {

@@ -1,4 +1,4 @@
-//! P2m: a broker is added and data moves to it, no faster than it is told to.
+//! P2m: throttled partition reassignment to a new broker.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
 
-/// A move with a throttle.
+/// The throttled reassignment scenario.
 pub(crate) const P2M: Scenario = Scenario {
     id: "p2m",
     title: "P2m: a broker added, data moved to it",
@@ -35,13 +35,13 @@ const LIKE: [Comparison; 1] =
 const TOPIC: &str = "moved";
 const PARTITIONS: u8 = 9;
 
-/// The id of the node that is added.
+/// The ID of the new node.
 const NEWCOMER: i32 = 4;
 
-/// Bytes a second that the move is asked for.
+/// The throttle in bytes per second.
 const THROTTLE: u32 = 125_000_000;
 
-/// How long the move may take; at the throttle it takes 80 s.
+/// Timeout for the reassignment, which takes 80 s at the throttled rate.
 const PATIENCE: Duration = Duration::from_mins(5);
 
 const STEP: Duration = Duration::from_millis(20);
@@ -56,7 +56,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             .rounds_at_most(1)
             .takes(if plan.quick { 40 } else { 120 })
             .with_own_servers()
-            // More than the machine has would be written in all; so much of it is recycled.
+            // The run writes more than the machine's memory, so only this much is recycled.
             .memory(4 << 30),
     ]
 }
@@ -121,7 +121,7 @@ fn throttle(cluster: &Cluster) -> anyhow::Result<()> {
     cluster.client()?.alter_topic(TOPIC, &all)
 }
 
-/// Bytes of the segments at the node that was added.
+/// The total size of the segments on the new node.
 fn moved(cluster: &Cluster) -> anyhow::Result<u64> {
     let data = cluster.node(NEWCOMER)?.data_directory();
     (0..PARTITIONS)
@@ -129,7 +129,7 @@ fn moved(cluster: &Cluster) -> anyhow::Result<u64> {
         .sum()
 }
 
-/// By how many per cent a rate differs from the one asked for, up or down.
+/// The absolute deviation of `rate` from `wanted`, in percent.
 fn off_percent(rate: f64, wanted: f64) -> f64 {
     (rate / wanted - 1.0).abs() * 100.0
 }

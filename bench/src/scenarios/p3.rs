@@ -6,10 +6,10 @@ use crate::metric::Figures;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::subject::Subject;
 
-/// Partitions.
+/// The largest partition count.
 const MANY: u32 = 1000;
 
-/// A thousand partitions, and fewer for the comparison.
+/// The many-partitions scenario, with smaller counts for comparison.
 pub(crate) const P3: Scenario = Scenario {
     id: "p3",
     title: "P3: many partitions, records of 1 KiB",
@@ -105,18 +105,18 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// Runs a load on a topic to whose partitions it was written before.
+/// Runs a workload on a topic whose partitions already have data.
 fn again(arena: &mut Arena, subject: Subject, load: Librdkafka) -> anyhow::Result<Figures> {
     let topic = written_before(arena, subject, load)?;
     let client = load.command(arena, subject, &topic)?;
     arena.measure(subject, client)
 }
 
-/// A topic of all rounds, with some records in every partition.
+/// A topic shared by all rounds, with records in every partition.
 fn written_before(arena: &mut Arena, subject: Subject, load: Librdkafka) -> anyhow::Result<String> {
     let (topic, is_new) = arena.kept_topic(subject, load.partitions)?;
     if is_new {
-        // As much as a run writes, so that first blocks, index pages and indexes are there.
+        // Write one run's volume, so that the first blocks and the indexes already exist.
         let first = Librdkafka { records: load.records.max(1000), ..load };
         let first = first.command(arena, subject, &topic)?;
         run_client(first)?;

@@ -1,9 +1,9 @@
-//! P4: small records, and requests of one record.
+//! P4: small records and single-record requests.
 
 use super::produce::{Librdkafka, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// Small records.
+/// The small records scenario.
 pub(crate) const P4: Scenario = Scenario {
     id: "p4",
     title: "P4: records of 100 bytes",
@@ -12,7 +12,7 @@ pub(crate) const P4: Scenario = Scenario {
     cases,
 };
 
-/// What the tables of small records show.
+/// The metrics in the small record tables.
 const METRICS: &[&str] =
     &["records_s", "cpu_s_gb", "cpu_us_record", "user_s_gb", "sys_s_gb", "client_s_gb"];
 

@@ -1,4 +1,4 @@
-//! P5: reading what was written before, from the page cache and from the disk.
+//! P5: catch-up reads from the page cache and from disk.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::now;
 use crate::subject::Subject;
 
-/// Catch-up reads.
+/// The catch-up read scenario.
 pub(crate) const P5: Scenario = Scenario {
     id: "p5",
     title: "P5: reading what was written before",
@@ -27,11 +27,11 @@ const READ: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_g
 const COLD: &[&str] =
     &["mb_s", "disk_mb_s", "of_disk", "p50_ms", "p99_ms", "p999_ms", "cpu_s", "rss_mb"];
 
-/// Durability has no part in reading.
+/// Durability does not affect reads, so one comparison is enough.
 const COMPARED: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-/// Requests a second of the producer beside: 200 MB/s.
+/// Requests per second of the concurrent producer, which amounts to 200 MB/s.
 const BESIDE_RATE: u64 = 3_100;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -111,9 +111,9 @@ fn cold(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Fig
     }
     let mut figures = producer.finish()?;
     let used = arena.server(subject)?.cpu()? - before;
-    // The disk of a virtual machine has better and worse moments.
+    // A virtual disk's speed varies, so take the better of two measurements.
     disk = disk.max(disk_mb_s(&files)?);
-    // The producer's own volume and time would otherwise be taken for the reader's.
+    // Drop the producer's volume and time, which would be mistaken for the consumer's.
     for key in ["bytes", "records", "requests", "seconds", "requests_s"] {
         figures.remove(key);
     }

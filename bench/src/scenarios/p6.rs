@@ -1,10 +1,10 @@
-//! P6: from when a record was due to be sent until it was consumed.
+//! P6: end-to-end latency, from a record's scheduled send until it is consumed.
 
 use crate::arena::Arena;
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::subject::Subject;
 
-/// Latency end to end.
+/// The end-to-end latency scenario.
 pub(crate) const P6: Scenario = Scenario {
     id: "p6",
     title: "P6: latency end to end",
@@ -24,7 +24,7 @@ const LIKE: [Comparison; 1] =
 
 fn cases(plan: Plan) -> Vec<Case> {
     let mut cases = Vec::new();
-    // Five rounds of 20 recorded seconds are 100,000 samples at the lowest rate.
+    // Five rounds of 20 recorded seconds give 100,000 samples at the lowest rate.
     for (rate, seconds, p99) in [(1_000, 22, 0.3), (10_000, 12, 0.15), (50_000, 12, 0.1)] {
         let seconds = plan.seconds(seconds);
         let run = move |arena: &mut Arena, subject| {

@@ -1,10 +1,10 @@
-//! P7: what an idempotent producer costs.
+//! P7: the overhead of idempotence.
 
 use super::produce::{Java, Librdkafka, METRICS};
 use crate::metric::Figures;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// Idempotent producers.
+/// The idempotent producer scenario.
 pub(crate) const P7: Scenario = Scenario {
     id: "p7",
     title: "P7: idempotent producers",
@@ -74,7 +74,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// What is lost of the first throughput in percent; nothing when it is more.
+/// The throughput lost relative to `plain`, in percent. A gain counts as 0.
 pub(super) fn loss(plain: &Figures, idempotent: &Figures) -> f64 {
     let rate = |figures: &Figures| figures.get("mb_s").copied().unwrap_or(0.0);
     ((1.0 - rate(idempotent) / rate(plain).max(1e-9)) * 100.0).max(0.0)

@@ -1,8 +1,8 @@
-//! P8: one producer, several groups that follow it.
+//! P8: one producer and several tailing consumer groups.
 
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// Fan-out.
+/// The fan-out scenario.
 pub(crate) const P8: Scenario = Scenario {
     id: "p8",
     title: "P8: one producer, four groups that follow",
@@ -13,7 +13,6 @@ pub(crate) const P8: Scenario = Scenario {
     cases,
 };
 
-/// What the table shows.
 const METRICS: &[&str] = &["mb_s", "out_mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb"];
 
 fn cases(plan: Plan) -> Vec<Case> {

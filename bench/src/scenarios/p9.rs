@@ -14,7 +14,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
-/// Compaction.
+/// The compaction scenario.
 pub(crate) const P9: Scenario = Scenario {
     id: "p9",
     title: "P9: compaction",
@@ -34,10 +34,10 @@ const LIKE: [Comparison; 1] =
 
 const TOPIC: &str = "compacted";
 
-/// After the last sign of work it is over; longer than the servers wait between looks.
+/// Compaction is finished after this long without activity. It exceeds the cleaner's backoff.
 const QUIET: Duration = Duration::from_secs(6);
 
-/// How long the first sign may take, and all of it.
+/// Timeout for each wait, including the whole compaction.
 const PATIENCE: Duration = Duration::from_mins(3);
 
 const STEP: Duration = Duration::from_millis(10);
@@ -101,7 +101,7 @@ fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<
     Ok(figures)
 }
 
-/// Seconds and processor time from now to the last sign of cleaning.
+/// Returns the seconds and CPU time from now until the last cleaner activity.
 fn watch(server: &Server) -> anyhow::Result<(f64, Cpu)> {
     let data = server.data_directory();
     let before = server.cpu()?;
@@ -125,13 +125,13 @@ fn watch(server: &Server) -> anyhow::Result<(f64, Cpu)> {
     }
 }
 
-/// What changes while a partition is cleaned: its files with their sizes.
+/// The partition's files and their sizes, which change during compaction.
 fn sign(data: &std::path::Path) -> anyhow::Result<Vec<(PathBuf, u64)>> {
     let directory = data.join(format!("{TOPIC}-0"));
     let mut files: Vec<(PathBuf, u64)> = std::fs::read_dir(directory)?
         .flatten()
         .map(|entry| (entry.path(), entry.metadata().map_or(0, |one| one.len())))
-        // Files that are about to be deleted say nothing of the cleaning.
+        // Files awaiting deletion do not indicate cleaner activity.
         .filter(|(path, _)| !path.to_string_lossy().ends_with(".deleted"))
         .collect();
     files.sort();

@@ -1,4 +1,4 @@
-//! What the scenarios of producing share: loads and the figures they show.
+//! Workloads and metric lists shared by the produce scenarios.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -7,38 +7,38 @@ use crate::arena::Arena;
 use crate::metric::Figures;
 use crate::subject::Subject;
 
-/// What the tables of producing show.
+/// The metrics in produce tables.
 pub(crate) const METRICS: &[&str] =
     &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb", "rss_mb"];
 
-/// What the tables of the raw driver show.
+/// The metrics in raw driver tables.
 pub(crate) const RAW_METRICS: &[&str] =
     &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "p50_ms", "p99_ms", "client_s_gb"];
 
-/// What the tables of small requests show.
+/// The metrics in small request tables.
 pub(crate) const REQUEST_METRICS: &[&str] =
     &["requests_s", "cpu_us_request", "p50_ms", "p99_ms", "p999_ms"];
 
-/// A load of the librdkafka client on a fresh topic.
+/// A librdkafka produce workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Librdkafka {
     pub(crate) partitions: u32,
     pub(crate) records: u64,
     pub(crate) size: u64,
     pub(crate) properties: &'static [(&'static str, &'static str)],
-    /// Other arguments of the client.
+    /// Extra client arguments.
     pub(crate) arguments: &'static [&'static str],
 }
 
 impl Librdkafka {
-    /// Runs it on a fresh topic.
+    /// Runs the workload on a fresh topic.
     pub(crate) fn run(self, arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
         let topic = arena.fresh_topic(subject, self.partitions, &[])?;
         let client = self.command(arena, subject, &topic)?;
         arena.measure(subject, client)
     }
 
-    /// The client for a topic that is there.
+    /// The client command for an existing topic.
     pub(crate) fn command(
         self,
         arena: &mut Arena,
@@ -56,21 +56,21 @@ impl Librdkafka {
         Ok(client)
     }
 
-    /// Bytes of the records.
+    /// The total size of the record values.
     pub(crate) fn bytes(self) -> u64 {
         self.records * self.size
     }
 }
 
-/// Kafka's `ProducerPerformance` on a fresh topic of one partition, with records of 1 KiB.
+/// Kafka's `ProducerPerformance`, writing 1 KiB records to a fresh single-partition topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Java {
-    /// The rate is of all but the first third, during which the JVM compiles.
+    /// The first third is JIT warm-up and is excluded from the rate.
     pub(crate) records: u64,
 }
 
 impl Java {
-    /// Makes figures of its last line.
+    /// A script that converts the tool's summary line into JSON metrics.
     const FIGURES: &str = r#"set -o pipefail; "$@" | awk -v n="$0" '/steady state records sent/ {
         printf "{\"records\":%.0f,\"bytes\":%.0f,\"mb_s\":%f}\n", n, n * 1024, $6 * 1024 / 1e6 }'"#;
 
@@ -82,7 +82,7 @@ impl Java {
         properties: &[String],
     ) -> anyhow::Result<Figures> {
         let topic = arena.fresh_topic(subject, 1, &[])?;
-        // It would draw each byte of each record by lot.
+        // Without a payload file, the tool would generate every byte randomly.
         let payload = arena.tools().scratch.join("payload");
         std::fs::write(&payload, "x".repeat(1024))?;
         let java = arena.tools().java(&["-Xms512m", "-Xmx512m", "-XX:+UseSerialGC"]);
@@ -97,21 +97,21 @@ impl Java {
         arena.measure(subject, client)
     }
 
-    /// Bytes of the records.
+    /// The total size of the record values.
     pub(crate) fn bytes(self) -> u64 {
         self.records * 1024
     }
 }
 
-/// A load of the raw driver on a fresh topic: prepared batches.
+/// A raw driver workload of pre-encoded batches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Raw {
     pub(crate) partitions: u32,
-    /// At most so many.
+    /// The maximum number of requests.
     pub(crate) requests: u64,
-    /// Nothing is sent after so long; 0 for as long as the requests take.
+    /// Stops sending after this many seconds. 0 means no time limit.
     pub(crate) seconds: u64,
-    /// Records a batch, one batch a request.
+    /// Records per batch. Each request has one batch.
     pub(crate) records: u64,
     pub(crate) size: u64,
     pub(crate) connections: u64,
@@ -121,14 +121,14 @@ pub(crate) struct Raw {
 }
 
 impl Raw {
-    /// Runs it on a fresh topic.
+    /// Runs the workload on a fresh topic.
     pub(crate) fn run(self, arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
         let topic = arena.fresh_topic(subject, self.partitions, &[])?;
         let client = self.command(arena, subject, &topic)?;
         arena.measure(subject, client)
     }
 
-    /// The driver for a topic that is there.
+    /// The driver command for an existing topic.
     pub(crate) fn command(
         self,
         arena: &mut Arena,
@@ -155,7 +155,7 @@ impl Raw {
         Ok(client)
     }
 
-    /// Bytes of the records at most.
+    /// The maximum total size of the record values.
     pub(crate) fn bytes(self) -> u64 {
         self.requests * self.records * self.size
     }

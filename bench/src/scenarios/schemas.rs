@@ -1,4 +1,4 @@
-//! The schema registry, and what it costs to have records checked against their schemas.
+//! Schema registry performance and the overhead of schema validation.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
@@ -18,7 +18,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
-/// Schemas.
+/// The schemas scenario.
 pub(crate) const SCHEMAS: Scenario = Scenario {
     id: "schemas",
     title: "Schemas: the registry, and records that are checked",
@@ -47,7 +47,7 @@ const REGISTRY: &[&str] = &[
 
 const VALIDATION: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "p50_ms", "p99_ms"];
 
-/// How long any of it may take.
+/// Timeout for each wait.
 const PATIENCE: Duration = Duration::from_mins(2);
 
 const TOPIC: &str = "visits";
@@ -77,7 +77,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// A case of Keld only.
+/// A case that runs only on Keld.
 fn alone(
     name: impl Into<String>,
     subject: Subject,
@@ -88,7 +88,7 @@ fn alone(
     case(name, false, &[comparison], metrics, run).only(subject).with_own_servers()
 }
 
-/// A node that serves the registry, and where.
+/// Starts a node and returns it with its registry address.
 fn start(arena: &mut Arena, subject: Subject) -> anyhow::Result<(Server, SocketAddr)> {
     let registry = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let listener = format!("http://{registry}");
@@ -130,7 +130,7 @@ fn registry(arena: &mut Arena, subject: Subject, schemas: u64) -> anyhow::Result
     Ok(figures)
 }
 
-/// Produces events to a topic that has its records checked in a way.
+/// Produces events to a topic with the given `keld.schema.validation` mode.
 fn checked(
     arena: &mut Arena,
     subject: Subject,
@@ -159,14 +159,14 @@ fn checked(
         produce.args(["--records", &BATCH.to_string(), "--schema", &id.to_string()]);
         anyhow::Ok(produce)
     };
-    // The broker reads a schema when it is first asked for.
+    // Warm up, because the broker loads a schema on first use.
     run_client(produce(1)?)?;
     let figures = beside(&server, produce(requests)?)?;
     server.kill()?;
     Ok(figures)
 }
 
-/// Runs a client; its figures, with what the server used meanwhile.
+/// Runs a client and returns its metrics together with the server's resource use.
 fn beside(server: &Server, client: Command) -> anyhow::Result<Figures> {
     let before = server.cpu()?;
     let mut figures = run_client(client)
@@ -176,7 +176,7 @@ fn beside(server: &Server, client: Command) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-/// Asks until the registry has read its schemas.
+/// Polls until the registry has loaded its schemas.
 fn wait_until_ready(server: &Server, registry: SocketAddr) -> anyhow::Result<()> {
     let began = now();
     while !matches!(ask(registry, "/status/ready"), Ok(200)) {
@@ -186,14 +186,14 @@ fn wait_until_ready(server: &Server, registry: SocketAddr) -> anyhow::Result<()>
     Ok(())
 }
 
-/// The status of an answer, over a connection of its own.
+/// Sends a GET request on a new connection and returns the status code.
 fn ask(registry: SocketAddr, path: &str) -> anyhow::Result<u16> {
     let mut connection = Connection::open(registry)?;
     connection.send(&get(path, ""))?;
     Ok(connection.answer()?.status)
 }
 
-/// Registers so many schemas one after another, which get the ids from 1 on.
+/// Registers `schemas` schemas sequentially, which get IDs starting at 1.
 fn register_all(registry: SocketAddr, schemas: u64) -> anyhow::Result<()> {
     let mut connection = Connection::open(registry)?;
     for number in 1..=schemas {
@@ -203,7 +203,7 @@ fn register_all(registry: SocketAddr, schemas: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Registers a schema as the next version of a subject; its id.
+/// Registers a schema as the next version of `subject` and returns its ID.
 fn register(connection: &mut Connection, subject: &str, schema: &str) -> anyhow::Result<u64> {
     let body = json!({ "schema": schema }).to_string();
     connection.send(&post(&format!("/subjects/{subject}/versions"), &body))?;
@@ -214,7 +214,7 @@ fn register(connection: &mut Connection, subject: &str, schema: &str) -> anyhow:
     answer["id"].as_u64().with_context(|| format!("no id in {answer}"))
 }
 
-/// A schema of ten fields that no other number has.
+/// A ten-field schema that is unique to `number`.
 fn schema(number: u64) -> String {
     let types = ["string", "long", "int", "double", "boolean"];
     let field = |(at, kind): (usize, &str)| json!({ "name": format!("field{at}"), "type": kind });

@@ -1,4 +1,4 @@
-//! Applications of `keld-streams` and of Kafka Streams, one after the other on the same node.
+//! Compares `keld-streams` with Kafka Streams, running each in turn against the same node.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::streams::{PARTITIONS, Task, WORDS};
 use crate::subject::Subject;
 
-/// Streams.
+/// The streams scenario.
 pub(crate) const STREAMS: Scenario = Scenario {
     id: "streams",
     title: "Streams: `keld-streams` beside Kafka Streams, on the same node of Keld",
@@ -41,7 +41,7 @@ const LARGE: &[&str] = &["seconds", "client_peak_rss_mb", "again_s"];
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: u64 = 100;
 
-/// What must be called of the last step to show that all partitions are worked on.
+/// Calls of the last operator that show that all partitions are being processed.
 const SIGNS: u64 = 2 * PARTITIONS as u64;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -81,7 +81,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-/// An application with what it reads and writes.
+/// An application with its topics and state directory.
 struct Job<'a> {
     task: Task,
     application: String,
@@ -116,7 +116,7 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Writes records with so many keys, or lines of words.
+/// Writes records with `keys` distinct keys, or lines of words if `keys` is 0.
 fn fill(arena: &mut Arena, topic: &str, records: u64, keys: u64) -> anyhow::Result<()> {
     fill_with(arena, topic, (records, keys), VALUE_BYTES)
 }
@@ -135,7 +135,7 @@ fn fill_with(
 }
 
 fn work(arena: &mut Arena, subject: Subject, task: Task, records: u64) -> anyhow::Result<Figures> {
-    // Both read the very same records.
+    // Both libraries read the same topic.
     let (input, is_new) = arena.kept_topic(Subject::KeldStreams, PARTITIONS)?;
     let (keys, calls) = match task {
         Task::Words => (0, records * WORDS),
@@ -167,13 +167,14 @@ fn restore(arena: &mut Arena, subject: Subject, keys: u64) -> anyhow::Result<Fig
     arena.measure(subject, command)
 }
 
-/// Both libraries have the same records in a changelog, and would take minutes to write them.
+/// Writes the changelog directly, because both libraries would take minutes to write the same
+/// records.
 fn restore_large(arena: &mut Arena, subject: Subject, keys: u64) -> anyhow::Result<Figures> {
     let input = arena.fresh_topic(subject, PARTITIONS, &[])?;
     let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
     let job = Job::new(arena, subject, Task::Last, (&input, &input), folder.path())?;
     let changelog = format!("{}-{}-changelog", job.application, Task::Last.name());
-    // Each key is there once: the cleaner would only take the machine.
+    // Keys are unique, so compaction would only waste CPU.
     let options = [("cleanup.policy", "compact"), ("min.compaction.lag.ms", "86400000")];
     let options = [subject.topic_options(), &options].concat();
     Admin::connect(arena.address(subject)?)?.create_topic(&changelog, PARTITIONS, 1, &options)?;

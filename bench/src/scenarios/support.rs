@@ -1,4 +1,4 @@
-//! What the scenarios of reading, latency and starting share.
+//! Helpers shared by the read, latency and startup scenarios.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -14,10 +14,10 @@ use crate::metric::Figures;
 use crate::server::now;
 use crate::subject::Subject;
 
-/// Records of a batch that is just below 64 KiB, of 1 KiB each.
+/// The number of 1 KiB records in a batch just below 64 KiB.
 pub(super) const BATCH: u64 = 63;
 
-/// Writes `records` records of 1 KiB by the raw driver, without measuring.
+/// Writes `records` 1 KiB records with the raw driver, without measuring.
 pub(super) fn fill(
     arena: &mut Arena,
     subject: Subject,
@@ -31,7 +31,7 @@ pub(super) fn fill(
     run_client(client).map(drop)
 }
 
-/// A client that works beside what is measured.
+/// A client that runs in the background during a measurement.
 #[derive(Debug)]
 pub(crate) struct Beside {
     child: Option<Child>,
@@ -48,7 +48,7 @@ impl Beside {
         Ok(self.child.as_mut().context("ended already")?.try_wait()?.is_none())
     }
 
-    /// Waits for its end; its figures.
+    /// Waits for the client to exit and returns its metrics.
     pub(crate) fn finish(mut self) -> anyhow::Result<Figures> {
         let output = self.child.take().context("ended already")?.wait_with_output()?;
         let text = String::from_utf8_lossy(&output.stdout);
@@ -62,14 +62,14 @@ impl Beside {
 impl Drop for Beside {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // The child is ours and not yet reaped, so its id cannot be anybody else's.
+            // The child is not reaped yet, so its PID cannot have been reused.
             let _ended = child.kill();
             let _reaped = child.wait();
         }
     }
 }
 
-/// The segments of a partition: files of records, without those that are about to go.
+/// A partition's `.log` files, excluding those awaiting deletion.
 pub(super) fn segments(data: &Path, topic: &str, partition: u32) -> anyhow::Result<Vec<PathBuf>> {
     let directory = data.join(format!("{topic}-{partition}"));
     let entries =
@@ -83,12 +83,12 @@ pub(super) fn segments(data: &Path, topic: &str, partition: u32) -> anyhow::Resu
     Ok(paths)
 }
 
-/// Bytes of files; one that went meanwhile has none.
+/// The total size of `paths`. A file that was deleted in the meantime counts as 0.
 pub(super) fn bytes_of(paths: &[PathBuf]) -> u64 {
     paths.iter().filter_map(|path| fs::metadata(path).ok()).map(|one| one.len()).sum()
 }
 
-/// Lets the page cache forget files; what is not on the disk yet stays in it.
+/// Evicts files from the page cache. Dirty pages stay.
 pub(super) fn forget(paths: &[PathBuf]) -> anyhow::Result<()> {
     for path in paths {
         let file = File::open(path).with_context(|| format!("open {}", path.display()))?;
@@ -97,7 +97,7 @@ pub(super) fn forget(paths: &[PathBuf]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads files from the disk as a plain program would, 1 MiB after 1 MiB; MB/s.
+/// Measures cold sequential reads of 1 MiB, in MB/s.
 pub(super) fn disk_mb_s(paths: &[PathBuf]) -> anyhow::Result<f64> {
     forget(paths)?;
     let mut buffer = vec![0; 1 << 20];
@@ -114,7 +114,7 @@ pub(super) fn disk_mb_s(paths: &[PathBuf]) -> anyhow::Result<f64> {
     Ok(bytes as f64 / 1e6 / began.elapsed().as_secs_f64())
 }
 
-/// Time left of a patience that began at `began`.
+/// The time left of a timeout that started at `began`. Fails once it has expired.
 pub(super) fn left(began: Instant, patience: Duration) -> anyhow::Result<Duration> {
     let left = patience.saturating_sub(began.elapsed());
     if left.is_zero() {
@@ -123,7 +123,7 @@ pub(super) fn left(began: Instant, patience: Duration) -> anyhow::Result<Duratio
     Ok(left)
 }
 
-/// Puts a duration in seconds.
+/// Inserts a duration in seconds.
 pub(super) fn put(figures: &mut Figures, key: &str, time: Duration) {
     figures.insert(key.to_owned(), time.as_secs_f64());
 }

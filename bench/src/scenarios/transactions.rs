@@ -1,4 +1,4 @@
-//! What transactions cost a producer, and how long a commit takes.
+//! Transaction overhead and commit latency.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::stats::median;
 use crate::subject::Subject;
 
-/// Transactions.
+/// The transactions scenario.
 pub(crate) const TRANSACTIONS: Scenario = Scenario {
     id: "transactions",
     title: "Transactions: what they cost a producer",
@@ -30,11 +30,11 @@ const PACED: &[&str] =
 const FAST: &[&str] =
     &["loss_percent", "mb_s", "plain_mb_s", "operations_s", "commit_p50_ms", "cpu_s_gb"];
 
-/// Records of a small transaction, and how often one begins.
+/// Records per small transaction, and the interval between transactions.
 const EACH: u64 = 10;
 const EACH_MS: u64 = 10;
 
-/// How long a transaction lasts that takes what it can.
+/// Transaction duration in the maximum throughput case.
 const EVERY_MS: u64 = 100;
 
 const SIZE: u64 = 1024;
@@ -57,13 +57,13 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-/// Records of the librdkafka client on a fresh topic.
+/// A librdkafka workload on a fresh topic.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     records: u64,
-    /// When a transaction is committed; 0 for none.
+    /// The commit interval, or 0 for no transactions.
     every_ms: u64,
-    /// Records of a transaction; 0 for as many as there is time for.
+    /// Records per transaction, or 0 for as many as fit in the interval.
     each: u64,
 }
 
@@ -89,8 +89,8 @@ impl Load {
     }
 }
 
-/// The same records without transactions and in them, in turned order, so that a machine that gets
-/// faster or slower meanwhile is neither's gain.
+/// Sends the same records without, with, with and without transactions, so that drift in the
+/// machine's speed favours neither.
 fn with_and_without(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
     keep_transactions_as(arena, subject)?;
     let (mut with, mut without) = (Vec::new(), Vec::new());
@@ -107,7 +107,7 @@ fn with_and_without(arena: &mut Arena, subject: Subject, records: u64) -> anyhow
     Ok(figures)
 }
 
-/// What runs come to: their sums, the rates that follow, and the median of their commits' medians.
+/// Combines runs: sums their totals, derives the rates, and takes the median commit p50.
 fn joined(runs: &[Figures]) -> Figures {
     let column =
         |key: &str| -> Vec<f64> { runs.iter().filter_map(|run| run.get(key).copied()).collect() };
@@ -129,8 +129,8 @@ fn joined(runs: &[Figures]) -> Figures {
     figures
 }
 
-/// Has the states of transactions kept as the subject keeps topics: Kafka does not sync them, Keld
-/// does unless it is told otherwise.
+/// Gives `__transaction_state` the subject's durability. Kafka does not fsync it, but Keld does by
+/// default.
 fn keep_transactions_as(arena: &mut Arena, subject: Subject) -> anyhow::Result<()> {
     let mut client = Client::connect(arena.address(subject)?)?;
     client.wait_for_coordinator(Coordinated::Producer("bench"), Duration::from_mins(1))?;

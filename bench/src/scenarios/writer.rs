@@ -1,4 +1,4 @@
-//! The client that writes at a steady rate while something happens to a cluster.
+//! A client that produces at a fixed rate while a fault is injected into the cluster.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::PathBuf;
@@ -12,10 +12,10 @@ use crate::metric::Figures;
 use crate::timeline::Timeline;
 use crate::tools::Tools;
 
-/// Records a second.
+/// Records per second.
 pub(super) const RATE: u32 = 10_000;
 
-/// Longer than anything that is waited for.
+/// The client's maximum run time, which exceeds every timeout.
 const SECONDS_MAX: u32 = 300;
 
 /// A running client; killed when dropped.
@@ -28,16 +28,16 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Starts it with the library's own settings and waits for its first acknowledgement.
+    /// Starts the client with librdkafka's defaults and waits for its first ack.
     pub(super) fn start(tools: &Tools, cluster: &Cluster, topic: &str) -> anyhow::Result<Self> {
         let times = tools.scratch.join("acknowledgements");
         let mut command = tools.client("acks", cluster.address(), topic);
         command.args(["--bootstrap", &cluster.bootstrap()]);
         command.args(["--rate", &RATE.to_string(), "--seconds", &SECONDS_MAX.to_string()]);
         command.args(["--size", "1024", "--times"]).arg(&times);
-        // What waits while nothing is acknowledged is not to hold the client up.
+        // The backlog during an outage must not block the client.
         command.args(["-X", "queue.buffering.max.kbytes=1048576"]);
-        // That brokers go is what it is for.
+        // Broker failures are expected, so do not log them.
         command.args(["-X", "log_level=0", "-C", "log_level=0"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit());
         let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
@@ -52,12 +52,12 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Says that it happens now.
+    /// Tells the client that the event happens now.
     pub(super) fn mark(&mut self) -> anyhow::Result<()> {
         Ok(writeln!(self.input.as_ref().context("it was told to end")?, "mark")?)
     }
 
-    /// Tells it to end; what it found, and when it got its acknowledgements.
+    /// Stops the client and returns its metrics, including the ack timeline.
     pub(super) fn finish(mut self) -> anyhow::Result<Figures> {
         drop(self.input.take());
         let lines: Vec<String> = self.output.by_ref().lines().collect::<Result<_, _>>()?;
@@ -68,7 +68,7 @@ impl Writer {
         let text = lines.join("\n");
         let mut figures = last_object(&text).context("the writer printed no figures")?;
         let mark = figures.remove("mark_us").context("no mark")?;
-        // A client's clock begins with it, and 2^32 microseconds are an hour.
+        // The client's clock starts at 0, and `u32` microseconds last over an hour.
         Timeline::read(&self.times, mark as u32)?.describe(&mut figures)?;
         std::fs::remove_file(&self.times)?;
         Ok(figures)
@@ -77,7 +77,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        // The child is ours; one that was waited for takes no signal any more.
+        // `Child::kill` sends no signal once the child has been reaped.
         let _ended = self.child.kill();
         let _reaped = self.child.wait();
     }

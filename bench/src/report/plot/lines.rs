@@ -1,4 +1,4 @@
-//! Curves over two logarithmic axes.
+//! Line charts with two logarithmic axes.
 
 use std::path::Path;
 
@@ -12,14 +12,14 @@ use plotters::prelude::{
 
 use super::super::figures::factor;
 
-/// Words on a chart.
+/// A chart's title and axis labels.
 pub(super) struct Chart {
     pub(super) title: &'static str,
     pub(super) across: &'static str,
     pub(super) up: &'static str,
 }
 
-/// A curve; `shape` tells curves of one colour apart.
+/// A curve. `shape` distinguishes curves of the same colour.
 #[derive(Debug)]
 pub(super) struct Curve {
     pub(super) name: String,
@@ -30,7 +30,7 @@ pub(super) struct Curve {
 
 const SIZE: (u32, u32) = (1000, 620);
 
-/// Writes the chart; nothing when no curve has two points.
+/// Writes the chart. Returns `false` without writing if no curve has two points.
 pub(super) fn write(path: &Path, chart: &Chart, curves: &[Curve]) -> anyhow::Result<bool> {
     let all = || curves.iter().flat_map(|curve| &curve.points).filter(|(_, y)| *y > 0.0);
     if !curves.iter().any(|curve| curve.points.len() > 1) {
@@ -100,7 +100,7 @@ fn draw(
     Ok(())
 }
 
-/// A number on an axis.
+/// Formats a tick label.
 fn tick(value: f64) -> String {
     match value {
         value if value >= 1e6 => format!("{} M", factor_of(value / 1e6)),
@@ -109,7 +109,7 @@ fn tick(value: f64) -> String {
     }
 }
 
-/// Without zeros behind the point.
+/// Like [`factor`], without trailing zeros.
 fn factor_of(value: f64) -> String {
     let text = factor(value);
     if text.contains('.') {

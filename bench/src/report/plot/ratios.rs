@@ -15,7 +15,7 @@ use super::super::figures::CaseResult;
 use crate::metric::{Better, metric};
 use crate::stats::Ratio;
 
-/// Height of a row, of what is above and below them, and the width of all.
+/// Row height, combined top and bottom margin, and total width, in pixels.
 const ROW: u32 = 22;
 const FRAME: u32 = 110;
 const WIDTH: u32 = 1000;
@@ -23,14 +23,14 @@ const WIDTH: u32 = 1000;
 const SPEED: RGBColor = RGBColor(0, 120, 110);
 const COST: RGBColor = RGBColor(180, 90, 20);
 
-/// A row: how many times better, for the figure asked for and for processor time.
+/// A case's improvement factors for its main metric and for CPU time.
 struct Row {
     name: String,
     speed: Option<Better3>,
     cost: Option<Better3>,
 }
 
-/// How many times better: low, median, high, all above 0.
+/// An improvement factor as `(low, median, high)`, all positive.
 type Better3 = (f64, f64, f64);
 
 /// Writes the plot, if there is a ratio.
@@ -62,7 +62,7 @@ fn row(results: &Results, case: &CaseResult) -> Option<Row> {
     Some(Row { name, speed, cost })
 }
 
-/// A ratio turned so that above 1 is better.
+/// Inverts a ratio if necessary, so that values above 1 are better.
 fn turned(better: Better, ratio: Ratio) -> Option<Better3> {
     let all = [ratio.low, ratio.median, ratio.high];
     if all.iter().any(|value| !value.is_finite() || *value <= 0.0) {
@@ -85,7 +85,7 @@ fn draw(path: &Path, rows: &[Row]) -> Result<(), Box<dyn std::error::Error + Sen
     let count = u32::try_from(rows.len()).unwrap_or(u32::MAX / ROW - FRAME);
     let area = SVGBackend::new(path, (WIDTH, FRAME + ROW * count)).into_drawing_area();
     area.fill(&WHITE)?;
-    // Rows count from the top, a hundred steps each.
+    // Rows are numbered from the top and are 100 units apart.
     let top = i32::try_from(rows.len() + 1)? * 100;
     let at = |row: usize| top - i32::try_from(row + 1).unwrap_or(0) * 100;
     let mut axes = ChartBuilder::on(&area)

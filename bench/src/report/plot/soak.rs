@@ -1,4 +1,4 @@
-//! P16 over its minutes: latencies, memory, open files, one below the other.
+//! Plots P16 over time, in stacked panels for latency, memory and open files.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use super::super::Results;
 
 const SIZE: (u32, u32) = (1000, 760);
 
-/// What each part shows: its heading and the keys of its curves with their names.
+/// Each panel's title, and the metric key and label of each of its curves.
 const PARTS: [(&str, &[(&str, &str)]); 3] = [
     ("ms until the acknowledgement", &[("p999_ms", "p99.9"), ("p99_ms", "p99")]),
     ("RSS, MB", &[("rss_mb", "RSS")]),
@@ -25,7 +25,7 @@ const COLOURS: [RGBColor; 2] = [RGBColor(210, 80, 30), RGBColor(0, 90, 160)];
 /// A curve's name and its points.
 type Curve = (&'static str, Vec<(f64, f64)>);
 
-/// Writes the plot, if a soak had windows.
+/// Writes the plot if the soak test has at least two windows.
 pub(super) fn write(path: &Path, results: &Results) -> anyhow::Result<bool> {
     let Some(line) = results.cases.first().and_then(|case| case.lines.first()) else {
         return Ok(false);
@@ -45,7 +45,7 @@ pub(super) fn write(path: &Path, results: &Results) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// Minute and value of a figure in every window.
+/// A metric's `(minute, value)` in every window.
 fn points(line: &crate::measurement::Measurement, key: &str, minutes: f64) -> Vec<(f64, f64)> {
     let values: Vec<f64> =
         (1..).map_while(|at| line.figures.get(&format!("window_{at:02}_{key}")).copied()).collect();

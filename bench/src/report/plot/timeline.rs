@@ -1,4 +1,4 @@
-//! P11 over its seconds: acknowledgements around each event, one below the other.
+//! Plots the ack rate around each P11 event, in stacked panels.
 
 use std::path::Path;
 
@@ -15,13 +15,14 @@ use crate::timeline::{BEFORE, points};
 const WIDTH: u32 = 1000;
 const HEIGHT: u32 = 200;
 
-/// Above this, what had waited comes at once; it would flatten all the rest.
+/// Upper limit of the y axis. The backlog is acknowledged in one burst, which would flatten the
+/// rest of the curve.
 const MOST: f64 = 3000.0;
 
 /// A curve's name, its colour and its points.
 type Curve = (&'static str, RGBColor, Vec<(f64, f64)>);
 
-/// Writes the plot of the first round of each case, if any has windows.
+/// Plots the first round of each case, if any case has a timeline.
 pub(super) fn write(path: &Path, results: &Results) -> anyhow::Result<bool> {
     let parts: Vec<(&str, Vec<Curve>)> = results
         .cases

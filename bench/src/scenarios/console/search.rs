@@ -1,4 +1,4 @@
-//! A search through a large topic, and what a producer notices of it.
+//! Measures a search of a large topic and its effect on producer latency.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -17,10 +17,11 @@ const SEARCHED: &str = "searched";
 const WRITTEN: &str = "written";
 const NEEDLE: &str = "needle-in-the-hay";
 
-/// Of each kind; the middle one counts, as one stall of the disk decides a window's p99.
+/// Windows with and without a search. The median counts, because one disk stall determines a
+/// window's p99.
 const WINDOWS: usize = 21;
 
-/// From one hit to the next, and from the last to the end.
+/// The distance between hits, and from the last hit to the end.
 const APART_BYTES: u64 = 100_000_000;
 
 pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
@@ -30,7 +31,7 @@ pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
     let visitor = Visitor::enter(http)?;
     let (mut quiet, mut beside) = (Vec::new(), Vec::new());
     let (mut searches, mut searching, mut first_hit) = (0, Duration::ZERO, Duration::ZERO);
-    // The machine may have taken pages back while the topic was written.
+    // Warm the page cache, which may have lost pages while the topic was written.
     (0..2).try_for_each(|_| visitor.search(SEARCHED, NEEDLE, |_| ()))?;
     for is_searched in [true, false].repeat(WINDOWS) {
         let mut producer = arena.tools().raw("produce", server.address(), WRITTEN)?;
@@ -68,7 +69,7 @@ pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
     Ok(figures.map(|(name, value)| (name.to_owned(), value)).into())
 }
 
-/// Writes the topic, with so many hits, to the disk.
+/// Writes a topic with `hits` matches and flushes it to disk.
 fn fill(arena: &Arena, server: &Server, hits: u64) -> anyhow::Result<()> {
     let mut admin = Admin::connect(server.address())?;
     admin.create_topic(SEARCHED, 4, 1, &[])?;

@@ -1,4 +1,4 @@
-//! A PostgreSQL of its own, with a log of changes.
+//! A temporary PostgreSQL server with logical replication enabled.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,12 +16,12 @@ use crate::server::{now, pause};
 
 const PASSWORD: &str = "measured";
 
-/// How long it may take to answer.
+/// Startup timeout.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// A running PostgreSQL server and its data directory.
 pub(super) struct Database {
-    /// Ends before its folder is deleted.
+    /// Declared first, so that the server stops before its directory is deleted.
     server: Option<Beside>,
     programs: PathBuf,
     folder: TempDir,
@@ -29,7 +29,8 @@ pub(super) struct Database {
 }
 
 impl Drop for Database {
-    /// It waits for its own processes then, so that their time is not taken for that of strangers.
+    /// On SIGQUIT the server reaps its children, so their CPU time is not counted as noise from
+    /// other processes.
     fn drop(&mut self) {
         if let Some(Beside(server)) = &mut self.server
             && kill_process(Pid::from_child(server), Signal::QUIT).is_ok()
@@ -44,7 +45,7 @@ impl Database {
         let releases = fs::read_dir("/usr/lib/postgresql").context("apt install postgresql")?;
         let folders = releases.flatten().map(|release| release.path().join("bin"));
         let programs = folders.max().context("apt install postgresql")?;
-        // Its own user has to reach it, wherever measurements are kept.
+        // The `postgres` user must be able to reach the directory, wherever `scratch` is.
         let is_root = rustix::process::getuid().is_root();
         let folder = if is_root { tempfile::tempdir()? } else { tempfile::tempdir_in(scratch)? };
         fs::write(folder.path().join("password"), PASSWORD)?;
@@ -77,7 +78,7 @@ impl Database {
         self.folder.path()
     }
 
-    /// One of its programs, which refuse to run as root.
+    /// A command for one of PostgreSQL's programs, which refuse to run as root.
     fn program(&self, name: &str) -> Command {
         let path = self.programs.join(name);
         let mut command = if rustix::process::getuid().is_root() {
@@ -103,7 +104,7 @@ impl Database {
         Ok(())
     }
 
-    /// Lines that say how to get in: host, port, user, password and database by the names of whoever asks.
+    /// Connection properties. `names` holds the keys for host, port, user, password and database.
     pub(super) fn settings(&self, prefix: &str, names: [&str; 5]) -> String {
         let port = self.port.to_string();
         let values = ["127.0.0.1", &port, "keld", PASSWORD, "postgres"];

@@ -1,4 +1,4 @@
-//! Typed requests over a bare connection, for what a test asks of one certain node.
+//! Sends typed requests to one specific node over a bare connection.
 
 use crate::connection::Connection;
 use anyhow::{Context, Result, ensure};
@@ -6,15 +6,15 @@ use bytes::Bytes;
 use keld_wire::{Decode, Decoder, ResponseHeader, Rpc, encode_request};
 use std::time::Duration;
 
-/// Longest time a node may take to answer.
+/// Response timeout.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(15);
 
-/// The answer of the node at `address` to a request at the highest version known here.
+/// Sends `request` to the node at `address`, using the latest stable version.
 pub fn ask<R: Rpc>(address: &str, request: R) -> Result<R::Response> {
     ask_at(address, request, R::LATEST_STABLE_VERSION)
 }
 
-/// The same at another version.
+/// Like [`ask`], with an explicit request version.
 pub fn ask_at<R: Rpc>(address: &str, request: R, version: i16) -> Result<R::Response> {
     let frame = encode_request(1, None, &request.into(), version)?;
     let frame = frame.to_bytes().context("a request without files")?;

@@ -1,4 +1,4 @@
-//! The stock clients, each by the program in `tests/` that drives it.
+//! Stock Kafka clients, each controlled through its driver program in `tests/`.
 
 use crate::driver::Driver;
 use crate::setup;
@@ -7,10 +7,10 @@ use serde_json::json;
 use std::path::Path;
 use std::process::Command;
 
-/// Every codec of Kafka, by the name that drivers use.
+/// Kafka's compression codecs, named as the drivers expect.
 pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// A client library that applications use with Kafka.
+/// A third-party Kafka client library.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Client {
     /// `kafka-clients` 4.4.0.
@@ -36,7 +36,7 @@ pub enum Client {
 }
 
 impl Client {
-    /// All of them.
+    /// All clients.
     pub const ALL: [Self; 10] = [
         Self::Java,
         Self::JavaOlder,
@@ -66,14 +66,14 @@ impl Client {
         }
     }
 
-    /// The program that drives it, started and connected to `bootstrap`.
+    /// Starts the client's driver and connects it to `bootstrap`.
     pub fn start(self, bootstrap: &str) -> Result<Driver> {
         let mut driver = self.start_unconnected()?;
         driver.try_call("connect", json!({ "bootstrap": bootstrap }))?;
         Ok(driver)
     }
 
-    /// The program that drives it, started.
+    /// Starts the client's driver without connecting it.
     pub fn start_unconnected(self) -> Result<Driver> {
         let command = match self {
             Self::Java => newest_java(&setup::java_driver()?, "Driver")?,
@@ -93,7 +93,7 @@ impl Client {
     }
 }
 
-/// A library that turns values into the bytes of records by a schema registry, and back.
+/// A serializer library that uses a schema registry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Serializer {
     /// `confluent-kafka` for Python.
@@ -102,23 +102,23 @@ pub enum Serializer {
     FranzGo,
     /// `@kafkajs/confluent-schema-registry`.
     KafkaJs,
-    /// Apicurio's for Java, in Confluent's form.
+    /// Apicurio's Java serializers, using Confluent's wire format.
     Apicurio,
-    /// Apache Avro for Java, with the schema's id in front.
+    /// Apache Avro for Java, prefixed with the schema ID.
     Avro,
 }
 
 impl Serializer {
-    /// All of them.
+    /// All serializers.
     pub const ALL: [Self; 5] =
         [Self::ConfluentPython, Self::FranzGo, Self::KafkaJs, Self::Apicurio, Self::Avro];
 
-    /// Whether it has a format: `avro`, `json` or `protobuf`.
+    /// Whether the library supports `format`: `avro`, `json` or `protobuf`.
     pub fn has(self, format: &str) -> bool {
         format == "avro" || self != Self::Avro
     }
 
-    /// The program that drives it, started and told where the registry is.
+    /// Starts the library's driver and points it at `registry`.
     pub fn start(self, registry: &str) -> Result<Driver> {
         let (name, command) = match self {
             Self::ConfluentPython => ("confluent-kafka schemas", python("schemas_driver.py")?),
@@ -135,7 +135,7 @@ impl Serializer {
     }
 }
 
-/// The program that drives Kafka's share consumer, started and connected to `bootstrap`.
+/// Starts the driver for Kafka's share consumer and connects it to `bootstrap`.
 pub fn start_share_driver(bootstrap: &str) -> Result<Driver> {
     let command = newest_java(&setup::java_share_driver()?, "ShareDriver")?;
     let mut driver = Driver::start("share consumers", command)?;
@@ -143,8 +143,7 @@ pub fn start_share_driver(bootstrap: &str) -> Result<Driver> {
     Ok(driver)
 }
 
-/// The program that drives Debian's Chromium, started with a page open: `tests/js/browser_driver.js` lists
-/// what it can do.
+/// Starts the Chromium driver and opens `url`. `tests/js/browser_driver.js` lists its commands.
 pub fn start_browser(url: &str) -> Result<Driver> {
     let chromium = setup::chromium()?;
     let mut driver = Driver::start("chromium", node("browser_driver.js")?)?;

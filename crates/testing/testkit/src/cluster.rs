@@ -1,8 +1,8 @@
-//! Several nodes of either program as one cluster, with faults between them.
+//! A cluster of Keld or Kafka nodes, with fault injection.
 //!
-//! Every way from node to node leads through a [`Network`]; tests and clients of the admin kind ask
-//! the nodes themselves. Directories outlive processes. What a test does to a node or waits for
-//! either happens or ends the test with the reason.
+//! Traffic between nodes passes through a [`Network`], while tests send admin requests directly to
+//! the nodes. Data directories outlive the processes. Methods that act on a node or wait for a
+//! condition panic with the reason if they fail.
 
 mod plan;
 mod state;
@@ -30,7 +30,7 @@ use std::thread;
 use std::time::Duration;
 use way::Way;
 
-/// Elections and starts of JVMs on a busy machine.
+/// Long enough for elections and JVM startup on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
@@ -38,11 +38,11 @@ struct Place {
     node: TestNode,
     roles: Roles,
     way: Way,
-    /// Whether it stands still or is unplugged, so that nobody should ask it.
+    /// The node is paused or unplugged, so requests to it would hang.
     is_silent: bool,
 }
 
-/// A running cluster; every process is killed when it is dropped.
+/// A running cluster. Dropping it kills every process.
 #[derive(Debug)]
 pub struct TestCluster {
     places: BTreeMap<i32, Place>,
@@ -53,7 +53,7 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Formats and starts every node, and waits until each broker is there for clients.
+    /// Formats and starts every node, and waits until all brokers appear in the metadata.
     pub fn start(plan: ClusterPlan) -> Result<Self> {
         let network = Network::default();
         let mut switch = plan.is_on_switch.then(Switch::start).transpose()?;
@@ -106,7 +106,7 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Starting a JVM takes a second, so all are started side by side.
+    /// Formats the nodes in parallel, because each JVM takes a second to start.
     fn format_all(&self) -> Result<()> {
         thread::scope(|scope| {
             let ids = self.places.keys();
@@ -128,7 +128,7 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Starts nodes side by side, since none is there for clients before the quorum is.
+    /// Starts nodes concurrently, because none serves clients until the quorum has formed.
     fn start_all(&mut self, ids: &[i32]) -> Result<()> {
         for id in ids {
             self.spawn(*id)?;
@@ -144,7 +144,7 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Starts a node without waiting; for starts that must fail, too.
+    /// Starts a node without waiting for it. Also suits starts that are expected to fail.
     pub fn spawn(&mut self, id: i32) -> Result<()> {
         let network = self.network.clone();
         let place = self.find_mut(id)?;
@@ -168,54 +168,54 @@ impl TestCluster {
         result.unwrap_or_else(|error| panic!("{error:#}"))
     }
 
-    /// The links between the nodes.
+    /// The network between the nodes.
     pub fn network(&self) -> &Network {
         &self.network
     }
 
-    /// A node.
+    /// Returns node `id`.
     #[track_caller]
     pub fn node(&self, id: i32) -> &TestNode {
         &Self::done(self.find(id)).node
     }
 
-    /// A node, for what is not done to others.
+    /// Returns node `id` mutably.
     #[track_caller]
     pub fn node_mut(&mut self, id: i32) -> &mut TestNode {
         &mut Self::done(self.find_mut(id)).node
     }
 
-    /// The ids of all brokers.
+    /// The IDs of all brokers.
     pub fn brokers(&self) -> Vec<i32> {
         let places = self.places.iter().filter(|(_, place)| place.roles.is_broker());
         places.map(|(id, _)| *id).collect()
     }
 
-    /// The ids of the brokers that run, do not stand still and are plugged in.
+    /// The IDs of the brokers that are running and are neither paused nor unplugged.
     pub fn running_brokers(&self) -> Vec<i32> {
         let runs = |place: &Place| place.node.pid().is_some() && !place.is_silent;
         let places = self.places.iter().filter(|(_, place)| place.roles.is_broker() && runs(place));
         places.map(|(id, _)| *id).collect()
     }
 
-    /// The ids of all nodes.
+    /// The IDs of all nodes.
     pub fn ids(&self) -> Vec<i32> {
         self.places.keys().copied().collect()
     }
 
-    /// Where clients begin: what every broker advertises, whether it runs or not.
+    /// Bootstrap servers: the advertised addresses of all brokers, running or not.
     pub fn bootstrap(&self) -> String {
         let brokers = self.places.values().filter(|place| place.roles.is_broker());
         brokers.map(|place| place.way.brokers()).collect::<Vec<String>>().join(",")
     }
 
-    /// Where tools for the quorum begin: what every controller advertises.
+    /// Bootstrap controllers: the advertised addresses of all controllers.
     pub fn bootstrap_controllers(&self) -> String {
         let controllers = self.places.values().filter(|place| place.roles.is_controller());
         controllers.map(|place| place.way.controllers()).collect::<Vec<String>>().join(",")
     }
 
-    /// Adds a node, formatted but not started, and returns its id.
+    /// Adds and formats a node without starting it, and returns its ID.
     #[track_caller]
     pub fn prepare_node(&mut self, plan: &NodePlan) -> i32 {
         let id = self.places.keys().last().map_or(1, |last| last + 1);
@@ -226,7 +226,7 @@ impl TestCluster {
         id
     }
 
-    /// Adds a node, starts it, waits until it is there for clients, and returns its id.
+    /// Adds and starts a node, waits until it responds, and returns its ID.
     #[track_caller]
     pub fn add_node(&mut self, plan: &NodePlan) -> i32 {
         let id = self.prepare_node(plan);
@@ -234,14 +234,14 @@ impl TestCluster {
         id
     }
 
-    /// Ends a node for good.
+    /// Stops a node and removes it from the cluster.
     #[track_caller]
     pub fn remove_node(&mut self, id: i32) {
         self.stop(id);
         self.places.remove(&id);
     }
 
-    /// `kill -9`.
+    /// Kills a node with SIGKILL.
     #[track_caller]
     pub fn kill(&mut self, id: i32) {
         self.network.set_pid(id, None);
@@ -250,7 +250,7 @@ impl TestCluster {
         place.way.forget_ports();
     }
 
-    /// A clean stop, as SIGTERM asks for.
+    /// Stops a node cleanly with SIGTERM.
     #[track_caller]
     pub fn stop(&mut self, id: i32) {
         let place = Self::done(self.find_mut(id));
@@ -259,7 +259,7 @@ impl TestCluster {
         self.network.set_pid(id, None);
     }
 
-    /// Stops a node in the middle of whatever it does.
+    /// Freezes a node with SIGSTOP.
     #[track_caller]
     pub fn pause(&mut self, id: i32) {
         let place = Self::done(self.find_mut(id));
@@ -267,7 +267,7 @@ impl TestCluster {
         place.is_silent = true;
     }
 
-    /// Lets a paused node go on.
+    /// Resumes a paused node.
     #[track_caller]
     pub fn resume(&mut self, id: i32) {
         let place = Self::done(self.find_mut(id));
@@ -279,22 +279,22 @@ impl TestCluster {
         self.switch.as_mut().context("the cluster is not on a switch")
     }
 
-    /// Takes a node's plug out of the switch: packets to it and from it are lost, whoever sends.
+    /// Unplugs a node from the switch, which drops all packets to and from it.
     #[track_caller]
     pub fn unplug(&mut self, id: i32) {
         Self::done(self.switch().and_then(|switch| switch.plug(id, false)));
         Self::done(self.find_mut(id)).is_silent = true;
     }
 
-    /// Puts it in again.
+    /// Reconnects an unplugged node.
     #[track_caller]
     pub fn plug(&mut self, id: i32) {
         Self::done(self.switch().and_then(|switch| switch.plug(id, true)));
         Self::done(self.find_mut(id)).is_silent = false;
     }
 
-    /// Loses the packets that each of some nodes sends to each of others, and no answer comes back
-    /// to what those send. Clients reach all of them.
+    /// Drops all packets from the nodes in `from` to the nodes in `to`, including responses.
+    /// Clients can still reach every node.
     #[track_caller]
     pub fn lose(&mut self, from: &[i32], to: &[i32]) {
         let switch = Self::done(self.switch());
@@ -305,43 +305,43 @@ impl TestCluster {
         }
     }
 
-    /// Loses no packets any more between nodes that are plugged in.
+    /// Undoes [`Self::lose`]. Unplugged nodes stay unplugged.
     #[track_caller]
     pub fn lose_nothing(&mut self) {
         Self::done(self.switch().and_then(Switch::heal));
     }
 
-    /// Starts a node that does not run and waits until it answers.
+    /// Starts a stopped node and waits until it responds.
     #[track_caller]
     pub fn restart(&mut self, id: i32) {
         self.restart_all(&[id]);
     }
 
-    /// Starts nodes side by side and waits until they answer.
+    /// Starts nodes concurrently and waits until they respond.
     #[track_caller]
     pub fn restart_all(&mut self, ids: &[i32]) {
         Self::done(self.start_all(ids));
     }
 
-    /// Removes all data of a node that does not run and formats it as a new one.
+    /// Deletes all data of a stopped node and formats it again.
     #[track_caller]
     pub fn wipe(&mut self, id: i32) {
         Self::done(self.find(id).and_then(|place| place.node.wipe()));
         Self::done(self.format(id));
     }
 
-    /// Gives the directory of a node that does not run to the other program, for its next start.
+    /// Makes a stopped node run `broker` on the same directory from its next start.
     #[track_caller]
     pub fn hand_over(&mut self, id: i32, broker: Broker) {
         Self::done(self.find_mut(id).and_then(|place| place.node.hand_over(broker)));
     }
 
-    /// The answer of a certain broker.
+    /// Sends a request to broker `id`.
     pub fn ask_node<R: Rpc>(&self, id: i32, request: R) -> Result<R::Response> {
         ask(&self.find(id)?.node.bootstrap(), request)
     }
 
-    /// The answer of any broker that runs.
+    /// Sends a request to each running broker in turn and returns the first response.
     pub fn ask<R: Rpc + Clone>(&self, request: R) -> Result<R::Response> {
         let mut reasons = Vec::new();
         for id in self.running_brokers() {
@@ -353,7 +353,7 @@ impl TestCluster {
         bail!("no broker answers {}: {}", R::NAME, reasons.join("; "))
     }
 
-    /// Waits until clients are told of exactly these brokers, by each of them.
+    /// Waits until the metadata of each broker in `ids` lists exactly these brokers.
     #[track_caller]
     pub fn await_brokers(&self, ids: &[i32]) {
         let wanted: BTreeSet<i32> = ids.iter().copied().collect();
@@ -369,17 +369,17 @@ impl TestCluster {
         });
     }
 
-    /// The partitions of a topic as one broker sees them now.
+    /// The current state of a topic's partitions according to broker `id`.
     pub fn partitions_seen_by(&self, id: i32, topic: &str) -> Result<Vec<PartitionState>> {
         states(self.ask_node(id, metadata_of(topic))?, topic)
     }
 
-    /// The partitions of a topic as some broker sees them now.
+    /// The current state of a topic's partitions according to any running broker.
     pub fn partitions(&self, topic: &str) -> Result<Vec<PartitionState>> {
         states(self.ask(metadata_of(topic))?, topic)
     }
 
-    /// Waits until every partition of a topic is as wanted, as some broker sees it.
+    /// Waits until a broker reports that every partition of `topic` satisfies `wanted`.
     #[track_caller]
     pub fn await_partitions(
         &self,
@@ -394,8 +394,7 @@ impl TestCluster {
         })
     }
 
-    /// Waits until every partition is led and all its replicas are in sync, as every broker that
-    /// runs sees it.
+    /// Waits until every running broker reports a leader and a full ISR for every partition.
     #[track_caller]
     pub fn await_whole(&self, topic: &str) -> Vec<PartitionState> {
         eventually_within("all replicas are in sync", PATIENCE, || {
@@ -409,7 +408,7 @@ impl TestCluster {
         })
     }
 
-    /// Waits until a partition is led, by another node than `but`, and returns the leader.
+    /// Waits until a partition has a leader other than `but`, and returns it.
     #[track_caller]
     pub fn await_leader(&self, topic: &str, partition: i32, but: Option<i32>) -> i32 {
         eventually_within("the partition is led", PATIENCE, || {
@@ -421,7 +420,7 @@ impl TestCluster {
         })
     }
 
-    /// The id of the active controller, once a broker that runs knows one that is not `but`.
+    /// Waits until there is an active controller other than `but`, and returns its ID.
     #[track_caller]
     pub fn await_controller(&self, but: Option<i32>) -> i32 {
         eventually_within("there is an active controller", PATIENCE, || {
@@ -440,7 +439,7 @@ impl TestCluster {
         })
     }
 
-    /// The bytes of a partition's log at one node, all segments after each other.
+    /// The concatenated segments of a partition's log on one node.
     pub fn log_bytes(&self, id: i32, topic: &str, partition: i32) -> Result<Vec<u8>> {
         let folder = self.log_directory(id, topic, partition)?;
         let mut segments = Vec::new();
@@ -458,7 +457,7 @@ impl TestCluster {
         Ok(bytes)
     }
 
-    /// The directory of a partition's log at one node.
+    /// The directory of a partition's log on one node.
     pub fn log_directory(&self, id: i32, topic: &str, partition: i32) -> Result<PathBuf> {
         let node = &self.find(id)?.node;
         let folder = node.log_dir().join(format!("{topic}-{partition}"));

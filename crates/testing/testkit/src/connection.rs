@@ -1,12 +1,12 @@
-//! A bare connection to a broker: frames of bytes out, frames of bytes in.
+//! A bare connection to a broker that exchanges raw frames.
 //!
-//! It knows nothing of the protocol but the length prefix, so that hostile bytes can be sent too.
+//! It handles only the length prefix, so tests can also send malformed requests.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// An answer larger than this is a fault of the broker, not something to allocate.
+/// A larger response indicates a broker bug and is not allocated.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 
 /// A TCP connection that reads and writes whole frames.
@@ -16,13 +16,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to `host:port`; every read has a deadline of half a minute.
+    /// Connects to `host:port`, with a 30-second read and write timeout.
     pub fn open(bootstrap: &str) -> io::Result<Self> {
         Self::over(TcpStream::connect(bootstrap)?)
     }
 
-    /// Connects to an address of this machine's loopback from another one of it: to the broker that
-    /// is another host.
+    /// Connects to a loopback address from the loopback address `source`, so that the broker sees a
+    /// different client host.
     pub fn open_from(source: Ipv4Addr, bootstrap: &str) -> io::Result<Self> {
         use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
         let broker: SocketAddr = bootstrap
@@ -42,7 +42,7 @@ impl Connection {
         Ok(Self { stream })
     }
 
-    /// Sends bytes as they are, without a length.
+    /// Sends bytes without a length prefix.
     pub fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)
     }
@@ -56,7 +56,7 @@ impl Connection {
         self.stream.write_all(&frame)
     }
 
-    /// Reads one frame; `UnexpectedEof` when the broker closed the connection.
+    /// Reads one frame. Fails with `UnexpectedEof` if the broker closed the connection.
     pub fn receive(&mut self) -> io::Result<Vec<u8>> {
         let mut prefix = [0_u8; 4];
         self.stream.read_exact(&mut prefix)?;
@@ -69,23 +69,23 @@ impl Connection {
         Ok(body)
     }
 
-    /// Sends one frame and reads the answer.
+    /// Sends one frame and reads the response.
     pub fn exchange(&mut self, body: &[u8]) -> io::Result<Vec<u8>> {
         self.send(body)?;
         self.receive()
     }
 
-    /// Says that nothing more will be sent.
+    /// Shuts down the write half of the connection.
     pub fn finish(&mut self) -> io::Result<()> {
         self.stream.shutdown(Shutdown::Write)
     }
 
-    /// Changes the deadline of reads.
+    /// Sets the read timeout.
     pub fn read_timeout(&mut self, timeout: Duration) -> io::Result<()> {
         self.stream.set_read_timeout(Some(timeout))
     }
 
-    /// The bytes of an ApiVersions request, version 0: what a client sends first.
+    /// Encodes an ApiVersions v0 request, the first request a client sends.
     pub fn api_versions_request(correlation_id: i32) -> Vec<u8> {
         let mut body = vec![0, 18, 0, 0];
         body.extend_from_slice(&correlation_id.to_be_bytes());
@@ -93,7 +93,7 @@ impl Connection {
         body
     }
 
-    /// Whether the broker answers an ApiVersions request on this connection without an error.
+    /// Checks that an ApiVersions request succeeds on this connection.
     pub fn answers(&mut self) -> io::Result<()> {
         let answer = self.exchange(&Self::api_versions_request(77))?;
         match answer.get(..6) {

@@ -1,6 +1,6 @@
-//! A client program as a process: one JSON command a line in, one JSON answer a line out.
+//! A client program in a child process, controlled with one JSON command and response per line.
 //!
-//! `tests/README.md` lists the commands; every client's program speaks the same ones.
+//! All drivers share the commands listed in `tests/README.md`.
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -12,23 +12,23 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Longest time a command may take; every driver has shorter ones of its own.
+/// Timeout for one command. Each driver has shorter timeouts of its own.
 const CALL_DEADLINE: Duration = Duration::from_secs(90);
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DriverError {
-    /// The client library said no; the text names the error as the library calls it.
+    /// The client library returned an error, given in the library's own words.
     #[error("{0}")]
     Client(String),
-    /// The program ended or did not answer in time.
+    /// The program exited or timed out.
     #[error("driver {name} gave no answer to {op}: {reason}")]
     Lost {
-        /// Program.
+        /// The driver's name.
         name: String,
-        /// Command.
+        /// The command that got no response.
         op: String,
-        /// What was seen instead.
+        /// What happened instead.
         reason: String,
     },
 }
@@ -60,7 +60,7 @@ impl Driver {
         let (sender, answers) = channel();
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                // Programs' libraries print other lines too; answers are the JSON objects.
+                // Libraries also print to standard output, so keep only JSON objects.
                 if line.starts_with('{') && sender.send(line).is_err() {
                     return;
                 }
@@ -140,14 +140,14 @@ impl Driver {
         text.get(start..).unwrap_or_default().to_owned()
     }
 
-    /// Kills the program at once, as a crash would.
+    /// Kills the program to simulate a crash.
     pub fn kill(mut self) {
         self.end();
     }
 
     fn end(&mut self) {
         self.stdin = None;
-        // It may have ended by itself; both calls then say so, and that is fine.
+        // Errors are expected if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,17 +1,17 @@
-//! Bytes as hexadecimal text, the form in which drivers exchange keys, values and headers.
+//! Hexadecimal encoding, which drivers use for keys, values and headers.
 
 use std::fmt::Write as _;
 
-/// The bytes as lower-case hexadecimal digits.
+/// Encodes bytes as lowercase hexadecimal.
 pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        // Writing to a string cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, "{byte:02x}");
         text
     })
 }
 
-/// The bytes that hexadecimal digits stand for; `None` where the text is not hexadecimal.
+/// Decodes hexadecimal text. Returns `None` if it is invalid.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     if !text.len().is_multiple_of(2) || !text.is_ascii() {
         return None;

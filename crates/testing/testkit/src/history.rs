@@ -1,143 +1,142 @@
-//! What producers were told and what readers were given, and whether the two go together.
+//! Checks the records that consumers received against the acks that producers received.
 //!
-//! Producers number their records by partition, so a record says where it must be. A history is
-//! good when every reader got each acknowledged record once, at the offset that was acknowledged,
-//! in the order in which its producer sent it, and nothing that nobody sent; and when no two
-//! readers were given different records at one offset. A record whose fate its producer was not
-//! told may be there once, or not.
+//! Producers number their records per partition. A history is valid if every consumer received each
+//! acknowledged record once, at the acknowledged offset and in producer order, no consumer received
+//! a record that was never sent, and all consumers agree on the record at each offset. An
+//! unacknowledged record may appear once or not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A record by where it belongs: its producer, partition and number.
+/// A producer and partition pair, within which records are numbered.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Sender {
     /// The producer's name, without spaces.
     pub producer: String,
-    /// The partition it was sent to.
+    /// The partition that it sends to.
     pub partition: i32,
 }
 
 impl Sender {
-    /// A producer's row in a partition.
+    /// Creates the sender for `producer` and `partition`.
     pub fn new(producer: &str, partition: i32) -> Self {
         Self { producer: producer.to_owned(), partition }
     }
 }
 
-/// A record that its producer was told is safe.
+/// A record that the broker acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Acknowledged {
-    /// Who sent it and where to.
+    /// The producer and partition.
     pub sender: Sender,
-    /// Its number among the sender's records in that partition, from 0.
+    /// The record's number within its sender, starting at 0.
     pub sequence: u64,
-    /// The offset it was given; `None` where the client was told only that it is there already.
+    /// The acknowledged offset, or `None` if the broker only reported a duplicate.
     pub offset: Option<i64>,
-    /// When the producer heard of it, in milliseconds.
+    /// The time of the ack, in milliseconds.
     pub at_ms: u64,
 }
 
-/// A record as a reader was given it.
+/// A record that a consumer received.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Received {
-    /// Its partition.
+    /// The record's partition.
     pub partition: i32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Its value: `producer partition sequence`, and what else follows after a space.
+    /// The value: `producer partition sequence`, optionally followed by a space and more text.
     pub value: String,
 }
 
-/// Everything one reader was given, in its order, from the start of each partition to the end.
+/// Everything that one consumer received, from the start to the end of each partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reading {
-    /// The reader's name.
+    /// The consumer's name.
     pub reader: String,
-    /// Its records.
+    /// The records, in the order received.
     pub records: Vec<Received>,
 }
 
-/// What happened in a test.
+/// The observations of all producers and consumers in a test.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct History {
-    /// How many records each sender sent; their numbers are below that.
+    /// The number of records that each sender sent.
     pub sent: BTreeMap<Sender, u64>,
-    /// What producers were told is safe.
+    /// All acknowledged records.
     pub acknowledged: Vec<Acknowledged>,
-    /// What readers were given.
+    /// The records that each consumer received.
     pub readings: Vec<Reading>,
 }
 
-/// Something that must not be.
+/// A violated delivery guarantee.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Violation {
-    /// An acknowledged record that a reader never got.
+    /// A consumer never received an acknowledged record.
     Lost {
-        /// Who did not get it.
+        /// The consumer.
         reader: String,
         /// The record.
         record: Acknowledged,
     },
-    /// An acknowledged record that a reader got, but at another offset.
+    /// A consumer received a record at an offset other than the acknowledged one.
     Moved {
-        /// Who found it elsewhere.
+        /// The consumer.
         reader: String,
         /// The record.
         record: Acknowledged,
-        /// Where it was.
+        /// The offset at which it was received.
         found: i64,
     },
-    /// A record that a reader got at two offsets.
+    /// A consumer received the same record at two offsets.
     Duplicated {
-        /// Who got it twice.
+        /// The consumer.
         reader: String,
-        /// Whose it is.
+        /// The record's sender.
         sender: Sender,
-        /// Its number.
+        /// The record's number.
         sequence: u64,
-        /// Where it was.
+        /// Both offsets.
         offsets: [i64; 2],
     },
-    /// A record after a later one of its sender.
+    /// A consumer received a record after a later record of the same sender.
     Reordered {
-        /// Who got them so.
+        /// The consumer.
         reader: String,
-        /// Whose they are.
+        /// The records' sender.
         sender: Sender,
-        /// The later record's number, then that of the earlier one, in the order they came in.
+        /// Both record numbers, in the order received.
         sequences: [u64; 2],
     },
-    /// A record that nobody sent.
+    /// A consumer received a record that was never sent.
     Invented {
-        /// Who got it.
+        /// The consumer.
         reader: String,
         /// The record.
         record: Received,
     },
-    /// A record whose offset is not above that of the one before.
+    /// A record's offset is not greater than the previous record's.
     NotAscending {
-        /// Who got them so.
+        /// The consumer.
         reader: String,
         /// The partition.
         partition: i32,
-        /// The offsets in the order they came in.
+        /// Both offsets, in the order received.
         offsets: [i64; 2],
     },
-    /// Two readers that were given different things at one offset.
+    /// Two consumers disagree about the record at an offset.
     Disagreement {
-        /// The two.
+        /// The two consumers.
         readers: [String; 2],
         /// The partition.
         partition: i32,
         /// The offset.
         offset: i64,
     },
-    /// Records of two senders, or two of one, that were acknowledged at one offset.
+    /// Two records were acknowledged at the same offset.
     AcknowledgedTwice {
-        /// The first.
+        /// The first record.
         first: Acknowledged,
-        /// The other.
+        /// The second record.
         second: Acknowledged,
     },
 }
@@ -148,22 +147,22 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The longest time in which a sender was told of no record, between two of which it was told.
+/// The longest gap between two consecutive acks of a sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Silence {
-    /// Who.
+    /// The sender.
     pub sender: Sender,
-    /// From when on.
+    /// The start of the gap.
     pub from_ms: u64,
-    /// How long.
+    /// The length of the gap.
     pub length_ms: u64,
 }
 
-/// Where each record came in first.
+/// The offset at which each record was first received.
 type Found = BTreeMap<(Sender, u64), i64>;
 
 impl History {
-    /// Everything that is wrong, in no certain order; empty for a good history.
+    /// Returns all violations in no particular order. A valid history has none.
     pub fn violations(&self) -> Vec<Violation> {
         let mut violations = self.acknowledged_twice();
         for reading in &self.readings {
@@ -186,7 +185,7 @@ impl History {
         violations
     }
 
-    /// The longest silence of each sender that was told of two records at least.
+    /// The longest ack gap of each sender that has at least two acks.
     pub fn silences(&self) -> Vec<Silence> {
         let mut times: BTreeMap<&Sender, Vec<u64>> = BTreeMap::new();
         for record in &self.acknowledged {
@@ -201,7 +200,7 @@ impl History {
         times.into_iter().filter_map(longest).collect()
     }
 
-    /// The longest silence of all.
+    /// The longest ack gap of any sender.
     pub fn longest_silence(&self) -> Option<Silence> {
         self.silences().into_iter().max_by_key(|silence| silence.length_ms)
     }
@@ -220,7 +219,7 @@ impl History {
         violations
     }
 
-    /// Goes over what one reader was given; returns where each record that was sent is.
+    /// Checks one consumer's records and returns the offset of each record that was really sent.
     fn examine(&self, reading: &Reading, violations: &mut Vec<Violation>) -> Found {
         let reader = || reading.reader.clone();
         let mut found = Found::new();
@@ -254,7 +253,7 @@ impl History {
         found
     }
 
-    /// Who sent a record, if anybody did.
+    /// Returns the record's sender and number, or `None` if it was never sent.
     fn origin(&self, record: &Received) -> Option<(Sender, u64)> {
         let mut words = record.value.split(' ');
         let producer = words.next()?;
@@ -266,7 +265,7 @@ impl History {
     }
 }
 
-/// What two readers were given must be the same.
+/// Reports every offset at which two consumers disagree.
 fn compare(first: &Reading, second: &Reading, violations: &mut Vec<Violation>) {
     let [one, two] = [first, second].map(|reading| {
         let place = |record: &Received| ((record.partition, record.offset), record.value.clone());

@@ -1,9 +1,8 @@
-//! Real processes for tests: nodes of Keld and of Apache Kafka, stock clients, comparisons.
+//! A test harness that runs Keld nodes, Apache Kafka nodes and stock clients as real processes.
 //!
-//! Everything here talks to real processes over real sockets, so it uses the real clock and real
-//! threads; it never waits for time to pass, only for a condition, with a deadline.
-//! [`setup`] installs what the suites need with the projects' own lock files and fails with the
-//! command's own words when it cannot: a missing client is never a skipped test.
+//! It uses real sockets, threads and time. It waits only for conditions, with a deadline, and never
+//! for a fixed time. [`setup`] installs the suites' dependencies from lock files and fails with the
+//! installer's output, so a missing client never causes a skipped test.
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stderr,

@@ -1,9 +1,9 @@
-//! A node's place in a cluster: its id, its roles, and how the others find it.
+//! A node's cluster membership: its ID, roles and advertised addresses.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
-/// What a node does.
+/// A node's `process.roles`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Roles {
     /// Broker and controller in one process.
@@ -26,25 +26,25 @@ impl Roles {
     }
 }
 
-/// A node's place in a cluster.
+/// A node's identity and addresses within a cluster.
 #[derive(Clone, Debug)]
 pub struct Member {
     /// `node.id`.
     pub id: i32,
     /// `process.roles`.
     pub roles: Roles,
-    /// What it listens on and others are told.
+    /// The address that the node listens on and advertises.
     pub address: Ipv4Addr,
-    /// Port that others are told for the listener of brokers.
+    /// The advertised port of the broker listener.
     pub advertised_port: u16,
-    /// Port that others are told for the listener of controllers.
+    /// The advertised port of the controller listener.
     pub advertised_controller_port: u16,
-    /// The line of `server.properties` that says who the voters are or where they are found.
+    /// The `server.properties` line that lists the voters or the quorum's bootstrap servers.
     pub quorum: String,
 }
 
 impl Member {
-    /// The only node of its cluster, which advertises the ports that it listens on.
+    /// The member of a single-node cluster, which advertises the ports that it listens on.
     pub(crate) fn alone(port: u16, controller_port: u16) -> Self {
         Self {
             id: 1,
@@ -56,7 +56,7 @@ impl Member {
         }
     }
 
-    /// The lines of `server.properties` that follow from it, of a node that listens on these ports.
+    /// The `server.properties` lines for this member when it listens on the given ports.
     pub(crate) fn properties(&self, port: u16, controller_port: u16) -> String {
         let address = self.address;
         let (mut roles, mut listeners, mut advertised) = (Vec::new(), Vec::new(), Vec::new());
@@ -69,7 +69,7 @@ impl Member {
             let told = self.advertised_controller_port;
             roles.push("controller");
             listeners.push(format!("CONTROLLER://{address}:{controller_port}"));
-            // What is listened on is advertised without saying so.
+            // The listening address is advertised by default.
             if told != controller_port {
                 advertised.push(format!("CONTROLLER://{address}:{told}"));
             }
@@ -82,7 +82,7 @@ impl Member {
             listeners.join(",")
         );
         if !advertised.is_empty() {
-            // Writing to a string cannot fail.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(text, "advertised.listeners={}", advertised.join(","));
         }
         text

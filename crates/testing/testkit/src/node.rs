@@ -1,6 +1,6 @@
-//! A node as a process: Keld or Apache Kafka by one `server.properties`, on free ports.
+//! A Keld or Apache Kafka process on free ports, configured by one `server.properties`.
 //!
-//! The directory outlives the process, so that one program can take over what the other left.
+//! The directory outlives the process, so each implementation can take over the other's data.
 
 use crate::connection::Connection;
 use crate::member::{Member, Roles};
@@ -19,19 +19,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// The cluster id of every node that the suites start.
+/// The cluster ID of every test node.
 pub const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// How often a start is tried again when another process took the port in between.
+/// Start attempts, in case another process takes a chosen port first.
 const PORT_ATTEMPTS: u32 = 5;
 
-/// How long a node may take to answer.
+/// Timeout for a starting node's first response.
 const START_DEADLINE: Duration = Duration::from_secs(90);
 
-/// How long a node may take to stop cleanly.
+/// Timeout for a clean shutdown.
 const STOP_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Which program the node runs.
+/// The broker implementation that a node runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Broker {
     /// This project's binary, dev profile.
@@ -43,8 +43,7 @@ pub enum Broker {
 }
 
 impl Broker {
-    /// What the suites run against: Keld, or what `KELD_TEST_BROKER` says, by which the suites
-    /// themselves are tried on the original.
+    /// Returns Keld, or Kafka if `KELD_TEST_BROKER=kafka`, which validates the suites themselves.
     pub fn under_test() -> Self {
         match std::env::var("KELD_TEST_BROKER").as_deref() {
             Ok("kafka") => Self::Kafka,
@@ -53,33 +52,33 @@ impl Broker {
     }
 }
 
-/// What differs from the usual node.
+/// Overrides of the default test node configuration.
 #[derive(Clone, Default, Debug)]
 pub struct NodeOptions {
-    /// Lines of `server.properties` after the usual ones; a later line wins.
+    /// Lines appended to `server.properties`. A later line overrides an earlier one.
     pub properties: Vec<(String, String)>,
     /// Number of data directories; 0 means 1.
     pub log_dirs: usize,
     /// Puts the last data directory on a small volume of its own.
     pub small_disk: Option<SmallDisk>,
-    /// The node's place among several; alone it is node 1 with both roles.
+    /// The node's cluster membership. The default is a single node 1 with both roles.
     pub member: Option<Member>,
-    /// The network namespace that it runs in, at the member's address.
+    /// The network namespace to run in, at the member's address.
     pub space: Option<Space>,
 }
 
-/// A volume that only the node's process sees, in a mount namespace of its own (and a user
-/// namespace, where the tests do not run as root). Gone when the process ends.
+/// A tmpfs volume in the node's own mount namespace, which disappears when the process exits. Tests
+/// that do not run as root also use a user namespace.
 #[derive(Clone, Copy, Debug)]
 pub struct SmallDisk {
-    /// Its size.
+    /// The size of the volume.
     pub megabytes: u32,
-    /// Of which a file takes so much until [`TestNode::free_space`].
+    /// The size of a filler file, which [`TestNode::free_space`] deletes.
     pub filler_megabytes: u32,
 }
 
 impl SmallDisk {
-    /// Mounts a volume with the formatted directory and the filler on it, then becomes the node.
+    /// Mounts the volume, adds the formatted directory and the filler, then executes the node.
     const SCRIPT: &str = r#"set -e
 mount -t tmpfs -o "size=$3m" keld-test "$2"
 mkdir "$2/data"
@@ -90,7 +89,7 @@ shift 4
 exec "$@"
 "#;
 
-    /// `node` on the volume, whose place is the empty folder `volume`.
+    /// Wraps `node` so that `directory` is on a small volume mounted at `volume`.
     fn around(self, node: &Command, directory: &Path, volume: &Path) -> Result<Command> {
         fs::create_dir_all(volume)?;
         let mut command = Command::new("unshare");
@@ -108,7 +107,7 @@ exec "$@"
 }
 
 impl NodeOptions {
-    /// One more line of `server.properties`.
+    /// Appends a line to `server.properties`.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Self {
         self.properties.push((key.to_owned(), value.to_owned()));
@@ -116,7 +115,7 @@ impl NodeOptions {
     }
 }
 
-/// A node of one of the two programs; killed when dropped.
+/// A Keld or Kafka node. Dropping it kills the process.
 #[derive(Debug)]
 pub struct TestNode {
     broker: Broker,
@@ -128,29 +127,29 @@ pub struct TestNode {
 }
 
 impl TestNode {
-    /// Keld, formatted and answering.
+    /// Formats and starts a Keld node.
     pub fn keld() -> Result<Self> {
         Self::started(Broker::Keld, NodeOptions::default())
     }
 
-    /// Apache Kafka, formatted and answering.
+    /// Formats and starts an Apache Kafka node.
     pub fn kafka() -> Result<Self> {
         Self::started(Broker::Kafka, NodeOptions::default())
     }
 
-    /// The broker under test (see [`Broker::under_test`]), formatted and answering.
+    /// Formats and starts a node of [`Broker::under_test`].
     pub fn under_test() -> Result<Self> {
         Self::started(Broker::under_test(), NodeOptions::default())
     }
 
-    /// A node with options, formatted and answering.
+    /// Formats and starts a node, and waits until it responds.
     pub fn started(broker: Broker, options: NodeOptions) -> Result<Self> {
         let mut node = Self::formatted(broker, options)?;
         node.start()?;
         Ok(node)
     }
 
-    /// A node with options, formatted but not started.
+    /// Formats a node without starting it.
     pub fn formatted(broker: Broker, options: NodeOptions) -> Result<Self> {
         let mut node = Self::prepared(broker, options)?;
         node.pick_ports()?;
@@ -159,7 +158,7 @@ impl TestNode {
         Ok(node)
     }
 
-    /// A node with `server.properties` written, but not formatted.
+    /// Writes a node's `server.properties` without formatting it.
     pub fn prepared(broker: Broker, options: NodeOptions) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("keld-test-").tempdir()?;
         let mut node = Self {
@@ -194,8 +193,8 @@ impl TestNode {
         Ok((output.status, text))
     }
 
-    /// Starts the process and waits until it answers ApiVersions. Ports stay as they were; where
-    /// another process took one meanwhile, others are picked.
+    /// Starts the process and waits until it responds to ApiVersions. The node keeps its ports
+    /// unless another process has taken one.
     pub fn start(&mut self) -> Result<()> {
         for _ in 0..PORT_ATTEMPTS {
             self.spawn()?;
@@ -206,8 +205,8 @@ impl TestNode {
         bail!("{:?}: no free port in {PORT_ATTEMPTS} attempts", self.broker)
     }
 
-    /// Waits until a process that was spawned answers. When it does not because another process
-    /// took one of its ports, other ones are picked, and the answer is no.
+    /// Waits until the spawned process responds. If another process took one of its ports, picks
+    /// new ports and returns `false`.
     pub fn has_started(&mut self) -> Result<bool> {
         let Err(error) = self.wait_until_ready() else { return Ok(true) };
         self.kill();
@@ -219,7 +218,7 @@ impl TestNode {
         Ok(false)
     }
 
-    /// Starts the process without waiting; for starts that must fail.
+    /// Starts the process without waiting for it. Suits starts that are expected to fail.
     pub fn spawn(&mut self) -> Result<()> {
         let log = File::create(self.output_file())?;
         let mut command = match self.broker {
@@ -251,7 +250,7 @@ impl TestNode {
         Ok(())
     }
 
-    /// Waits for a process that must end by itself.
+    /// Waits for the process to exit on its own.
     pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
         let child = self.child.as_mut().context("the node does not run")?;
         let status = eventually_within("the node ends", STOP_DEADLINE, || {
@@ -279,11 +278,11 @@ impl TestNode {
         }
     }
 
-    /// Asks the process to stop and waits until it has.
+    /// Sends SIGTERM and waits for a clean exit.
     pub fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         let status = self.wait_for_exit()?;
-        // A JVM that ends by SIGTERM reports 143.
+        // A JVM exits with status 143 on SIGTERM.
         ensure!(
             status.success() || status.code() == Some(143),
             "{:?} stopped with {status}:\n{}",
@@ -303,13 +302,13 @@ impl TestNode {
     /// Kills the process at once (`kill -9`); nothing is flushed.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended by itself; both calls then say so, and that is fine.
+            // Errors are expected if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// The same directory, ports and properties under the other program; the process must be
+    /// Starts `broker` with the same directory, ports and properties. The current process must be
     /// stopped or killed first.
     pub fn taken_over_by(mut self, broker: Broker) -> Result<Self> {
         self.hand_over(broker)?;
@@ -317,14 +316,14 @@ impl TestNode {
         Ok(self)
     }
 
-    /// As [`Self::taken_over_by`], for the next start.
+    /// Like [`Self::taken_over_by`], but takes effect at the next start.
     pub fn hand_over(&mut self, broker: Broker) -> Result<()> {
         ensure!(self.child.is_none(), "the node still runs");
         self.broker = broker;
         self.write_properties()
     }
 
-    /// Removes every data directory; the process must not run.
+    /// Removes every data directory. The process must be stopped.
     pub fn wipe(&self) -> Result<()> {
         ensure!(self.child.is_none(), "the node still runs");
         for directory in self.log_dirs() {
@@ -340,12 +339,12 @@ impl TestNode {
         self.write_properties()
     }
 
-    /// `host:port` of the listener for clients.
+    /// `host:port` of the client listener.
     pub fn bootstrap(&self) -> String {
         format!("{}:{}", self.address(), self.port)
     }
 
-    /// Port of the listener for clients.
+    /// Port of the client listener.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -364,22 +363,21 @@ impl TestNode {
         self.options.member.as_ref().map_or(Ipv4Addr::LOCALHOST, |member| member.address)
     }
 
-    /// The program it runs.
+    /// The broker implementation.
     pub fn broker(&self) -> Broker {
         self.broker
     }
 
-    /// The process id, while it runs.
+    /// The PID, if the node is running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// The node's own folder.
+    /// The node's temporary directory.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// The data directories.
     fn log_dirs(&self) -> Vec<PathBuf> {
         let count = self.options.log_dirs.max(1);
         (0..count).map(|index| self.directory.path().join(format!("log{index}"))).collect()
@@ -390,13 +388,13 @@ impl TestNode {
         self.directory.path().join("log0")
     }
 
-    /// The last data directory, which lies on the small volume where there is one.
+    /// The last data directory, which is on the small volume if there is one.
     pub fn small_directory(&self) -> PathBuf {
         let last = self.options.log_dirs.max(1) - 1;
         self.directory.path().join(format!("log{last}"))
     }
 
-    /// Whether its data is on a volume that only its process sees.
+    /// Whether the node has a [`SmallDisk`].
     pub fn has_small_disk(&self) -> bool {
         self.options.small_disk.is_some()
     }
@@ -405,7 +403,7 @@ impl TestNode {
         self.directory.path().join("volume")
     }
 
-    /// The path of a file as the node's process sees it, for those who see other volumes.
+    /// Translates a path in the node's mount namespace into one that other processes can open.
     pub fn seen_by_node(&self, path: &Path) -> Result<PathBuf> {
         let pid = self.pid().context("the node does not run")?;
         let within = path.strip_prefix("/").context("an absolute path")?;
@@ -427,7 +425,7 @@ impl TestNode {
         self.directory.path().join("output.txt")
     }
 
-    /// What the process wrote to its standard output and error.
+    /// The process's standard output and standard error.
     pub fn output(&self) -> String {
         fs::read_to_string(self.output_file()).unwrap_or_default()
     }
@@ -485,7 +483,7 @@ impl Drop for TestNode {
     }
 }
 
-/// A JVM with Apache Kafka's jars, small and quick to start.
+/// A `java` command with the jars of the Kafka version that `broker` needs.
 fn java(broker: Broker) -> Result<Command> {
     match broker {
         Broker::OlderKafka => Ok(crate::jvm::java(512, setup::older_server_jars()?.join("*"))),

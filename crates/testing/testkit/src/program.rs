@@ -1,5 +1,5 @@
-//! A program that others made, in a JVM of its own: Kafka's copier, Connect, an application of Streams,
-//! Apache Flink.
+//! Third-party programs that each run in their own JVM: Kafka's copier, Connect, Streams
+//! applications and Apache Flink.
 
 use crate::jvm::{java, java_with_kafka};
 use crate::setup;
@@ -14,7 +14,8 @@ const WORKER: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
 
 const HEAP_MB: u32 = 384;
 
-/// A running program; killed when dropped, and its last words are shown when the test failed.
+/// A running program. Dropping it kills the process and, if the test failed, prints its last
+/// output.
 #[derive(Debug)]
 pub struct Program {
     name: String,
@@ -23,26 +24,26 @@ pub struct Program {
 }
 
 impl Program {
-    /// Runs the `main` of a class of Kafka, of Streams' tests or of `tests/java`.
+    /// Runs the `main` method of a class from Kafka, the Streams tests or `tests/java`.
     pub fn start(main: &str, arguments: &[&str]) -> Result<Self> {
         let others = [&*setup::programs()?, &setup::program_jars()?.join("*")];
         Self::run(java_with_kafka(HEAP_MB, &others)?, main, arguments)
     }
 
-    /// Runs a worker of Kafka Connect with Kafka's own connectors.
+    /// Runs a Kafka Connect worker with Kafka's own connectors.
     pub fn connect(settings: &str) -> Result<Self> {
         let class_path = setup::connector_jars()?.join("*").display().to_string();
         Self::run(java(HEAP_MB, class_path), WORKER, &[settings])
     }
 
-    /// The same with Debezium's connector for PostgreSQL.
+    /// Runs a Kafka Connect worker with Debezium's PostgreSQL connector.
     pub fn debezium(settings: &str) -> Result<Self> {
         let jars = [setup::connector_jars()?, setup::debezium_jars()?];
         let class_path = jars.map(|jars| jars.join("*").display().to_string()).join(":");
         Self::run(java(HEAP_MB, class_path), WORKER, &[settings])
     }
 
-    /// Runs statements of SQL in Apache Flink, whose checkpoints are in a folder.
+    /// Runs SQL statements in Apache Flink, with checkpoints in `folder`.
     pub fn flink(folder: &str, statements: &[String]) -> Result<Self> {
         let (jars, classes) = (setup::flink_jars()?.join("*"), setup::flink_sql()?);
         let class_path = format!("{}:{}", classes.display(), jars.display());
@@ -51,7 +52,7 @@ impl Program {
         Self::run(java(HEAP_MB, class_path), "FlinkSql", &arguments)
     }
 
-    /// Runs OpenSearch with its data in a folder.
+    /// Runs OpenSearch with its data in `folder`.
     pub fn search(folder: &str, port: &str) -> Result<Self> {
         Self::run(java(HEAP_MB, setup::java_events()?), "Search", &[folder, port])
     }
@@ -64,12 +65,12 @@ impl Program {
         Ok(Self { name: main.to_owned(), child, directory })
     }
 
-    /// How it ended, if it has.
+    /// The exit status, if the program has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Waits until it ends by itself.
+    /// Waits up to `patience` for the program to exit.
     pub fn wait(&mut self, patience: Duration) -> Result<ExitStatus> {
         let child = &mut self.child;
         let ended = try_within(patience, || child.try_wait().ok().flatten());
@@ -78,19 +79,19 @@ impl Program {
         })
     }
 
-    /// Kills it at once.
+    /// Kills the program.
     pub fn kill(mut self) {
         self.end();
     }
 
-    /// What it has written.
+    /// The program's standard output and standard error.
     pub fn output(&self) -> String {
         let text = fs::read(self.directory.path().join("output.txt")).unwrap_or_default();
         String::from_utf8_lossy(&text).into_owned()
     }
 
     fn end(&mut self) {
-        // It may have ended by itself; both calls then say so, and that is fine.
+        // Errors are expected if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -101,7 +102,7 @@ impl Drop for Program {
         self.end();
         if std::thread::panicking() {
             let output = self.output();
-            // What calls what says less than what went wrong.
+            // Skip stack frames, which would crowd out the error messages.
             let words = output.lines().filter(|line| !line.starts_with("\tat "));
             let tail: Vec<&str> = words.rev().take(60).collect();
             let tail: Vec<&str> = tail.into_iter().rev().collect();

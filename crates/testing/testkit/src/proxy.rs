@@ -1,12 +1,12 @@
-//! The network between nodes: a TCP proxy in front of each listener, through which faults come.
+//! Injects network faults through a TCP proxy in front of each listener.
 //!
-//! A listener's proxy keeps its port for as long as the cluster is there, so a node can be told of
-//! the others before any of them runs, and may come back on another port of its own. Which node
-//! made a connection is asked of the kernel: whose socket it is. So a link has two ends and two
-//! directions, though a node advertises one address to everybody.
+//! A proxy keeps its port for the cluster's lifetime, so nodes can be configured before any of them
+//! runs and can restart on a different port. The proxy asks the kernel which process owns the
+//! connecting socket. Faults can therefore target one direction between two nodes, although each
+//! node advertises a single address.
 //!
-//! A cut holds bytes back, as lost packets do: nobody is told, nothing is dropped, and once the cut
-//! is healed the connection goes on, unless one side gave it up meanwhile.
+//! A cut holds bytes back, like packet loss: neither side is notified and no data is dropped. After
+//! healing, the connection continues unless one side has closed it.
 
 mod owner;
 
@@ -20,13 +20,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// Bytes that a direction of a connection holds back.
+/// Buffer size for each direction of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Who made a connection: a node by its id, or `None`, a client.
+/// The ID of the node that opened a connection, or `None` for a client.
 type Source = Option<i32>;
 
-/// The links between the nodes of a cluster. What is not between two nodes is never held back.
+/// The links between the nodes of a cluster. Client traffic is never held back.
 #[derive(Clone, Debug, Default)]
 pub struct Network(Arc<Shared>);
 
@@ -38,18 +38,18 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The processes of the nodes that run.
+    /// The PID of each running node.
     pids: BTreeMap<i32, u32>,
-    /// Directions in which nothing passes.
+    /// Blocked directions, as `(from, to)`.
     cut: BTreeSet<(i32, i32)>,
-    /// How long bytes between two nodes are on their way.
+    /// One-way delay between nodes.
     delay: Duration,
     open: BTreeMap<u64, Open>,
     next: u64,
     is_closed: bool,
 }
 
-/// A connection between two sockets, one of which a node or client made.
+/// A proxied connection.
 #[derive(Debug)]
 struct Open {
     source: Source,
@@ -60,19 +60,19 @@ struct Open {
 impl Open {
     fn reset(&self) {
         for socket in &self.sockets {
-            // A socket that is closed already is what is wanted.
+            // An error means that the socket is already closed.
             let _ = socket.shutdown(Shutdown::Both);
         }
     }
 }
 
 impl Network {
-    /// Holds back what `from` sends to `to`, answers included.
+    /// Holds back everything that `from` sends to `to`, including responses.
     pub fn cut(&self, from: i32, to: i32) {
         self.lock().cut.insert((from, to));
     }
 
-    /// Holds back what `node` sends to each of `others`, or what they send to it, or both.
+    /// Holds back traffic from `node` to `others` if `sends`, and from them to it if `receives`.
     pub fn isolate(&self, node: i32, others: &[i32], sends: bool, receives: bool) {
         let mut state = self.lock();
         for other in others.iter().copied().filter(|other| *other != node) {
@@ -85,12 +85,12 @@ impl Network {
         }
     }
 
-    /// Bytes between nodes take so long from now on, each way.
+    /// Sets the one-way delay between nodes.
     pub fn delay(&self, delay: Duration) {
         self.lock().delay = delay;
     }
 
-    /// Everything passes again, at once.
+    /// Removes all cuts and the delay.
     pub fn heal(&self) {
         let mut state = self.lock();
         state.cut.clear();
@@ -99,14 +99,14 @@ impl Network {
         self.0.changed.notify_all();
     }
 
-    /// Ends every connection between two nodes; returns how many there were.
+    /// Closes every connection between nodes and returns their number.
     pub fn reset_connections(&self) -> usize {
         let state = self.lock();
         let between = state.open.values().filter(|open| open.source.is_some());
         between.map(Open::reset).count()
     }
 
-    /// How many connections each pair of nodes has, by who made it and to whom.
+    /// Counts the connections between nodes by source and destination.
     pub fn connections(&self) -> BTreeMap<(i32, i32), usize> {
         let mut counts = BTreeMap::new();
         for open in self.lock().open.values() {
@@ -117,7 +117,7 @@ impl Network {
         counts
     }
 
-    /// The process that a node is now; `None` when it does not run.
+    /// Sets a node's current PID, or `None` if it is not running.
     pub(crate) fn set_pid(&self, node: i32, pid: Option<u32>) {
         let mut state = self.lock();
         match pid {
@@ -126,7 +126,7 @@ impl Network {
         };
     }
 
-    /// Ends all connections and everything that waits.
+    /// Closes all connections and wakes all blocked threads.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.is_closed = true;
@@ -139,7 +139,7 @@ impl Network {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until bytes may pass, for their delay too; whether they still may at all.
+    /// Waits out the delay and any cut. Returns `false` if the network has been closed.
     fn pass(&self, from: Source, to: Source) -> bool {
         let (Some(from), Some(to)) = (from, to) else { return !self.lock().is_closed };
         let delay = self.lock().delay;
@@ -159,7 +159,7 @@ impl Network {
         pids.into_iter().find(|(_, pid)| owns_socket(*pid, &inode)).map(|(node, _)| node)
     }
 
-    /// Registers a connection and starts to copy both ways.
+    /// Registers a connection and starts copying in both directions.
     fn carry(&self, source: Source, node: i32, made: TcpStream, reached: TcpStream) -> Result<()> {
         made.set_nodelay(true)?;
         reached.set_nodelay(true)?;
@@ -170,7 +170,7 @@ impl Network {
         state.next += 1;
         state.open.insert(number, Open { source, node, sockets });
         drop(state);
-        // The entry goes when the second direction ends.
+        // The entry is removed once both directions have ended.
         let last = Arc::new(Registered { network: self.clone(), number });
         let (network, other) = (self.clone(), Arc::clone(&last));
         thread::spawn(move || {
@@ -185,7 +185,7 @@ impl Network {
         Ok(())
     }
 
-    /// Copies one direction until it ends; the end itself passes only when bytes would.
+    /// Copies one direction until it ends. Delays and cuts also apply to the end of the stream.
     fn copy(&self, mut from: TcpStream, mut to: TcpStream, source: Source, target: Source) {
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
@@ -193,7 +193,7 @@ impl Network {
             let is_open = self.pass(source, target);
             let bytes = buffer.get(..count).unwrap_or_default();
             if bytes.is_empty() || !is_open {
-                // The other side may have ended first.
+                // The other side may have closed first.
                 let _ = to.shutdown(Shutdown::Write);
                 return;
             }
@@ -248,12 +248,12 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// The port that others are told.
+    /// The port that the node advertises.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The port on which the node really listens; 0 when it does not run.
+    /// Sets the port that the node really listens on, or 0 if it is not running.
     pub fn set_target(&self, port: u16) {
         self.target.store(port, Ordering::Release);
     }
@@ -262,20 +262,21 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.is_closed.store(true, Ordering::Release);
-        // Wakes the thread that accepts; when nobody listens any more, it has ended.
+        // Wakes the accept thread. If connecting fails, the thread has already exited.
         let _ = TcpStream::connect(("127.0.0.1", self.port));
     }
 }
 
-/// For a node that does not listen. A socket that is closed with a request unread is reset; a plain end
-/// before any answer is what clients take for a broker that wants TLS, and give up.
+/// Resets a connection to a node that is not listening, by closing it with a request unread.
+/// Clients take a normal close before any response to mean that the broker requires TLS, and give
+/// up.
 fn turn_away(made: &TcpStream) {
-    // Who sends nothing, or has gone, needs no reset.
+    // A peer that sends nothing or has left needs no reset.
     let _ = made.set_read_timeout(Some(Duration::from_secs(5))).and_then(|()| made.peek(&mut [0]));
 }
 
-/// A connection to a node; `None` when nobody listens there. Where nobody does, the system may give
-/// a socket the port that it looks for, so that it is connected to itself.
+/// Connects to a node, or returns `None` if it is not listening. In that case the kernel may pick
+/// the target port as the source port and connect the socket to itself.
 fn reach(port: u16) -> Option<TcpStream> {
     let reached = TcpStream::connect(("127.0.0.1", port)).ok()?;
     let is_itself = reached.local_addr().ok()?.port() == port;

@@ -1,9 +1,9 @@
-//! What the suites need of the outside, installed by the projects' own package managers from the
-//! lock files in `tests/`, into `target/test-deps`.
+//! Installs the suites' external dependencies into `target/test-deps`, using each project's package
+//! manager and the lock files in `tests/`.
 //!
-//! Each piece is installed once: a stamp holds the hash of the files that it was made from.
-//! `cargo xtask test` installs all while it compiles; a lock makes processes wait for each other.
-//! What cannot be installed is an error with the command's own output; nothing is skipped.
+//! Each dependency is installed once: a stamp file holds the hash of its inputs. `cargo xtask test`
+//! installs everything while it compiles, and a file lock serializes concurrent installers. A
+//! failed installation is an error with the installer's output; nothing is skipped.
 
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// For a JVM that runs for seconds: a second compiler and the check of each class take more than they
-/// give, and its warnings would stand among what it prints.
+/// Options for a JVM that runs for seconds. The second JIT tier and bytecode verification cost more
+/// than they save, and JVM warnings would mix with the program's output.
 pub const SHORT_LIVED: [&str; 5] = [
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
@@ -21,7 +21,7 @@ pub const SHORT_LIVED: [&str; 5] = [
     "-Xlog:disable",
 ];
 
-/// Installs everything, saying on standard error what it does.
+/// Installs everything, reporting progress on standard error.
 pub fn all() -> Result<()> {
     kafka_jars()?;
     kafka_classes()?;
@@ -53,12 +53,12 @@ pub fn all() -> Result<()> {
     Ok(())
 }
 
-/// The folder `tests/` with the drivers' sources.
+/// The `tests/` directory, which holds the drivers' sources.
 pub fn tests_directory() -> PathBuf {
     workspace().join("tests")
 }
 
-/// This project's binary of the dev profile, beside the test that runs.
+/// The `keld` binary: `KELD_BINARY` if set, or else the one next to the running test.
 pub fn keld_binary() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("KELD_BINARY") {
         return Ok(path.into());
@@ -79,8 +79,8 @@ pub fn kafka_jars() -> Result<PathBuf> {
     maven("kafka-4.4.0", "pom.xml")
 }
 
-/// The classes that nodes and clients of Apache Kafka load, as the JVM keeps them: a node starts for
-/// half the processor time. A JVM that cannot use them goes without.
+/// A class data archive for Kafka's nodes and clients, which halves a node's startup CPU time. A
+/// JVM that cannot use the archive ignores it.
 pub fn kafka_classes() -> Result<PathBuf> {
     const FILE: &str = "classes.jsa";
     let (jars, folder) = (kafka_jars()?, tests_directory().join("java"));
@@ -93,7 +93,7 @@ pub fn kafka_classes() -> Result<PathBuf> {
     Ok(kept.join(FILE))
 }
 
-/// Jars of the server of Apache Kafka 4.3.1.
+/// Jars of the Apache Kafka 4.3.1 server.
 pub fn older_server_jars() -> Result<PathBuf> {
     maven("kafka-4.3.1", "pom-4.3.xml")
 }
@@ -108,12 +108,12 @@ pub fn avro_jars() -> Result<PathBuf> {
     maven("avro", "pom-avro.xml")
 }
 
-/// The compiled program that asks Apache Avro about schemas.
+/// The compiled program that uses Apache Avro as an oracle for schemas.
 pub fn avro_oracle() -> Result<PathBuf> {
     javac("avro-oracle", &avro_jars()?, &["AvroOracle.java"])
 }
 
-/// The compiled driver of Java's serializers.
+/// The compiled driver for the Java serializers.
 pub fn java_schemas_driver() -> Result<PathBuf> {
     javac("schemas-driver", &avro_jars()?, &["SchemasDriver.java"])
 }
@@ -138,19 +138,19 @@ pub fn flink_sql() -> Result<PathBuf> {
     javac("flink-sql", &flink_jars()?, &["FlinkSql.java"])
 }
 
-/// Jars of Debezium for PostgreSQL, which runs with those of Kafka Connect.
+/// Jars of Debezium for PostgreSQL, to be used together with the Kafka Connect jars.
 pub fn debezium_jars() -> Result<PathBuf> {
     maven("debezium", "pom-debezium.xml")
 }
 
-/// A class path with programs that pipes are tried with: a node of OpenSearch, and one that logs.
+/// The class path of the programs for pipe tests: an OpenSearch node and an application that logs.
 pub fn java_events() -> Result<String> {
     let jars = maven("events", "pom-events.xml")?;
     let programs = javac("java-events", &jars, &["Search.java", "Shop.java"])?;
     Ok(format!("{}:{}", programs.display(), jars.join("*").display()))
 }
 
-/// Compiled applications of Kafka Streams.
+/// The compiled Kafka Streams applications.
 pub fn programs() -> Result<PathBuf> {
     javac_with(
         "programs",
@@ -159,7 +159,7 @@ pub fn programs() -> Result<PathBuf> {
     )
 }
 
-/// The compiled program that asks Kafka Streams what topologies make of records.
+/// The compiled program that uses Kafka Streams as an oracle for topologies.
 pub fn topologies() -> Result<PathBuf> {
     javac_with("topologies", &streams_class_path()?, &["Topologies.java"])
 }
@@ -226,17 +226,17 @@ fn javac_with(name: &str, class_path: &str, sources: &[&str]) -> Result<PathBuf>
     })
 }
 
-/// A Python that has the Python clients.
+/// A Python interpreter with the Kafka clients installed.
 pub fn python() -> Result<PathBuf> {
     python_with("python", "requirements.txt")
 }
 
-/// A Python that has what the recipes for events use.
+/// A Python interpreter with the packages that the event recipes use.
 pub fn events_python() -> Result<PathBuf> {
     python_with("events-python", "requirements-events.txt")
 }
 
-/// A Python that knows the schemas of Kubernetes' objects.
+/// A Python interpreter with the Kubernetes object schemas installed.
 pub fn chart_python() -> Result<PathBuf> {
     python_with("chart-python", "requirements-chart.txt")
 }
@@ -247,13 +247,13 @@ fn python_with(name: &str, requirements: &str) -> Result<PathBuf> {
         run(Command::new("python3").args(["-m", "venv"]).arg(target))?;
         let mut command = Command::new(target.join("bin/pip"));
         command.args(["install", "-q", "--no-deps", "--require-hashes", "--only-binary", ":all:"]);
-        // What is imported is compiled then: a small part of it.
+        // Tests import only a small part, which Python compiles on demand.
         run(command.args(["--no-compile", "-r"]).arg(&requirements))
     })?;
     Ok(folder.join("bin/python"))
 }
 
-/// The JavaScript packages; the drivers lie beside the folder that is returned.
+/// The `node_modules` directory. The JavaScript drivers are in its parent.
 pub fn node_modules() -> Result<PathBuf> {
     let source = tests_directory().join("js");
     let (package, lock) = (source.join("package.json"), source.join("package-lock.json"));
@@ -270,7 +270,7 @@ pub fn node_modules() -> Result<PathBuf> {
         }
         let mut command = Command::new("npm");
         command.current_dir(target).args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
-        // The clients run on the Node.js of the lock file, not on the one that runs npm.
+        // The clients run on the Node.js from the lock file, not the one that runs npm.
         run(command.args(["--loglevel", "error"]))
     })?;
     let _lock = lock_dependencies()?;
@@ -283,7 +283,7 @@ pub fn node_modules() -> Result<PathBuf> {
     Ok(folder.join("node_modules"))
 }
 
-/// The folder of the compiled Go drivers `franz`, `sarama` and `schemas`.
+/// The directory of the compiled Go drivers `franz`, `sarama` and `schemas`.
 pub fn go_drivers() -> Result<PathBuf> {
     let source = tests_directory().join("go");
     let mut inputs = vec![source.join("go.mod"), source.join("go.sum")];
@@ -300,7 +300,7 @@ pub fn go_drivers() -> Result<PathBuf> {
     })
 }
 
-/// The compiled Rust driver. Its crate stands outside the workspace because librdkafka is C.
+/// The compiled Rust driver. Its crate is outside the workspace because librdkafka is C.
 pub fn rust_driver() -> Result<PathBuf> {
     let source = tests_directory().join("rust");
     let inputs = [source.join("Cargo.toml"), source.join("Cargo.lock"), source.join("src/main.rs")];
@@ -309,9 +309,9 @@ pub fn rust_driver() -> Result<PathBuf> {
     let folder = installed("rust", &inputs, |target| {
         let mut command = Command::new("cargo");
         command.current_dir(&source).args(["build", "--quiet", "--locked", "--target-dir"]);
-        // librdkafka is only asked whether it gets along: optimized, it takes minutes to compile.
+        // Only compatibility is tested, and an optimized librdkafka takes minutes to compile.
         command.env("CFLAGS", "-O0 -g0");
-        // Wrappers and flags of the outer build are not this crate's.
+        // The outer build's flags do not apply to this crate.
         run(command.arg(&build).env_remove("RUSTFLAGS"))?;
         fs::copy(build.join("debug/keld-tests-rust"), target.join("driver"))?;
         Ok(())
@@ -319,22 +319,22 @@ pub fn rust_driver() -> Result<PathBuf> {
     Ok(folder.join("driver"))
 }
 
-/// Debian's `kcat`, installed by apt where it is missing and this user may.
+/// Debian's `kcat`, installed with apt if it is missing and the user has permission.
 pub fn kcat() -> Result<PathBuf> {
     debian("kcat", "kcat")
 }
 
-/// Debian's daemon for syslog.
+/// Debian's `rsyslogd`.
 pub fn rsyslog() -> Result<PathBuf> {
     debian("rsyslogd", "rsyslog")
 }
 
-/// The reader of systemd's journals.
+/// Debian's `journalctl`.
 pub fn journalctl() -> Result<PathBuf> {
     debian("journalctl", "systemd")
 }
 
-/// The folder of PostgreSQL's programs, which Debian keeps by release.
+/// The directory of PostgreSQL's binaries, which Debian keeps per release.
 pub fn postgres() -> Result<PathBuf> {
     let found = || {
         let releases = fs::read_dir("/usr/lib/postgresql").ok()?;
@@ -353,7 +353,7 @@ pub fn valgrind() -> Result<PathBuf> {
     debian("valgrind", "valgrind")
 }
 
-/// Debian's Chromium: `KELD_TEST_BROWSER` names another one.
+/// Debian's Chromium, or the browser named by `KELD_TEST_BROWSER`.
 pub fn chromium() -> Result<PathBuf> {
     match std::env::var_os("KELD_TEST_BROWSER") {
         Some(path) => Ok(path.into()),
@@ -361,8 +361,8 @@ pub fn chromium() -> Result<PathBuf> {
     }
 }
 
-/// Prometheus' program that tries alerts. Only it is taken out of Debian's package, which would also
-/// begin to serve.
+/// `promtool`, which tests Prometheus alerts. It is extracted from Debian's package, because
+/// installing the package would start a server.
 pub fn promtool() -> Result<PathBuf> {
     let folder = installed("promtool", &[], |target| {
         update_debian()?;
@@ -378,12 +378,12 @@ pub fn promtool() -> Result<PathBuf> {
     Ok(folder.join("usr/bin/promtool"))
 }
 
-/// The program that makes packages for Fedora and its like.
+/// Debian's `rpmbuild`.
 pub fn rpmbuild() -> Result<PathBuf> {
     debian("rpmbuild", "rpm")
 }
 
-/// Helm: this machine's, or conda-forge's where its client is there; none where neither is.
+/// Helm from `PATH`, or else from conda-forge. Returns `None` if `micromamba` is missing too.
 pub fn helm() -> Result<Option<PathBuf>> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let program = |name: &str| {
@@ -402,7 +402,7 @@ pub fn helm() -> Result<Option<PathBuf>> {
     Ok(Some(folder.join("bin/helm")))
 }
 
-/// Asks for the lists of Debian's packages, once in a process.
+/// Runs `apt-get update` once per process.
 fn update_debian() -> Result<()> {
     static IS_DONE: AtomicBool = AtomicBool::new(false);
     if !IS_DONE.load(Ordering::Relaxed) {
@@ -412,7 +412,7 @@ fn update_debian() -> Result<()> {
     Ok(())
 }
 
-/// A program of Debian, and the package that has it.
+/// Finds `program`, installing the Debian package `name` if it is missing.
 fn debian(program: &str, name: &str) -> Result<PathBuf> {
     let folders = ["/usr/bin", "/usr/sbin"].map(|folder| Path::new(folder).join(program));
     let found = || folders.iter().find(|path| path.is_file()).cloned();
@@ -432,8 +432,7 @@ fn debian(program: &str, name: &str) -> Result<PathBuf> {
     found().with_context(|| format!("apt installed {name}, but {program} is not there"))
 }
 
-/// Makes `target/test-deps/<name>` with `install` unless its stamp says that these inputs were
-/// used already.
+/// Creates `target/test-deps/<name>` with `install`, unless its stamp matches `inputs`.
 fn installed(
     name: &str,
     inputs: &[&Path],
@@ -473,7 +472,7 @@ fn fingerprint(inputs: &[&Path]) -> Result<String> {
     Ok(format!("{hash:016x}\n"))
 }
 
-/// Holds other test processes off until dropped.
+/// Blocks other installers until the returned file is dropped.
 fn lock_dependencies() -> Result<File> {
     fs::create_dir_all(dependencies())?;
     let file = File::create(dependencies().join("lock"))?;

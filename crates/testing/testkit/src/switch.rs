@@ -1,10 +1,10 @@
-//! Machines on a switch: each node in a network namespace of its own, on one bridge.
+//! A virtual switch: each node has its own network namespace, attached to one bridge.
 //!
-//! What the proxies of [`Network`](crate::Network) cannot show: packets that the kernel loses on
-//! every way of a node at once, those of clients too, while connections stay open on both sides.
+//! Unlike the proxies of [`Network`](crate::Network), it makes the kernel drop all of a node's
+//! packets, including client traffic, while connections stay open on both sides.
 //!
-//! Everything is made in the namespace that this process is in, which must be one of its own: see
-//! [`in_own_network`]. It is gone when the processes in it have ended.
+//! The bridge is created in this process's network namespace, which must be private (see
+//! [`in_own_network`]). The namespace disappears when its processes exit.
 
 use crate::setup;
 use crate::wait::eventually_within;
@@ -15,25 +15,25 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Says to a process that it is in a network of its own.
+/// Environment variable that marks a process as running in its own network namespace.
 const INSIDE: &str = "KELD_TEST_IN_OWN_NETWORK";
 
-/// A hardware address that nobody has: what is sent to it is lost, and nobody is told.
+/// An unused MAC address. Packets sent to it are dropped silently.
 const NOBODY: &str = "02:00:00:00:ff:ff";
 
-/// How long `unshare` may take.
+/// Timeout for `unshare` to create the namespace.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Runs the body of the test that calls it in a network namespace of its own: a new process runs
-/// this one test again, as root of a user namespace where the tests do not run as root.
+/// Runs the calling test's body in its own network namespace, by rerunning the test in a new
+/// process. Tests that do not run as root also get a user namespace.
 ///
-/// Where that is not allowed the test fails, with the reason.
+/// The test fails with the reason if namespaces are not permitted.
 #[track_caller]
 pub fn in_own_network(body: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         return body();
     }
-    // Nothing can be downloaded inside.
+    // Install first, because the namespace has no network access.
     let python = setup::python().map(|_| ());
     python.unwrap_or_else(|error| panic!("{error:#}"));
     let name = std::thread::current().name().unwrap_or_default().to_owned();
@@ -43,7 +43,7 @@ pub fn in_own_network(body: impl FnOnce()) {
     }
     let test = std::env::current_exe().unwrap_or_else(|error| panic!("this program: {error}"));
     command.arg("--net").arg(test);
-    // Quietly: what runs these tests should read of one test, not of two.
+    // `--quiet` keeps the outer test runner from seeing a second test.
     command.args([name.as_str(), "--exact", "--nocapture", "--quiet"]);
     let output = command.env(INSIDE, "1").output();
     let output = output.unwrap_or_else(|error| panic!("NOT RUN: {command:?}: {error}"));
@@ -58,17 +58,17 @@ pub fn in_own_network(body: impl FnOnce()) {
 /// A node's own network namespace.
 #[derive(Clone, Debug)]
 pub struct Space {
-    /// The address of its interface.
+    /// The address of the namespace's interface.
     pub address: Ipv4Addr,
-    /// A process that is in it.
+    /// A process in the namespace.
     pid: u32,
 }
 
 impl Space {
-    /// Nothing else listens in such a namespace, so these are free in each.
+    /// These ports are always free, because nothing else listens in the namespace.
     pub(crate) const PORTS: [u16; 2] = [9092, 9093];
 
-    /// A command that runs in it, as the process that is started for it.
+    /// Wraps `command` to run in the namespace. `nsenter` executes it without forking.
     pub(crate) fn around(&self, command: &Command) -> Command {
         let mut entered = Command::new("nsenter");
         entered.arg(format!("--net=/proc/{}/ns/net", self.pid));
@@ -83,7 +83,7 @@ impl Space {
     }
 }
 
-/// The switch, and the namespaces on it; they end when it is dropped.
+/// The bridge and its attached namespaces. Dropping it ends the namespaces.
 #[derive(Debug)]
 pub(crate) struct Switch {
     spaces: BTreeMap<i32, (Space, Child)>,
@@ -91,7 +91,7 @@ pub(crate) struct Switch {
 }
 
 impl Switch {
-    /// A switch without nodes, in the namespace of this process.
+    /// Creates an empty switch in this process's namespace.
     pub(crate) fn start() -> Result<Self> {
         let is_inside = std::env::var_os(INSIDE).is_some();
         ensure!(is_inside, "a switch is made only by a test that is `in_own_network`");
@@ -106,11 +106,11 @@ impl Switch {
         Ok(Self { spaces: BTreeMap::new(), lost: BTreeSet::new() })
     }
 
-    /// A namespace for a node, on the switch.
+    /// Creates a namespace for node `id` and attaches it to the switch.
     pub(crate) fn attach(&mut self, id: i32) -> Result<Space> {
         let last = u8::try_from(id).ok().filter(|id| *id < 254).context("an id below 254")?;
         let mut holder = Command::new("unshare");
-        // It ends with its input, which is with this process.
+        // `cat` exits when its input closes, so it cannot outlive this process.
         let holder = holder.args(["--net", "cat"]).stdin(Stdio::piped()).stdout(Stdio::null());
         let holder = holder.spawn().context("start unshare")?;
         let space = Space { address: Ipv4Addr::new(10, 77, 0, last), pid: holder.id() };
@@ -134,13 +134,13 @@ impl Switch {
         Ok(space)
     }
 
-    /// Takes the plug of a node out of the switch, or puts it in.
+    /// Plugs a node into the switch or unplugs it.
     pub(crate) fn plug(&self, id: i32, is_in: bool) -> Result<()> {
         self.find(id)?;
         ip(&format!("link set n{id} {}", if is_in { "up" } else { "down" }))
     }
 
-    /// Loses what one node sends to another, answers and acknowledgements of TCP included.
+    /// Drops all packets from `from` to `to`, including responses and TCP ACKs.
     pub(crate) fn lose(&mut self, from: i32, to: i32) -> Result<()> {
         let address = self.find(to)?.address;
         let line = format!("neigh replace {address} lladdr {NOBODY} nud permanent dev eth0");
@@ -149,7 +149,7 @@ impl Switch {
         Ok(())
     }
 
-    /// Loses nothing any more.
+    /// Undoes every [`Self::lose`].
     pub(crate) fn heal(&mut self) -> Result<()> {
         for (from, to) in std::mem::take(&mut self.lost) {
             let address = self.find(to)?.address;
@@ -162,7 +162,7 @@ impl Switch {
 impl Drop for Switch {
     fn drop(&mut self) {
         for (_, holder) in self.spaces.values_mut() {
-            // It may have ended by itself; both calls then say so, and that is fine.
+            // Errors are expected if the process has already exited.
             let _ = holder.kill();
             let _ = holder.wait();
         }

@@ -1,14 +1,14 @@
-//! Kafka's own command line tools, many in one JVM.
+//! Runs Kafka's command-line tools in one shared JVM.
 
 use crate::driver::Driver;
 use crate::setup;
 use anyhow::Result;
 use serde_json::json;
 
-/// What a tool said and how it ended.
+/// A tool's output and exit status.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ToolOutput {
-    /// Exit status; -1 when it had to be interrupted.
+    /// Exit status, or -1 if the tool had to be interrupted.
     pub status: i64,
     /// Standard output.
     pub stdout: String,
@@ -17,12 +17,12 @@ pub struct ToolOutput {
 }
 
 impl ToolOutput {
-    /// The same with both texts made comparable.
+    /// Returns a copy with `clean` applied to both streams.
     pub fn with_text(&self, clean: impl Fn(&str) -> String) -> Self {
         Self { status: self.status, stdout: clean(&self.stdout), stderr: clean(&self.stderr) }
     }
 
-    /// The same with the lines of both texts in their order.
+    /// Returns a copy with the lines of both streams sorted.
     pub fn sorted(&self) -> Self {
         self.with_text(|text| {
             let mut lines: Vec<&str> = text.lines().collect();
@@ -32,7 +32,7 @@ impl ToolOutput {
     }
 }
 
-/// A JVM that runs mains of tools one after the other.
+/// A JVM that runs the tools' `main` methods one at a time.
 #[derive(Debug)]
 pub struct Tools(Driver);
 
@@ -41,7 +41,7 @@ impl Tools {
     pub fn start() -> Result<Self> {
         let mut command = crate::jvm::java_with_kafka(384, &[&setup::java_driver()?])?;
         command
-            // Hooks of tools run at the end of the tool, not of the machine.
+            // Needed to run shutdown hooks when a tool ends instead of when the JVM exits.
             .args(["--add-opens", "java.base/java.lang=ALL-UNNAMED"])
             // Tools print times of day.
             .args(["-Duser.timezone=UTC", "-Dfile.encoding=UTF-8"])

@@ -1,21 +1,21 @@
-//! Waiting for a condition with a deadline: the only way in which the harness waits.
+//! Polls a condition until a deadline. The harness waits in no other way.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// How long [`eventually`] waits before it gives up.
+/// The timeout of [`eventually`].
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Pause between two looks at a condition of another process.
+/// Polling interval.
 const INTERVAL: Duration = Duration::from_millis(10);
 
-/// Calls `look` until it gives a value, for at most a minute; then panics with the last reason.
+/// Calls `look` until it succeeds. Panics with the last error after one minute.
 #[track_caller]
 pub fn eventually<T, E: Display>(what: &str, look: impl FnMut() -> Result<T, E>) -> T {
     eventually_within(what, DEADLINE, look)
 }
 
-/// As [`eventually`], with a deadline of its own.
+/// Like [`eventually`], with a custom deadline.
 #[track_caller]
 pub fn eventually_within<T, E: Display>(
     what: &str,
@@ -34,7 +34,7 @@ pub fn eventually_within<T, E: Display>(
     }
 }
 
-/// Calls `look` until it gives a value, for at most `deadline`; `None` when it never did.
+/// Calls `look` until it returns a value. Returns `None` after `deadline`.
 pub fn try_within<T>(deadline: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let start = Instant::now();
     loop {
@@ -48,7 +48,7 @@ pub fn try_within<T>(deadline: Duration, mut look: impl FnMut() -> Option<T>) ->
     }
 }
 
-/// Milliseconds since 1970.
+/// Milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

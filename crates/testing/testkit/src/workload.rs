@@ -1,8 +1,8 @@
-//! Stock producers and readers that run beside a test, and what they saw as a [`History`].
+//! Stock producers and consumers that run in the background and record a [`History`].
 //!
-//! A producer numbers its records by partition and writes as fast as it is told, with acks=all and
-//! idempotence and otherwise the settings its library comes with. A reader reads every partition
-//! from its start. Both note what they saw; nothing is judged here.
+//! A producer numbers its records per partition and sends at a fixed rate, with `acks=all`,
+//! idempotence and otherwise its library's defaults. A consumer reads every partition from the
+//! start. Both only record; [`History`] does the checking.
 
 use crate::client::Client;
 use crate::driver::Driver;
@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a producer may be held up by a fault.
+/// The longest time that a fault may stall a producer.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(60);
 
-/// A producer that writes until it is finished.
+/// A producer that runs until [`Workload::finish`] is called.
 #[derive(Debug)]
 pub struct Workload {
     driver: Driver,
@@ -24,15 +24,15 @@ pub struct Workload {
     partitions: Vec<i32>,
 }
 
-/// What a producer was told, beside what is in the history.
+/// A producer's results that are not part of the history.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Outcome {
-    /// Errors by their text, with how many records were given up for each.
+    /// The number of failed records for each error message.
     pub failed: BTreeMap<String, u64>,
 }
 
 impl Workload {
-    /// Starts to write so many records a second, turning from partition to partition.
+    /// Starts producing `per_second` records per second, round-robin over `partitions`.
     pub fn start(
         client: Client,
         bootstrap: &str,
@@ -54,7 +54,7 @@ impl Workload {
         &self.partitions
     }
 
-    /// Waits until `more` further records of each of these partitions were acknowledged.
+    /// Waits for `more` additional acks on each of `partitions`.
     #[track_caller]
     pub fn await_progress(&mut self, partitions: &[i32], more: u64) {
         let before = self.status().unwrap_or_else(|error| panic!("{error:#}"));
@@ -70,12 +70,12 @@ impl Workload {
         });
     }
 
-    /// Counts of records that were acknowledged, and of those that were given up.
+    /// Counts of acknowledged and failed records.
     fn status(&mut self) -> Result<Value> {
         Ok(self.driver.try_call("load_status", json!({}))?)
     }
 
-    /// Stops writing, waits for what is on its way, and adds everything to the history.
+    /// Stops producing, waits for in-flight records, and adds the results to `history`.
     pub fn finish(mut self, history: &mut History) -> Result<Outcome> {
         let done = self.driver.try_call("load_stop", json!({}))?;
         for partition in &self.partitions {
@@ -98,7 +98,7 @@ impl Workload {
     }
 }
 
-/// A consumer that reads every partition from its start, until it is finished.
+/// A consumer that reads every partition from the start until [`Reader::finish`] is called.
 #[derive(Debug)]
 pub struct Reader {
     driver: Driver,
@@ -107,7 +107,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Starts to read.
+    /// Starts consuming.
     pub fn start(
         client: Client,
         bootstrap: &str,
@@ -120,8 +120,8 @@ impl Reader {
         Ok(Self { driver, name: name.to_owned(), topic: topic.to_owned() })
     }
 
-    /// Reads on to the end that each partition has now and adds everything to the history. Nothing
-    /// may be written any more.
+    /// Reads up to each partition's current end offset and adds the records to `history`. All
+    /// producers must have finished.
     pub fn finish(mut self, partitions: &[i32], history: &mut History) -> Result<()> {
         let mut ends = serde_json::Map::new();
         for partition in partitions {

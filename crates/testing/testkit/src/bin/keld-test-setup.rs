@@ -1,8 +1,8 @@
-//! Installs what the suites need beforehand, so that the tests do not wait for downloads.
+//! Installs the suites' dependencies in advance, so that tests do not wait for downloads.
 //!
-//! `keld-test-setup kafka` only gets the Apache Kafka and Kafka Streams that `cargo xtask bench` measures,
-//! `keld-test-setup connectors` only the MirrorMaker and Debezium,
-//! `keld-test-setup guard` only what `cargo xtask guard` counts instructions with.
+//! An argument selects a subset: `kafka` installs Apache Kafka and Kafka Streams for
+//! `cargo xtask bench`, `connectors` installs MirrorMaker and Debezium, and `guard` installs
+//! Valgrind for `cargo xtask guard`.
 
 fn main() -> anyhow::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();

@@ -1,29 +1,29 @@
-//! What a cluster is to be before it starts.
+//! The configuration of a test cluster.
 
 use crate::member::Roles;
 use crate::node::{Broker, SmallDisk};
 
-/// A node that is to be.
+/// The configuration of one node.
 #[derive(Clone, Debug)]
 pub struct NodePlan {
-    /// Which program.
+    /// The broker implementation.
     pub broker: Broker,
-    /// Its roles.
+    /// The node's roles.
     pub roles: Roles,
-    /// Lines of `server.properties` of this node alone.
+    /// Lines of `server.properties` for this node only.
     pub properties: Vec<(String, String)>,
-    /// Puts its data on a small volume.
+    /// Puts the node's data on a small volume.
     pub small_disk: Option<SmallDisk>,
 }
 
 impl NodePlan {
-    /// A node with nothing of its own.
+    /// A node without overrides.
     pub fn new(broker: Broker, roles: Roles) -> Self {
         Self { broker, roles, properties: Vec::new(), small_disk: None }
     }
 }
 
-/// A cluster that is to be; its nodes get the ids from 1 on.
+/// The configuration of a cluster. Node IDs start at 1.
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
     pub(super) nodes: Vec<NodePlan>,
@@ -33,8 +33,8 @@ pub struct ClusterPlan {
 }
 
 impl ClusterPlan {
-    /// Nodes with the timeouts of a test: sessions of three seconds, replicas out of sync after
-    /// three, and every topic on three nodes of which two must have a record.
+    /// A cluster with test settings: a three-second session timeout and replica lag limit,
+    /// replication factor 3 and `min.insync.replicas=2`.
     pub fn new(nodes: Vec<NodePlan>) -> Self {
         let properties = [
             ("broker.session.timeout.ms", "3000"),
@@ -53,26 +53,26 @@ impl ClusterPlan {
         Self { nodes, properties, is_dynamic: false, is_on_switch: false }
     }
 
-    /// So many nodes of Keld, each with both roles.
+    /// `count` Keld nodes, each with both roles.
     pub fn keld(count: usize) -> Self {
         Self::new(vec![NodePlan::new(Broker::Keld, Roles::Both); count])
     }
 
-    /// One controller, node 1, and so many brokers, all of Keld.
+    /// One Keld controller (node 1) and `brokers` Keld brokers.
     pub fn keld_apart(brokers: usize) -> Self {
         let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller)];
         nodes.extend(vec![NodePlan::new(Broker::Keld, Roles::Broker); brokers]);
         Self::new(nodes)
     }
 
-    /// A line of every node's `server.properties`; a later one wins.
+    /// Sets a property on every node. A later value overrides an earlier one.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.properties.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// The same of one node.
+    /// Sets a property on node `id` only.
     #[must_use]
     pub fn with_own(mut self, id: i32, name: &str, value: &str) -> Self {
         let index = usize::try_from(id - 1).unwrap_or(usize::MAX);
@@ -92,14 +92,14 @@ impl ClusterPlan {
         self
     }
 
-    /// The voters are in the metadata log: node 1 begins as the only one.
+    /// Uses a dynamic quorum, with node 1 as the only initial voter.
     #[must_use]
     pub fn dynamic(mut self) -> Self {
         self.is_dynamic = true;
         self
     }
 
-    /// Each node runs in a network namespace of its own, without proxies; only for tests that are
+    /// Runs each node in its own network namespace, without proxies. The test must use
     /// [`in_own_network`](crate::in_own_network).
     #[must_use]
     pub fn on_switch(mut self) -> Self {

@@ -1,32 +1,32 @@
-//! A topic's partitions as the metadata shows them.
+//! Partition state taken from Metadata responses.
 
 use anyhow::{Context, Result, ensure};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{MetadataRequest, MetadataResponse};
 
-/// A partition as the metadata shows it.
+/// A partition's state according to a Metadata response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionState {
-    /// Its number.
+    /// The partition index.
     pub index: i32,
-    /// Its leader; -1 for none.
+    /// The leader, or -1 if there is none.
     pub leader: i32,
-    /// Its leader epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
-    /// Its replicas, the preferred leader first.
+    /// The replicas, with the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those in sync, sorted.
+    /// The in-sync replicas, sorted.
     pub isr: Vec<i32>,
 }
 
 impl PartitionState {
-    /// Whether it is led and all replicas are in sync.
+    /// Whether the partition has a leader and all replicas are in sync.
     pub fn is_whole(&self) -> bool {
         self.leader >= 0 && self.isr.len() == self.replicas.len()
     }
 }
 
-/// Asks for one topic.
+/// A Metadata request for one topic.
 pub(super) fn metadata_of(topic: &str) -> MetadataRequest {
     let topic =
         MetadataRequestTopic { name: Some(topic.into()), ..MetadataRequestTopic::default() };
@@ -37,7 +37,7 @@ pub(super) fn metadata_of(topic: &str) -> MetadataRequest {
     }
 }
 
-/// The partitions of a topic in an answer, by number.
+/// Extracts a topic's partitions from a response, sorted by index.
 pub(super) fn states(answer: MetadataResponse, topic: &str) -> Result<Vec<PartitionState>> {
     let found = answer.topics.into_iter().find(|one| one.name.as_deref() == Some(topic));
     let found = found.with_context(|| format!("no answer for {topic}"))?;

@@ -1,26 +1,26 @@
-//! How others reach a node of a cluster.
+//! The network route to a cluster node.
 
 use crate::proxy::{Network, Proxy};
 use crate::switch::{Space, Switch};
 use anyhow::Result;
 use std::net::Ipv4Addr;
 
-/// How others reach a node.
+/// How clients and other nodes reach a node.
 #[derive(Debug)]
 pub(super) enum Way {
     /// Through a proxy for each listener.
     Proxies {
-        /// Of the listener for brokers and clients.
+        /// The broker listener's proxy.
         brokers: Proxy,
-        /// Of the listener for controllers.
+        /// The controller listener's proxy.
         controllers: Proxy,
     },
-    /// Directly, at its own address.
+    /// Directly, at the address of its network namespace.
     Wire(Space),
 }
 
 impl Way {
-    /// For a node that does not run yet.
+    /// Creates the route for a node that has not started yet.
     pub(super) fn new(network: &Network, switch: Option<&mut Switch>, id: i32) -> Result<Self> {
         match switch {
             Some(switch) => Ok(Self::Wire(switch.attach(id)?)),
@@ -31,12 +31,12 @@ impl Way {
         }
     }
 
-    /// The address that the node listens on and that others are told.
+    /// The address that the node listens on and advertises.
     pub(super) fn address(&self) -> Ipv4Addr {
         self.space().map_or(Ipv4Addr::LOCALHOST, |space| space.address)
     }
 
-    /// The ports that others are told: of brokers and of controllers.
+    /// The advertised broker and controller ports.
     pub(super) fn ports(&self) -> [u16; 2] {
         match self {
             Self::Proxies { brokers, controllers } => [brokers.port(), controllers.port()],
@@ -44,17 +44,17 @@ impl Way {
         }
     }
 
-    /// `host:port` of the listener for brokers and clients.
+    /// `host:port` of the broker listener.
     pub(super) fn brokers(&self) -> String {
         format!("{}:{}", self.address(), self.ports()[0])
     }
 
-    /// `host:port` of the listener for controllers.
+    /// `host:port` of the controller listener.
     pub(super) fn controllers(&self) -> String {
         format!("{}:{}", self.address(), self.ports()[1])
     }
 
-    /// The namespace that the node is to run in, when it has one.
+    /// The node's network namespace, if it has one.
     pub(super) fn space(&self) -> Option<&Space> {
         match self {
             Self::Wire(space) => Some(space),
@@ -62,7 +62,7 @@ impl Way {
         }
     }
 
-    /// Tells of the ports on which the node really listens.
+    /// Points the proxies at the ports that the node really listens on.
     pub(super) fn set_targets(&self, port: u16, controller_port: u16) {
         if let Self::Proxies { brokers, controllers } = self {
             brokers.set_target(port);
@@ -70,7 +70,7 @@ impl Way {
         }
     }
 
-    /// Leads to no port of a node that ended: others may get them.
+    /// Clears the targets after the node exits, because another process may get its ports.
     pub(super) fn forget_ports(&self) {
         self.set_targets(0, 0);
     }

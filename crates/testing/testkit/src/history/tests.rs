@@ -1,4 +1,4 @@
-//! Histories made bad by hand: each fault is found, and nothing else is.
+//! Corrupts histories by hand and checks that exactly the injected fault is found.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn received(offset: i64, value: &str) -> Received {
     Received { partition: 0, offset, value: value.to_owned() }
 }
 
-/// Two producers, four records each, taking turns; the last of `b` was not acknowledged.
+/// Two alternating producers with four records each. The last record of `b` is unacknowledged.
 fn good() -> History {
     let mut history = History::default();
     let mut records = Vec::new();
@@ -32,12 +32,12 @@ fn good() -> History {
     history
 }
 
-/// What is found when both readers were given what `change` makes of the good records.
+/// Returns the violations found after applying `change` to both consumers' records.
 fn found(change: impl Fn(&mut Vec<Received>)) -> Vec<Violation> {
     let mut history = good();
     history.readings.iter_mut().for_each(|reading| change(&mut reading.records));
     let violations = history.violations();
-    // Each reader is blamed for itself.
+    // Each violation is reported once per consumer.
     let (first, second) = violations.split_at(violations.len() / 2);
     assert_eq!(first.len(), second.len());
     first.to_vec()
@@ -210,16 +210,16 @@ fn readers_that_disagree_are_found() {
         partition: 0,
         offset,
     };
-    // A reader was given a record without acknowledgement that was cut away later.
+    // One consumer received an unacknowledged record that was later truncated.
     let mut history = good();
     history.readings[1].records.truncate(7);
     assert_eq!(history.violations(), [disagreement(7)]);
-    // Another record came to stand there.
+    // A different record replaced it at that offset.
     let mut history = good();
     history.sent.insert(Sender::new("c", 0), 1);
     history.readings[1].records[7].value = "c 0 0".to_owned();
     assert_eq!(history.violations(), [disagreement(7)]);
-    // One reader was left out.
+    // One consumer missed a record.
     let mut history = good();
     history.readings[0].records.remove(0);
     let violations = history.violations();

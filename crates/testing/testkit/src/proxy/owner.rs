@@ -1,21 +1,22 @@
-//! Whose socket one end of a connection on the loopback is.
+//! Finds the process that owns one end of a loopback connection.
 //!
-//! The kernel is asked for that one socket. Its table of all takes 15 ms to read; done for each connection,
-//! that makes requests time out, which makes more connections, until the machine does nothing else.
+//! It queries the kernel for the single socket. Reading the full socket table takes 15 ms. Doing
+//! that per connection causes request timeouts, which cause more connections, until the machine is
+//! saturated.
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use std::fs;
 use std::path::Path;
 
-/// `SOCK_DIAG_BY_FAMILY`, the kind of both question and answer.
+/// `SOCK_DIAG_BY_FAMILY`, the message type of both request and response.
 const OF_SOCKET: [u8; 2] = 20_u16.to_ne_bytes();
 
-/// The inode, in text, of the socket at this end of the connection between two local ports.
+/// The inode of the socket with local port `from` and remote port `to`, as text.
 pub(super) fn socket_inode(from: u16, to: u16) -> Option<String> {
     asked(from, to).or_else(|| listed(from, to))
 }
 
-/// By `sock_diag(7)`, which finds a JVM's sockets of IPv6, too.
+/// Uses `sock_diag(7)`, which also finds a JVM's IPv6 sockets.
 fn asked(from: u16, to: u16) -> Option<String> {
     let address = (u128::from(std::net::Ipv4Addr::LOCALHOST.to_bits()) << 96).to_be_bytes();
     let question = [
@@ -36,16 +37,16 @@ fn asked(from: u16, to: u16) -> Option<String> {
     let kernel =
         rustix::net::socket_with(family, SocketType::DGRAM, SocketFlags::CLOEXEC, protocol).ok()?;
     rustix::net::send(&kernel, &question.concat(), SendFlags::empty()).ok()?;
-    // The inode is the last of what every answer has.
+    // The inode is the last field of the response's fixed part.
     let mut answer = [0; 88];
     rustix::net::recv(&kernel, &mut answer, RecvFlags::empty()).ok()?;
     let inode = u32::from_ne_bytes(*answer.last_chunk()?);
     (answer[4..6] == OF_SOCKET).then(|| inode.to_string())
 }
 
-/// From the table, for kernels that cannot be asked.
+/// Falls back to the socket table on kernels without `sock_diag`.
 fn listed(from: u16, to: u16) -> Option<String> {
-    // A JVM's sockets are of IPv6, with the same address at the end.
+    // A JVM uses IPv6 sockets, whose mapped addresses end with the IPv4 address.
     let wanted = [from, to].map(|port| format!("0100007F:{port:04X}"));
     ["/proc/net/tcp", "/proc/net/tcp6"].iter().find_map(|table| {
         let text = fs::read_to_string(table).ok()?;

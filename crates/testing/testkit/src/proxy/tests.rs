@@ -1,11 +1,10 @@
-//! The proxy with this process in the place of a node.
+//! Tests the proxy with this process acting as a node.
 
 use super::*;
 use crate::wait::eventually;
 use std::io::ErrorKind;
 
-/// A network with this process as node 1, and a connection from it to a node 2 that sends back
-/// what it gets.
+/// A network with this process as node 1, connected to an echo server as node 2.
 fn connected() -> (Network, Proxy, TcpStream) {
     let network = Network::default();
     network.set_pid(1, Some(std::process::id()));
