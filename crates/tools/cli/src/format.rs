@@ -8,7 +8,7 @@ use crate::failure::Failure;
 
 /// A literal or a placeholder of a format string.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Piece {
+enum FormatToken {
     Text(Vec<u8>),
     Topic,
     Partition,
@@ -26,7 +26,7 @@ enum Piece {
 /// `%S` its length, `%R` its length in 4 bytes, `%T` timestamp, `%h` headers, `%%` a percent sign;
 /// `\n \r \t \0 \\` and `\xNN` as in C.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Format(Vec<Piece>);
+pub(crate) struct Format(Vec<FormatToken>);
 
 /// Resolves backslash escapes in an argument. Shells pass `\t` through unchanged.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, Failure> {
@@ -82,16 +82,16 @@ impl Format {
                             literal.push(b'%');
                             continue;
                         }
-                        Some('t') => Piece::Topic,
-                        Some('p') => Piece::Partition,
-                        Some('o') => Piece::Offset,
-                        Some('k') => Piece::Key,
-                        Some('K') => Piece::KeyLength,
-                        Some('s') => Piece::Value,
-                        Some('S') => Piece::ValueLength,
-                        Some('R') => Piece::ValueLengthBinary,
-                        Some('T') => Piece::Timestamp,
-                        Some('h') => Piece::Headers,
+                        Some('t') => FormatToken::Topic,
+                        Some('p') => FormatToken::Partition,
+                        Some('o') => FormatToken::Offset,
+                        Some('k') => FormatToken::Key,
+                        Some('K') => FormatToken::KeyLength,
+                        Some('s') => FormatToken::Value,
+                        Some('S') => FormatToken::ValueLength,
+                        Some('R') => FormatToken::ValueLengthBinary,
+                        Some('T') => FormatToken::Timestamp,
+                        Some('h') => FormatToken::Headers,
                         other => {
                             let shown = other.map_or(String::new(), String::from);
                             return Err(Failure::failed(format!("%{shown} is not a format"))
@@ -99,7 +99,7 @@ impl Format {
                         }
                     };
                     if !literal.is_empty() {
-                        pieces.push(Piece::Text(std::mem::take(&mut literal)));
+                        pieces.push(FormatToken::Text(std::mem::take(&mut literal)));
                     }
                     pieces.push(piece);
                 }
@@ -108,7 +108,7 @@ impl Format {
             }
         }
         if !literal.is_empty() {
-            pieces.push(Piece::Text(literal));
+            pieces.push(FormatToken::Text(literal));
         }
         Ok(Self(pieces))
     }
@@ -121,22 +121,30 @@ impl Format {
         };
         for piece in &self.0 {
             match piece {
-                Piece::Text(text) => out.extend_from_slice(text),
-                Piece::Topic => out.extend_from_slice(record.partition.topic.as_str().as_bytes()),
-                Piece::Partition => {
+                FormatToken::Text(text) => out.extend_from_slice(text),
+                FormatToken::Topic => {
+                    out.extend_from_slice(record.partition.topic.as_str().as_bytes())
+                }
+                FormatToken::Partition => {
                     out.extend_from_slice(record.partition.partition.to_string().as_bytes());
                 }
-                Piece::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
-                Piece::Key => out.extend_from_slice(record.key.as_deref().unwrap_or_default()),
-                Piece::KeyLength => out.extend_from_slice(length(&record.key).as_bytes()),
-                Piece::Value => out.extend_from_slice(record.value.as_deref().unwrap_or_default()),
-                Piece::ValueLength => out.extend_from_slice(length(&record.value).as_bytes()),
-                Piece::ValueLengthBinary => {
+                FormatToken::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
+                FormatToken::Key => {
+                    out.extend_from_slice(record.key.as_deref().unwrap_or_default())
+                }
+                FormatToken::KeyLength => out.extend_from_slice(length(&record.key).as_bytes()),
+                FormatToken::Value => {
+                    out.extend_from_slice(record.value.as_deref().unwrap_or_default())
+                }
+                FormatToken::ValueLength => out.extend_from_slice(length(&record.value).as_bytes()),
+                FormatToken::ValueLengthBinary => {
                     let length = record.value.as_ref().map_or(Ok(-1), |v| i32::try_from(v.len()));
                     out.extend_from_slice(&length.unwrap_or(i32::MAX).to_be_bytes());
                 }
-                Piece::Timestamp => out.extend_from_slice(record.timestamp.to_string().as_bytes()),
-                Piece::Headers => {
+                FormatToken::Timestamp => {
+                    out.extend_from_slice(record.timestamp.to_string().as_bytes())
+                }
+                FormatToken::Headers => {
                     for (at, header) in record.headers.iter().enumerate() {
                         if at > 0 {
                             out.push(b',');

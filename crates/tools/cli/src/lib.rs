@@ -14,13 +14,13 @@
 //! The scripts accept Kafka's flags and print Kafka's output, so existing automation keeps working.
 
 mod archive;
-mod asking;
 mod console;
+mod diagnostics;
 mod failure;
-mod figures;
 mod files;
 mod format;
 mod hanging;
+mod in_process;
 mod input;
 mod json_record;
 mod manual;
@@ -48,10 +48,10 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-pub use asking::{Answered, answer};
 pub use console::{Buffer, Console};
 pub use failure::Refused;
 pub use files::SURROUNDINGS;
+pub use in_process::{Answered, answer};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};

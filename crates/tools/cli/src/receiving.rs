@@ -15,7 +15,7 @@ use crate::failure::{Failure, Outcome};
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// How long shutdown waits for a slow reader of standard output.
-const READER_PATIENCE: Duration = Duration::from_secs(1);
+const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
@@ -123,7 +123,7 @@ impl<'a> Receiving<'a> {
         tokio::select! {
             biased;
             () = self.console.delivered() => {}
-            () = clock.sleep_until(clock.monotonic() + READER_PATIENCE) => {
+            () = clock.sleep_until(clock.monotonic() + READER_TIMEOUT) => {
                 self.console.give_up_output();
             }
         }

@@ -10,7 +10,7 @@ use keld_pipes::Patterns;
 use keld_record::Record;
 use keld_wire::{Sought, Str};
 
-pub(crate) use self::batches::Looked;
+pub(crate) use self::batches::ScanResult;
 pub(crate) use self::stretches::{Stretch, stretches};
 use crate::failure::Failure;
 

@@ -1,6 +1,6 @@
 //! Produces records and counts successes and failures.
 //!
-//! After a stop signal, records already read are still written, within [`STOP_PATIENCE`]. A
+//! After a stop signal, records already read are still written, within [`STOP_TIMEOUT`]. A
 //! transaction is aborted instead.
 
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const ERRORS_TOLD_MAX: u64 = 10;
 
 /// Time allowed for flushing after a stop signal: half the usual grace period of container
 /// runtimes.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A producer that reports failed records.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Sending {
         tokio::select! {
             biased;
             sent = self.records.send(console, record) => sent,
-            () = self.stop.overdue(&*self.clock, STOP_PATIENCE) => {
+            () = self.stop.overdue(&*self.clock, STOP_TIMEOUT) => {
                 Err(Failure::failed("asked to end before all that was read was written"))
             }
         }
@@ -105,7 +105,7 @@ impl Sending {
         let is_finished = tokio::select! {
             biased;
             finished = self.records.finish(console, is_whole) => finished.map(|()| true)?,
-            () = self.stop.overdue(&*self.clock, STOP_PATIENCE) => false,
+            () = self.stop.overdue(&*self.clock, STOP_TIMEOUT) => false,
         };
         let Records { written, failed, under_way, .. } = &self.records;
         let lost = failed + if is_finished { 0 } else { under_way.len() as u64 };

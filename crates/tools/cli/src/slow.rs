@@ -5,13 +5,13 @@ use keld_diagnostics::{Question, Subject};
 use keld_types::ErrorCode;
 use serde_json::{Value, json};
 
+use crate::diagnostics;
 use crate::failure::Failure;
-use crate::figures;
 
 /// Returns the requests as JSON objects, slowest first.
 pub(crate) async fn slowest(admin: &Admin) -> Result<Vec<Value>, Failure> {
     let mut requests = Vec::new();
-    for (broker, lines) in figures::ask(admin, &Question::Slow).await {
+    for (broker, lines) in diagnostics::ask(admin, &Question::Slow).await {
         match lines {
             Ok(lines) => requests.extend(lines.into_iter().map(|mut line| {
                 line["broker"] = json!(broker.get());

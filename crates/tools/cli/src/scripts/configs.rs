@@ -11,7 +11,7 @@ use keld_client::{
 use keld_env::Env;
 
 pub(crate) use self::users::OF_CLIENTS as QUOTAS_OF_CLIENTS;
-use self::users::Whom;
+use self::users::QuotaTarget;
 pub(super) use self::users::in_java;
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
@@ -78,9 +78,9 @@ const TYPES: [&str; 8] =
     ["broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"];
 
 /// The target of the command: a config resource or a quota entity.
-enum Meant {
+enum ConfigTarget {
     Resource(Entity),
-    Clients(Whom),
+    Clients(QuotaTarget),
 }
 
 /// An entity type and optional name. The empty name selects the defaults.
@@ -112,16 +112,16 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "kafka-configs")?);
     match (entity, action == "describe") {
-        (Meant::Resource(entity), true) => {
+        (ConfigTarget::Resource(entity), true) => {
             describe(console, &admin, &entity, options.has("all")).await
         }
-        (Meant::Resource(entity), false) => alter(console, &admin, &entity, options).await,
-        (Meant::Clients(whom), true) => users::describe(console, &admin, &whom).await,
-        (Meant::Clients(whom), false) => users::alter(console, &admin, &whom, options).await,
+        (ConfigTarget::Resource(entity), false) => alter(console, &admin, &entity, options).await,
+        (ConfigTarget::Clients(whom), true) => users::describe(console, &admin, &whom).await,
+        (ConfigTarget::Clients(whom), false) => users::alter(console, &admin, &whom, options).await,
     }
 }
 
-fn entity(options: &Options) -> Result<Meant, Failure> {
+fn entity(options: &Options) -> Result<ConfigTarget, Failure> {
     let mut kinds: Vec<String> = options.all("entity-type").to_vec();
     let mut names: Vec<String> = options.all("entity-name").to_vec();
     if options.has("entity-default") {
@@ -163,9 +163,9 @@ fn entity(options: &Options) -> Result<Meant, Failure> {
         ));
     }
     if users::are_these(&kind) {
-        let whom = Whom { kinds, names };
+        let whom = QuotaTarget { kinds, names };
         whom.check(options)?;
-        return Ok(Meant::Clients(whom));
+        return Ok(ConfigTarget::Clients(whom));
     }
     let name = names.into_iter().next();
     let broker = name.as_deref().filter(|id| kind.starts_with("broker") && !id.is_empty());
@@ -189,7 +189,7 @@ fn entity(options: &Options) -> Result<Meant, Failure> {
     } else {
         check_alter(options, &kind, name.as_deref())?;
     }
-    Ok(Meant::Resource(Entity { kind, name }))
+    Ok(ConfigTarget::Resource(Entity { kind, name }))
 }
 
 fn check_alter(options: &Options, kind: &str, name: Option<&str>) -> Outcome {
@@ -458,7 +458,7 @@ mod tests {
     #[test]
     fn entities_are_named_in_two_ways() {
         let resource = |arguments: &[&str]| match entity(&parse(arguments)) {
-            Ok(Meant::Resource(found)) => found,
+            Ok(ConfigTarget::Resource(found)) => found,
             _other => panic!("no resource"),
         };
         let found = resource(&["--describe", "--topic", "t"]);

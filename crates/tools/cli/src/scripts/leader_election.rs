@@ -28,7 +28,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 ];
 
 /// This tool's default timeouts, which differ from the client's.
-const PATIENCE: [(&str, &str); 2] =
+const DEFAULT_TIMEOUTS: [(&str, &str); 2] =
     [("default.api.timeout.ms", "30000"), ("request.timeout.ms", "15000")];
 
 pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
@@ -52,7 +52,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     };
     let file = options.get("command-config").or(options.get("admin.config"));
     let mut settings = properties(file)?;
-    for (name, value) in PATIENCE {
+    for (name, value) in DEFAULT_TIMEOUTS {
         if !settings.contains(name) {
             settings.set(name, value);
         }

@@ -10,7 +10,7 @@ use super::Search;
 
 /// The result of scanning batches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Looked {
+pub(crate) struct ScanResult {
     pub(crate) found: Vec<ConsumerRecord>,
     /// The number of records scanned.
     pub(crate) records: u64,
@@ -25,8 +25,8 @@ impl Search {
         partition: &TopicPartition,
         batches: &[RecordBatch],
         offsets: &Range<i64>,
-    ) -> Result<Looked, String> {
-        let mut looked = Looked::default();
+    ) -> Result<ScanResult, String> {
+        let mut looked = ScanResult::default();
         let mut scratch = Vec::new();
         for batch in batches {
             self.look_through(partition, batch, offsets, (&mut looked, &mut scratch))?;
@@ -39,7 +39,7 @@ impl Search {
         partition: &TopicPartition,
         batch: &RecordBatch,
         offsets: &Range<i64>,
-        (looked, scratch): (&mut Looked, &mut Vec<u8>),
+        (looked, scratch): (&mut ScanResult, &mut Vec<u8>),
     ) -> Result<(), String> {
         let header = batch.header();
         let payload = batch.payload();

@@ -12,7 +12,7 @@ use keld_client::{SharedLog, StoredBatches};
 use keld_env::Env;
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 
-use super::{Looked, Search};
+use super::{ScanResult, Search};
 use crate::failure::Failure;
 
 /// Maximum responses per partition being scanned or queued. Each is at most 8 MiB.
@@ -27,7 +27,7 @@ const UNTOLD: u32 = 32;
 pub(crate) struct Stretch {
     pub(crate) partition: TopicPartition,
     pub(crate) next: i64,
-    pub(crate) looked: Looked,
+    pub(crate) looked: ScanResult,
 }
 
 /// Streams a partition's scan results in offset order.

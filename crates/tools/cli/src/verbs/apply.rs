@@ -22,7 +22,7 @@ use serde_json::json;
 use self::change::Change;
 use self::cluster::Cluster;
 use self::folder::Folder;
-use self::plan::{Aim, Plan, plan};
+use self::plan::{Plan, PlanOptions, plan};
 use super::{Connect, Shown};
 use crate::Lent;
 use crate::console::Console;
@@ -90,7 +90,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Le
         }
         console.error(format!("warning: unrecognised files are ignored: {unrecognised}"));
     }
-    let aim = Aim { prune, secrets };
+    let aim = PlanOptions { prune, secrets };
     let admin = connect.admin(env)?;
     let registry = match wanted.subjects {
         Some(_) => {
@@ -132,7 +132,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Le
 async fn prepare(
     console: &mut Console,
     cluster: &Cluster,
-    (wanted, aim): (&Folder, Aim),
+    (wanted, aim): (&Folder, PlanOptions),
     plan: &Plan,
     connect: &Connect,
 ) -> Outcome {

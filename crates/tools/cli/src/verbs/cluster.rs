@@ -1,8 +1,8 @@
 //! `keld cluster`: brokers, quorum, features and log directories; health checks; draining and
 //! rebalancing.
 
-mod carry;
 mod drain;
+mod execute;
 mod health;
 mod moves;
 mod plan;
@@ -44,7 +44,7 @@ Examples:
   until keld cluster health -b broker-1:9092 >/dev/null; do sleep 5; done";
 
 /// Timeouts after which a broker or controller is reported as unresponsive.
-const HEALTH_PATIENCE: [(&str, &str); 2] =
+const HEALTH_TIMEOUTS: [(&str, &str); 2] =
     [("default.api.timeout.ms", "10000"), ("request.timeout.ms", "5000")];
 
 #[derive(Debug, Subcommand)]
@@ -127,7 +127,7 @@ pub(super) enum Cluster {
 pub(super) async fn run(console: &mut Console, env: &Env, verb: Cluster) -> Outcome {
     let (rows, shown) = match verb {
         Cluster::Health { free_min, connect, shown, watch } => {
-            let admin = connect.admin_with(env, &HEALTH_PATIENCE)?;
+            let admin = connect.admin_with(env, &HEALTH_TIMEOUTS)?;
             let form = shown.form();
             let mut watching = watch.start(console, env)?;
             loop {

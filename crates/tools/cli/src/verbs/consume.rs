@@ -3,10 +3,10 @@
 
 mod latest;
 mod pages;
-mod places;
+mod positions;
+mod query;
 mod scan;
 mod share;
-mod shown;
 mod tail;
 mod write;
 
@@ -24,9 +24,9 @@ use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel, TopicPartition};
 
 pub use self::pages::Records;
-pub(super) use self::places::{Start, bounds, within};
-use self::places::{at_time, offsets, partitions, position};
-pub use self::shown::{Piece, Wanted};
+pub(super) use self::positions::{Start, bounds, within};
+use self::positions::{at_time, offsets, partitions, position};
+pub use self::query::{Piece, Wanted};
 pub use self::tail::Tail;
 pub use self::write::write_record;
 use super::{Connect, Topics};

@@ -1,7 +1,7 @@
 //! `keld pipe`: manages pipes, the built-in source and sink connectors.
 
-mod look;
-mod trial;
+mod preview;
+mod status;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -72,7 +72,7 @@ pub(super) enum PipeVerb {
     /// Delete a pipe. Its topics are kept.
     Delete(One),
     /// Run a pipe on sample input and show each transform's output. Only `enrich` needs a cluster.
-    Test(Box<trial::Trial>),
+    Test(Box<preview::Trial>),
     /// Run pipes in this process instead of on the brokers, for example to tail local files.
     Run(Run),
     /// Show the criticality classes, or set them from a file.
@@ -132,7 +132,7 @@ pub(super) struct Run {
 }
 
 /// How long `create` waits for a new pipe to start or fail.
-const PATIENCE: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Resolves the arguments to a pipe name and its settings.
@@ -194,11 +194,11 @@ pub(super) async fn run(
         }
         PipeVerb::List { connect, shown } => {
             let (pipes, admin) = known(&connect)?;
-            look::list(console, &*pipes, &admin, shown.form()).await
+            status::list(console, &*pipes, &admin, shown.form()).await
         }
         PipeVerb::Explain { name, connect, shown } => {
             let (pipes, admin) = known(&connect)?;
-            look::explain(console, &*pipes, &admin, &name, shown.form()).await
+            status::explain(console, &*pipes, &admin, &name, shown.form()).await
         }
         PipeVerb::Pause(one) => {
             let (pipes, _) = known(&one.connect)?;
@@ -216,7 +216,7 @@ pub(super) async fn run(
             let said = format!("pipe {} is deleted; its topics stay", one.pipe);
             change(console, &*pipes, Change::Delete(one.pipe), &one.shown, &said).await
         }
-        PipeVerb::Test(trial) => trial::run(console, env, *trial, open).await,
+        PipeVerb::Test(trial) => preview::run(console, env, *trial, open).await,
         PipeVerb::Run(run) => {
             let (pipes, admin) = known(&run.connect)?;
             // Fail fast if no broker is reachable.
@@ -295,14 +295,14 @@ async fn create(console: &mut Console, env: &Env, pipes: &dyn Pipes, create: Cre
         return Ok(());
     }
     // Most errors appear right after the start.
-    let until = env.clock.monotonic() + PATIENCE;
+    let until = env.clock.monotonic() + START_TIMEOUT;
     while env.clock.monotonic() < until {
         let state = pipes.state().await?;
         if state.pipes.get(&name).is_some_and(|pipe| pipe.is_paused) {
             create.shown.done(console, &format!("pipe {name} is changed, and still paused"));
             return Ok(());
         }
-        let statuses = look::statuses(&state, &name);
+        let statuses = status::statuses(&state, &name);
         if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "failed") {
             return Err(Failure::failed(format!(
                 "pipe {name} is declared, and fails on {node}: {}",
@@ -322,7 +322,7 @@ async fn create(console: &mut Console, env: &Env, pipes: &dyn Pipes, create: Cre
         env.clock.sleep_until(env.clock.monotonic() + LOOK).await;
     }
     create.shown.done(console, &format!("pipe {name} is declared"));
-    console.error(look::NOBODY);
+    console.error(status::NOBODY);
     Ok(())
 }
 
@@ -344,6 +344,6 @@ async fn run_here(console: &mut Console, env: &Env, pipes: Arc<dyn Pipes>, run: 
     console.error(format!("{} run here as {name}; Ctrl-C ends them", names.join(", ")));
     let end = async move { stop.wished().await };
     let state = pipes.run(own, classes, name, Box::pin(end)).await;
-    look::counts(&state).print(console, run.shown.form());
+    status::counts(&state).print(console, run.shown.form());
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! `keld secure`: audits what is exposed to whom and suggests fixes.
 //!
 //! The input is either a running cluster's broker configs and ACLs, or a `server.properties` file.
-//! [`judge`] evaluates it without any I/O.
+//! [`audit`] evaluates it without any I/O.
 
-mod judge;
+mod audit;
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -21,7 +21,7 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, beside};
 use crate::shared::properties;
-use judge::{Finding, Findings, Level};
+use audit::{Finding, Findings, Level};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -58,7 +58,7 @@ fn of_file(file: &str) -> Result<Findings, Failure> {
     let given = properties(Some(file))?;
     let config = NodeConfig::from_properties(&given)
         .map_err(|error| Failure::failed(format!("{file}: {error}")))?;
-    let mut findings = judge::node(&config, None);
+    let mut findings = audit::node(&config, None);
     let is_password = |name: &str| {
         let is_known = definition(Scope::Broker, name).is_some() || name.ends_with("jaas.config");
         is_known && is_secret(Scope::Broker, name)
@@ -106,11 +106,11 @@ async fn of_cluster(admin: &Admin) -> Result<(String, Findings), Failure> {
         }
         let config = NodeConfig::from_properties(&given)
             .map_err(|error| Failure::failed(format!("{place}: {error}")))?;
-        for finding in judge::node(&config, acls.as_deref()) {
+        for finding in audit::node(&config, acls.as_deref()) {
             findings.entry(finding).or_default().push(place.clone());
         }
     }
-    let of_acls = acls.iter().flat_map(|acls| judge::acls(acls));
+    let of_acls = acls.iter().flat_map(|acls| audit::acls(acls));
     findings.extend(of_acls.map(|finding| (finding, Vec::new())));
     Ok((format!("cluster {}", cluster.cluster_id), findings))
 }

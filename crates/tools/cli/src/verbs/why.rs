@@ -1,13 +1,13 @@
 //! `keld why`: diagnoses what a topic, group or client is waiting for, since when, and how to fix
 //! it.
 //!
-//! [`seen`] collects live samples from the nodes, [`judge`] draws conclusions without any I/O, and
-//! [`day`] provides the 24-hour history. Groups are diagnosed by `keld group explain`.
+//! [`samples`] collects live samples from the nodes, [`diagnose`] draws conclusions without any I/O, and
+//! [`history`] provides the 24-hour history. Groups are diagnosed by `keld group explain`.
 
-mod day;
-mod judge;
+mod diagnose;
+mod history;
 mod keys;
-mod seen;
+mod samples;
 
 #[cfg(test)]
 mod tests;
@@ -23,8 +23,8 @@ use keld_env::Env;
 use keld_types::{ErrorCode, GroupId, TopicName};
 use serde_json::{Value, json};
 
-use self::day::Days;
-use self::seen::Seen;
+use self::history::Histories;
+use self::samples::Samples;
 use super::group::{self, Measure};
 use super::{Connect, Shown};
 use crate::console::Console;
@@ -47,7 +47,7 @@ const ASKED_MAX: usize = 16;
 const SLOW_MAX: usize = 5;
 
 /// Seconds added to the sampling time to get the request timeout.
-const PATIENCE_S: u32 = 3;
+const TIMEOUT_MARGIN_S: u32 = 3;
 
 #[derive(Debug, Args)]
 pub(super) struct Why {
@@ -90,14 +90,14 @@ struct Answer {
     causes: Vec<Cause>,
     /// The status shown when no cause is found.
     summary: String,
-    days: Days,
+    days: Histories,
     /// The slowest requests of the last hour.
     slow: Vec<Value>,
 }
 
 pub(super) async fn run(console: &mut Console, env: &Env, why: Why) -> Outcome {
     // Use short timeouts, so that a stalled node does not stall the diagnosis.
-    let patience = ((why.watch + PATIENCE_S) * 1_000).to_string();
+    let patience = ((why.watch + TIMEOUT_MARGIN_S) * 1_000).to_string();
     let patience = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*patience));
     let admin = why.connect.admin_with(env, &patience)?;
     admin.client().refresh_topics([], false).await?;
@@ -145,25 +145,25 @@ async fn answer(admin: &Admin, about: Subject, watch: u32) -> Result<Answer, Fai
     let seen = async {
         match &about {
             // Diagnosing a group must not require permission to describe brokers.
-            Subject::Group(_) => Ok(Seen::default()),
-            about => Seen::take(admin, about, watch).await,
+            Subject::Group(_) => Ok(Samples::default()),
+            about => Samples::take(admin, about, watch).await,
         }
     };
     let cluster = async {
         match &about {
-            Subject::Topic(_) => Days::take(admin, &Subject::Cluster).await,
-            _ => Days::default(),
+            Subject::Topic(_) => Histories::take(admin, &Subject::Cluster).await,
+            _ => Histories::default(),
         }
     };
     // Without permission to see slow requests, report the rest.
     let slow = async { slow::slowest(admin).await.unwrap_or_default() };
     let (days, cluster, seen, mut slow) =
-        join4(Days::take(admin, &about), cluster, seen, slow).await;
+        join4(Histories::take(admin, &about), cluster, seen, slow).await;
     let seen = seen?;
     slow.retain(|request| slow::is_about(request, &about));
     slow.truncate(SLOW_MAX);
     let (causes, summary) = match &about {
-        Subject::Cluster => (judge::cluster(&seen, &days), judge::traffic(&days)),
+        Subject::Cluster => (diagnose::cluster(&seen, &days), diagnose::traffic(&days)),
         Subject::Topic(name) => of_topic(admin, name, (&seen, watch > 0), &cluster).await?,
         Subject::Group(name) => of_group(admin, name, watch, &days).await?,
         Subject::Client(name) => of_client(admin, name, watch, &seen, &days).await?,
@@ -174,8 +174,8 @@ async fn answer(admin: &Admin, about: Subject, watch: u32) -> Result<Answer, Fai
 async fn of_topic(
     admin: &Admin,
     name: &str,
-    (seen, is_watched): (&Seen, bool),
-    cluster: &Days,
+    (seen, is_watched): (&Samples, bool),
+    cluster: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
     let topic = TopicName::new(name);
     let described = admin.describe_topics(std::slice::from_ref(&topic)).await?.remove(&topic);
@@ -198,7 +198,7 @@ async fn of_topic(
         Some(hot) => keys::most(admin, &hot.of(&topic)).await?,
         None => None,
     };
-    let facts = judge::Facts {
+    let facts = diagnose::Facts {
         topic: &described,
         seen,
         open: &open,
@@ -206,14 +206,14 @@ async fn of_topic(
         wall_ms: admin.client().env().clock.wall_ms(),
         cluster,
     };
-    Ok((judge::topic(&facts), judge::writing(seen)))
+    Ok((diagnose::topic(&facts), diagnose::writing(seen)))
 }
 
 async fn of_group(
     admin: &Admin,
     name: &str,
     watch: u32,
-    days: &Days,
+    days: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
     let measure = Measure::over(watch);
     let (lag, findings) = group::reasons(admin, GroupId::new(name), &measure).await?;
@@ -236,8 +236,8 @@ async fn of_client(
     admin: &Admin,
     name: &str,
     watch: u32,
-    seen: &Seen,
-    days: &Days,
+    seen: &Samples,
+    days: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
     let groups = groups_of(admin, name).await?;
     if seen.clients.is_empty() && groups.is_empty() && days.is_empty() {
@@ -246,19 +246,19 @@ async fn of_client(
         ))
         .with_hint("`keld topic list` and `keld group list` show names; --watch 10 looks longer"));
     }
-    let mut causes = judge::quotas(seen, days);
+    let mut causes = diagnose::quotas(seen, days);
     if let Some(topic) = seen.slowest_topic() {
         let slowest = Subject::Topic(topic.clone());
-        let looked = Seen::take(admin, &slowest, watch.min(2)).await?;
-        let cluster = Days::take(admin, &Subject::Cluster).await;
+        let looked = Samples::take(admin, &slowest, watch.min(2)).await?;
+        let cluster = Histories::take(admin, &Subject::Cluster).await;
         let (found, _) = of_topic(admin, &topic, (&looked, true), &cluster).await?;
         causes.extend(found.into_iter().filter(|cause| cause.kind != "quota"));
     }
     for group in groups {
-        let (found, _) = of_group(admin, &group, watch, &Days::default()).await?;
+        let (found, _) = of_group(admin, &group, watch, &Histories::default()).await?;
         causes.extend(found);
     }
-    Ok((causes, judge::writing(seen)))
+    Ok((causes, diagnose::writing(seen)))
 }
 
 /// Groups that a client is a member of.

@@ -35,12 +35,12 @@ fn names_of(kind: &str) -> (&'static str, &'static str) {
 }
 
 /// A quota entity: types and names in matching order. An empty name selects the default entity.
-pub(super) struct Whom {
+pub(super) struct QuotaTarget {
     pub(super) kinds: Vec<String>,
     pub(super) names: Vec<String>,
 }
 
-impl Whom {
+impl QuotaTarget {
     pub(super) fn check(&self, options: &Options) -> Outcome {
         let addresses = self.names.iter().filter(|name| self.is(IPS) && !name.is_empty());
         for name in addresses {
@@ -83,7 +83,7 @@ impl Whom {
     }
 }
 
-pub(super) async fn describe(console: &mut Console, admin: &Admin, whom: &Whom) -> Outcome {
+pub(super) async fn describe(console: &mut Console, admin: &Admin, whom: &QuotaTarget) -> Outcome {
     for (entity, quotas) in admin.describe_client_quotas(&whom.wanted()?).await? {
         let parts = [USERS, CLIENTS, IPS].into_iter().filter_map(|kind| {
             let (key, shown) = names_of(kind);
@@ -128,7 +128,7 @@ pub(in crate::scripts) fn in_java(value: f64) -> String {
 pub(super) async fn alter(
     console: &mut Console,
     admin: &Admin,
-    whom: &Whom,
+    whom: &QuotaTarget,
     options: &Options,
 ) -> Outcome {
     let added = added(options)?;
@@ -233,7 +233,7 @@ fn password(hash: ScramHash, text: &str) -> Result<ScramChange, Failure> {
 
 async fn quotas(
     admin: &Admin,
-    whom: &Whom,
+    whom: &QuotaTarget,
     added: &BTreeMap<String, String>,
     deleted: &[&str],
 ) -> Result<Result<(), ApiError>, Failure> {

@@ -44,7 +44,7 @@ const PLACES: [&str; 6] = [
 ];
 
 /// The timeout for receiving a record.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts positional arguments to named options.
 pub(in crate::scripts) fn named(console: &mut Console, arguments: &[String]) -> Vec<String> {
@@ -134,13 +134,13 @@ pub(in crate::scripts) async fn run(
         let began = env.clock.monotonic();
         producer.send(record).await?.await?;
         let mut found = Vec::new();
-        while found.is_empty() && env.clock.monotonic() - began < PATIENCE {
-            found = consumer.poll(PATIENCE).await?;
+        while found.is_empty() && env.clock.monotonic() - began < RECEIVE_TIMEOUT {
+            found = consumer.poll(RECEIVE_TIMEOUT).await?;
         }
         let took = env.clock.monotonic() - began;
         match &found[..] {
             [] => {
-                let after = PATIENCE.as_millis();
+                let after = RECEIVE_TIMEOUT.as_millis();
                 return Err(Failure::failed(format!(
                     "poll() timed out before finding a result (timeout:[{after}ms])"
                 )));

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::change::{Change, Entity, Setting, name_of};
 use super::folder::Folder;
 use super::pipes::{self, PipeChange};
-use super::plan::{Present, There};
+use super::plan::{ClusterState, Present};
 use super::schemas;
 use super::users::{Quotas, User};
 use crate::failure::{Failure, Outcome};
@@ -38,8 +38,8 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Reads the current state of the resource types that the directory declares.
-    pub(super) async fn look(&self, wanted: &Folder) -> Result<There, Failure> {
-        let mut there = There::default();
+    pub(super) async fn look(&self, wanted: &Folder) -> Result<ClusterState, Failure> {
+        let mut there = ClusterState::default();
         self.look_at_settings(wanted, &mut there).await?;
         if let (Some(subjects), Some(registry)) = (&wanted.subjects, &self.registry) {
             there.subjects = schemas::look(&**registry, subjects).await?;
@@ -62,7 +62,7 @@ impl Cluster {
         Ok(there)
     }
 
-    async fn look_at_settings(&self, wanted: &Folder, there: &mut There) -> Outcome {
+    async fn look_at_settings(&self, wanted: &Folder, there: &mut ClusterState) -> Outcome {
         let mut resources = Vec::new();
         if let Some(topics) = &wanted.topics {
             let listed = self.admin.list_topics(false).await?.into_iter().map(|topic| topic.name);

@@ -22,7 +22,7 @@ const OF_PROGRAMS: char = '_';
 
 /// The cluster's current state.
 #[derive(Default, Debug)]
-pub(super) struct There {
+pub(super) struct ClusterState {
     /// Existing topics that the directory declares.
     pub(super) topics: BTreeMap<TopicName, Present>,
     /// Existing topics that the directory does not declare.
@@ -56,7 +56,7 @@ pub(super) struct Present {
 
 /// Planning options.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Aim {
+pub(super) struct PlanOptions {
     /// Whether to delete undeclared resources.
     pub(super) prune: bool,
     /// Whether to overwrite existing secrets, which cannot be read back for comparison.
@@ -73,7 +73,11 @@ pub(super) struct Plan {
 }
 
 /// Compares the desired state with the current state.
-pub(super) fn plan(wanted: &Folder, there: &There, aim: Aim) -> Result<Plan, Failure> {
+pub(super) fn plan(
+    wanted: &Folder,
+    there: &ClusterState,
+    aim: PlanOptions,
+) -> Result<Plan, Failure> {
     let mut plan = Plan::default();
     if let Some(settings) = &wanted.brokers {
         let all = ConfigResource::new(ConfigResourceType::Broker, "");
@@ -109,8 +113,8 @@ impl Plan {
     fn topics(
         &mut self,
         topics: &BTreeMap<TopicName, Topic>,
-        there: &There,
-        aim: Aim,
+        there: &ClusterState,
+        aim: PlanOptions,
     ) -> Result<(), Failure> {
         for (name, topic) in topics {
             match there.topics.get(name) {
@@ -131,7 +135,7 @@ impl Plan {
         name: &TopicName,
         wanted: &Topic,
         there: &Present,
-        aim: Aim,
+        aim: PlanOptions,
     ) -> Result<(), Failure> {
         match wanted.partitions {
             Some(to) if to < there.partitions => {
@@ -164,7 +168,7 @@ impl Plan {
         of: ConfigResource,
         wanted: &BTreeMap<String, String>,
         there: &BTreeMap<String, Option<String>>,
-        aim: Aim,
+        aim: PlanOptions,
     ) {
         let mut settings = Vec::new();
         for (name, value) in wanted {
@@ -193,7 +197,7 @@ impl Plan {
     fn subjects(
         &mut self,
         subjects: &BTreeMap<String, Subject>,
-        there: &There,
+        there: &ClusterState,
     ) -> Result<(), Failure> {
         let unknown = schemas::Present::default();
         for name in schemas::ordered(subjects)? {
@@ -230,7 +234,7 @@ impl Plan {
         Ok(())
     }
 
-    fn users(&mut self, users: &BTreeMap<String, User>, there: &There, aim: Aim) {
+    fn users(&mut self, users: &BTreeMap<String, User>, there: &ClusterState, aim: PlanOptions) {
         let mut forgotten = Vec::new();
         for (name, user) in users {
             self.password(name, user.password.as_ref(), there, aim);
@@ -251,7 +255,13 @@ impl Plan {
         self.changes.append(&mut forgotten);
     }
 
-    fn password(&mut self, user: &str, wanted: Option<&Password>, there: &There, aim: Aim) {
+    fn password(
+        &mut self,
+        user: &str,
+        wanted: Option<&Password>,
+        there: &ClusterState,
+        aim: PlanOptions,
+    ) {
         let present = there.passwords.get(user).map(Vec::as_slice).unwrap_or_default();
         for hash in ScramHash::ALL {
             let known = present.iter().find(|(id, _)| *id == hash.id());
@@ -288,7 +298,7 @@ impl Plan {
         name: &str,
         wanted: &Quotas,
         there: &BTreeMap<String, Quotas>,
-        aim: Aim,
+        aim: PlanOptions,
     ) {
         let none = Quotas::new();
         let present = there.get(name).unwrap_or(&none);
@@ -318,7 +328,12 @@ impl Plan {
     }
 
     /// Prunes or lists the resources that no file declares.
-    fn others(&mut self, wanted: &Folder, there: &There, aim: Aim) -> Result<(), Failure> {
+    fn others(
+        &mut self,
+        wanted: &Folder,
+        there: &ClusterState,
+        aim: PlanOptions,
+    ) -> Result<(), Failure> {
         let goes = |kind, name: &str| match aim.prune && wanted.owned.has(kind, name) {
             true => check_not_misnamed(wanted, kind, name).map(|()| true),
             false => Ok(false),
@@ -405,7 +420,7 @@ mod tests {
     use super::super::users::Secret;
     use super::*;
 
-    const PRUNING: Aim = Aim { prune: true, secrets: false };
+    const PRUNING: PlanOptions = PlanOptions { prune: true, secrets: false };
 
     fn topic(name: &str) -> TopicName {
         name.parse().expect("valid")
@@ -422,14 +437,14 @@ mod tests {
         Folder { topics: Some(topics.collect()), ..Folder::default() }
     }
 
-    fn there() -> There {
+    fn there() -> ClusterState {
         let settings = [("retention.ms", "4"), ("segment.bytes", "9")];
         let settings = settings.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
         let present = Present { partitions: 2, replicas: 1, settings: settings.into() };
-        There {
+        ClusterState {
             topics: [(topic("orders"), present)].into(),
             others: vec![topic("_schemas"), topic("old")],
-            ..There::default()
+            ..ClusterState::default()
         }
     }
 
@@ -440,7 +455,7 @@ mod tests {
     #[test]
     fn only_what_differs_changes_and_the_rest_is_named() {
         let folder = wanted(&[("clicks", 1), ("orders", 3)]);
-        let plan = plan(&folder, &there(), Aim::default()).expect("valid");
+        let plan = plan(&folder, &there(), PlanOptions::default()).expect("valid");
         assert_eq!(
             lines(&plan),
             [
@@ -464,7 +479,7 @@ mod tests {
         );
         assert!(pruned.left.is_empty() && pruned.changes.iter().all(Change::is_destructive));
         assert!(plan(&wanted(&[]), &there(), PRUNING).is_err());
-        assert!(plan(&wanted(&[("orders", 1)]), &there(), Aim::default()).is_err());
+        assert!(plan(&wanted(&[("orders", 1)]), &there(), PlanOptions::default()).is_err());
     }
 
     #[test]
@@ -484,13 +499,13 @@ mod tests {
         Folder { users: Some([("anna".to_owned(), user)].into()), ..Folder::default() }
     }
 
-    fn people(folder: &Folder) -> There {
+    fn people(folder: &Folder) -> ClusterState {
         let anna = &folder.users.as_ref().expect("users")["anna"];
         let bob = anna.rights.iter().cloned().map(|mut acl| {
             acl.principal = "User:bob".to_owned();
             acl
         });
-        There {
+        ClusterState {
             passwords: BTreeMap::from([
                 ("anna".to_owned(), vec![(ScramHash::Sha512.id(), 8192)]),
                 ("bob".to_owned(), vec![(ScramHash::Sha256.id(), 4096)]),
@@ -499,14 +514,14 @@ mod tests {
             acls: anna.rights.iter().cloned().chain(bob).collect(),
             user_quotas: BTreeMap::from([("anna".to_owned(), anna.quotas.clone())]),
             super_users: ["User:node".to_owned()].into(),
-            ..There::default()
+            ..ClusterState::default()
         }
     }
 
     #[test]
     fn users_differ_by_what_can_be_seen_of_them() {
         let folder = anna("read=topic:orders");
-        let new = plan(&folder, &There::default(), Aim::default()).expect("valid");
+        let new = plan(&folder, &ClusterState::default(), PlanOptions::default()).expect("valid");
         assert_eq!(
             lines(&new),
             [
@@ -516,9 +531,9 @@ mod tests {
             ]
         );
         let there = people(&folder);
-        let same = plan(&folder, &there, Aim::default()).expect("valid");
+        let same = plan(&folder, &there, PlanOptions::default()).expect("valid");
         assert_eq!((same.changes.len(), &same.left[..]), (0, &["user bob".to_owned()][..]));
-        let secrets = Aim { secrets: true, ..Aim::default() };
+        let secrets = PlanOptions { secrets: true, ..PlanOptions::default() };
         let again = plan(&folder, &there, secrets).expect("valid");
         assert_eq!(lines(&again), ["change password of user anna: scram=SCRAM-SHA-512"]);
         assert_ne!(new.id(), again.id());
@@ -559,7 +574,7 @@ mod tests {
             hashes: vec![ScramHash::Sha512],
             iterations: NonZeroU32::new(16384),
         });
-        let changed = plan(&folder, &there, Aim::default()).expect("valid");
+        let changed = plan(&folder, &there, PlanOptions::default()).expect("valid");
         assert_eq!(lines(&changed), ["change password of user anna: scram=SCRAM-SHA-512"]);
     }
 }

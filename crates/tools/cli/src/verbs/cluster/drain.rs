@@ -9,7 +9,7 @@ use clap::Args;
 use keld_env::Env;
 use keld_types::BrokerId;
 
-use super::carry::Carrier;
+use super::execute::PlanExecutor;
 use super::plan::{self, Layout, Move};
 use super::report::{self, Plan};
 use super::survey::Survey;
@@ -80,9 +80,9 @@ pub(super) async fn run(console: &mut Console, env: &Env, drain: Drain) -> Outco
         console.line(plan.summary());
         console.flush();
     }
-    let unthrottled = Carrier { env, admin: &admin, living: living.clone(), throttle: None };
+    let unthrottled = PlanExecutor { env, admin: &admin, living: living.clone(), throttle: None };
     let leaders = unthrottled.carry(console, &plan.leaders).await?;
-    let carrier = Carrier { env, admin: &admin, living, throttle: drain.throttle };
+    let carrier = PlanExecutor { env, admin: &admin, living, throttle: drain.throttle };
     let mut carried = carrier.carry(console, &plan.moves).await?;
     carried.moved += leaders.moved;
     carried.took += leaders.took;

@@ -4,7 +4,7 @@
 //! only adds replicas to eligible brokers. It preserves rack diversity where possible. A broker's
 //! load weighs its share of replicas and its share of bytes equally.
 
-mod even;
+mod balance;
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub(super) use even::rebalance;
+pub(super) use balance::rebalance;
 use keld_types::{BrokerId, TopicPartition};
 
 use super::survey::Survey;

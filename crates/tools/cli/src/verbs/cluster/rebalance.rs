@@ -6,8 +6,8 @@ use clap::Args;
 use keld_env::Env;
 use keld_types::BrokerId;
 
-use super::carry::Carrier;
 use super::drain::under_way;
+use super::execute::PlanExecutor;
 use super::plan::{self, Layout};
 use super::report::{self, Plan};
 use super::survey::Survey;
@@ -71,7 +71,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, rebalance: Rebalance) 
     }
     let living = survey.brokers.iter().filter(|(_, broker)| !broker.is_fenced);
     let living: BTreeSet<BrokerId> = living.map(|(id, _)| *id).collect();
-    let carrier = Carrier { env, admin: &admin, living, throttle: rebalance.throttle };
+    let carrier = PlanExecutor { env, admin: &admin, living, throttle: rebalance.throttle };
     let carried = carrier.carry(console, &plan.moves).await?;
     report::outcome(console, form, &carried)
 }

@@ -6,7 +6,7 @@ use indicatif::{HumanBytes, HumanDuration};
 use keld_types::BrokerId;
 use serde_json::{Value, json};
 
-use super::carry::Carried;
+use super::execute::ExecutionReport;
 use super::plan::{Layout, Move, estimate};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};
@@ -113,7 +113,7 @@ fn ids(ids: &[BrokerId]) -> Value {
 }
 
 /// Prints the result of a plan. Fails if any partition did not end up as planned.
-pub(super) fn outcome(console: &mut Console, form: Form, carried: &Carried) -> Outcome {
+pub(super) fn outcome(console: &mut Console, form: Form, carried: &ExecutionReport) -> Outcome {
     if form == Form::Json {
         let failed: serde_json::Map<String, Value> = carried
             .failed

@@ -15,8 +15,8 @@ use keld_client::{Admin, Client, ConsumerRecord, SharedLog};
 use keld_types::{IsolationLevel, TopicPartition};
 
 use super::latest::detached;
-use super::places::{Bounds, Start, described, read_stands, write_stands};
-use super::shown::{Piece, Shown, Wanted};
+use super::positions::{Bounds, Start, described, read_stands, write_stands};
+use super::query::{Piece, Shown, Wanted};
 use crate::failure::{Failure, Refused};
 use crate::moment::{self, Moment};
 use crate::search::{Search, Stretch, stretches};

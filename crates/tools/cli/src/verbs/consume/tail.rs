@@ -8,8 +8,8 @@ use keld_client::{Admin, Client, Consumer, ConsumerConfig, OffsetSpec};
 use keld_types::Offset;
 
 use super::latest::detached;
-use super::places::{partitions, read_stands, write_stands};
-use super::shown::{Piece, Shown, Wanted};
+use super::positions::{partitions, read_stands, write_stands};
+use super::query::{Piece, Shown, Wanted};
 use crate::failure::{Failure, Refused};
 use crate::search::Search;
 use crate::shared::topic_name;

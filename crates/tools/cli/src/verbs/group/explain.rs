@@ -1,7 +1,7 @@
 //! `keld group explain`: diagnoses why a group is not making progress and suggests the next
 //! command.
 //!
-//! [`gather`] takes two samples and queries open transactions. [`judge`] evaluates them without any
+//! [`gather`] takes two samples and queries open transactions. [`diagnose`] evaluates them without any
 //! I/O.
 //!
 //! | observation | finding |
@@ -16,7 +16,7 @@
 //! | one of several partitions has most of the writes and of the lag | `hot-partition` |
 //! | the produce rate exceeds the consume rate | `slow` |
 
-mod judge;
+mod diagnose;
 
 #[cfg(test)]
 mod tests;
@@ -117,7 +117,7 @@ pub(in crate::verbs) async fn reasons(
     measure: &Measure,
 ) -> Result<(i64, Vec<Finding>), Failure> {
     let symptoms = gather(admin, group, measure).await?;
-    Ok((symptoms.now.lag(measure.isolation()), judge::judge(&symptoms)))
+    Ok((symptoms.now.lag(measure.isolation()), diagnose::judge(&symptoms)))
 }
 
 async fn gather(admin: &Admin, group: GroupId, measure: &Measure) -> Result<Symptoms, Failure> {

@@ -5,7 +5,7 @@
 //! partition's last batch uses `acks=all`, which also covers the earlier ones. The acknowledged
 //! offsets reveal lost records and concurrent writers.
 
-mod joining;
+mod coalesce;
 mod sending;
 
 use std::collections::BTreeMap;

@@ -66,7 +66,7 @@ struct Frame {
 
 /// An offset range of a partition that is not in the file yet.
 #[derive(Clone, Debug)]
-struct Wanted {
+struct MissingRange {
     partition: TopicPartition,
     from: i64,
     to: i64,
@@ -191,7 +191,7 @@ async fn wanted(
     admin: &Admin,
     topic: &TopicDescription,
     known: &Contents,
-) -> Result<Vec<Wanted>, Failure> {
+) -> Result<Vec<MissingRange>, Failure> {
     let names = || {
         let indexes = topic.partitions.iter().map(|partition| partition.index);
         indexes.map(|index| TopicPartition::new(topic.name.clone(), index))
@@ -215,7 +215,7 @@ async fn wanted(
             ));
         }
         let from = saved.unwrap_or(start).max(start);
-        wanted.push(Wanted { partition, from, to: end.max(from) });
+        wanted.push(MissingRange { partition, from, to: end.max(from) });
     }
     Ok(wanted)
 }
@@ -242,7 +242,7 @@ impl Copying<'_> {
         &mut self,
         console: &mut Console,
         mut writer: Writer,
-        (wanted, all): (Vec<Wanted>, u64),
+        (wanted, all): (Vec<MissingRange>, u64),
         stop: &mut Stop,
     ) -> (bool, Written) {
         let (frames, mut waiting) = mpsc::channel::<Frame>(FRAMES_AHEAD_MAX);
@@ -315,7 +315,7 @@ impl Copying<'_> {
 /// writer is gone.
 async fn read(
     admin: &Admin,
-    wanted: Wanted,
+    wanted: MissingRange,
     frames: mpsc::Sender<Frame>,
     done: &(AtomicU64, AtomicU64),
 ) -> Outcome {

@@ -14,8 +14,8 @@ use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::console::Console;
+use crate::diagnostics;
 use crate::failure::{Failure, Outcome};
-use crate::figures;
 use crate::output::{Form, Rows};
 use crate::shared::words;
 use crate::verbs::watch::Watch;
@@ -163,7 +163,7 @@ impl Look {
         let mut topics: BTreeMap<TopicName, Size> = listed
             .map(|topic| (topic.name, Size { partitions: topic.partitions, ..Size::default() }))
             .collect();
-        for (_, lines) in figures::ask(admin, &Question::Sizes).await {
+        for (_, lines) in diagnostics::ask(admin, &Question::Sizes).await {
             let lines = lines.unwrap_or_default();
             // The first line is a count of the following lines.
             let Some((_, rows)) = lines.split_first() else { return Ok(None) };

@@ -8,9 +8,9 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use crate::failure::Failure;
 
-/// The number of records sampled. `PATIENCE` is the sampling timeout.
+/// The number of records sampled.
 const RECORDS: i64 = 1_000;
-const PATIENCE: Duration = Duration::from_secs(2);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The minimum share of a hot key, in percent.
 const PERCENT_MIN: usize = 30;
@@ -39,7 +39,7 @@ pub(super) async fn most(
     reader.assign([partition.clone()])?;
     reader.seek(partition, from)?;
     let clock = &admin.client().env().clock;
-    let until = clock.monotonic() + PATIENCE;
+    let until = clock.monotonic() + SAMPLE_TIMEOUT;
     let mut keys: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
     let mut count = 0;
     while clock.monotonic() < until {

@@ -3,7 +3,7 @@
 use keld_client::PartitionDescription;
 use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 
-use super::judge::Facts;
+use super::diagnose::Facts;
 use super::keys::HotKey;
 use super::*;
 use crate::verbs::group::Open;
@@ -27,8 +27,8 @@ fn described(partitions: i32) -> keld_client::TopicDescription {
     }
 }
 
-fn seen(lines: &[Value]) -> Seen {
-    let mut seen = Seen::default();
+fn seen(lines: &[Value]) -> Samples {
+    let mut seen = Samples::default();
     lines.iter().for_each(|line| seen.add(BrokerId::new(1), line));
     seen
 }
@@ -44,7 +44,7 @@ fn partition(index: i32, more: &Value) -> Value {
 }
 
 fn judged(lines: &[Value], key: Option<&HotKey>) -> Vec<(&'static str, String)> {
-    let (topic, seen, cluster) = (described(2), seen(lines), Days::default());
+    let (topic, seen, cluster) = (described(2), seen(lines), Histories::default());
     let open = [(
         keld_types::TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1)),
         Open { start: 5, producer: ProducerId::new(7), id: None, last_ms: 1_000, hangs: false },
@@ -52,7 +52,7 @@ fn judged(lines: &[Value], key: Option<&HotKey>) -> Vec<(&'static str, String)> 
     let open = if seen.held(&topic.name).is_empty() { BTreeMap::new() } else { open.into() };
     let facts =
         Facts { topic: &topic, seen: &seen, open: &open, key, wall_ms: 90_000, cluster: &cluster };
-    judge::topic(&facts).into_iter().map(|cause| (cause.kind, cause.what)).collect()
+    diagnose::topic(&facts).into_iter().map(|cause| (cause.kind, cause.what)).collect()
 }
 
 #[test]

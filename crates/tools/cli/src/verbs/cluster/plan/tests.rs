@@ -77,7 +77,7 @@ proptest! {
         for change in &moves {
             prop_assert!(layout.spread(&change.to) >= layout.spread(&change.from), "{change:?}");
         }
-        let (was, is) = (even::cost(&layout), even::cost(&after));
+        let (was, is) = (balance::cost(&layout), balance::cost(&after));
         let copies = moves.iter().filter(|change| change.added().next().is_some()).count();
         prop_assert!(is <= was + 1e-9, "{was} to {is}");
         prop_assert!(copies == 0 || is < was, "{copies} copies for nothing");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use keld_client::{GroupDescription, GroupMember};
 use keld_types::{BrokerId, PartitionIndex, TopicName};
 
-use super::judge::judge;
+use super::diagnose::judge;
 use super::*;
 use crate::verbs::group::progress::Place;
 

@@ -15,7 +15,7 @@ use keld_record::RecordBatch;
 use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
 use tokio::sync::mpsc;
 
-use super::joining::{bytes_max, joined};
+use super::coalesce::{bytes_max, joined};
 use crate::archive::{Entry, Reader};
 use crate::console::Console;
 use crate::failure::{Failure, Outcome};

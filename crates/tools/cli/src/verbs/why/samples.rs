@@ -7,8 +7,8 @@ use keld_diagnostics::{Question, Subject};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
+use crate::diagnostics;
 use crate::failure::Failure;
-use crate::figures;
 
 /// A hot partition has at least this percentage of the writes, and `HOT_TIMES` times the mean of
 /// the others.
@@ -38,7 +38,7 @@ pub(super) struct PartitionSeen {
 
 /// One client's request statistics for one API.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct ClientSeen {
+pub(super) struct ClientSample {
     pub(super) client: String,
     pub(super) user: String,
     pub(super) host: String,
@@ -55,7 +55,7 @@ pub(super) struct ClientSeen {
 
 /// A quota with high usage.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct QuotaSeen {
+pub(super) struct QuotaSample {
     pub(super) quota: String,
     pub(super) user: String,
     pub(super) client: String,
@@ -66,16 +66,16 @@ pub(super) struct QuotaSeen {
 
 /// The merged samples of all nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct Samples {
     pub(super) watched_ms: i64,
     pub(super) partitions: Vec<PartitionSeen>,
-    pub(super) clients: Vec<ClientSeen>,
-    pub(super) quotas: Vec<QuotaSeen>,
+    pub(super) clients: Vec<ClientSample>,
+    pub(super) quotas: Vec<QuotaSample>,
     /// The duration of an fsync round on each broker's slowest disk, in microseconds.
     pub(super) disks: BTreeMap<i32, i64>,
 }
 
-impl Seen {
+impl Samples {
     pub(super) async fn take(
         admin: &Admin,
         about: &Subject,
@@ -83,7 +83,7 @@ impl Seen {
     ) -> Result<Self, Failure> {
         let question = Question::Watch { subject: about.clone(), ms: seconds * 1_000 };
         let mut seen = Self::default();
-        for (broker, lines) in figures::ask(admin, &question).await {
+        for (broker, lines) in diagnostics::ask(admin, &question).await {
             match lines {
                 Ok(lines) => lines.iter().for_each(|line| seen.add(broker, line)),
                 Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
@@ -121,7 +121,7 @@ impl Seen {
                 is_held: number("stable") < number("committed"),
             });
         } else if line["api"].is_string() {
-            self.clients.push(ClientSeen {
+            self.clients.push(ClientSample {
                 client: text("client"),
                 user: text("user"),
                 host: text("host"),
@@ -137,7 +137,7 @@ impl Seen {
         } else if line["quota"].is_string() {
             #[allow(clippy::cast_possible_truncation, reason = "shown to people")]
             let whole = |name: &str| line[name].as_f64().unwrap_or_default() as i64;
-            self.quotas.push(QuotaSeen {
+            self.quotas.push(QuotaSample {
                 quota: text("quota"),
                 user: text("user"),
                 client: text("of_client"),

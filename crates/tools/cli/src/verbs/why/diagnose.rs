@@ -6,9 +6,9 @@ use keld_client::TopicDescription;
 use keld_types::TopicPartition;
 
 use super::Cause;
-use super::day::Days;
+use super::history::Histories;
 use super::keys::HotKey;
-use super::seen::{ClientSeen, QuotaSeen, Seen};
+use super::samples::{ClientSample, QuotaSample, Samples};
 use crate::verbs::group::Open;
 
 /// The minimum percentage of samples with a waiting producer for waits to be reported.
@@ -27,11 +27,11 @@ const QUOTA_PERCENT_MIN: i64 = 100;
 /// The input of a topic's diagnosis.
 pub(super) struct Facts<'a> {
     pub(super) topic: &'a TopicDescription,
-    pub(super) seen: &'a Seen,
+    pub(super) seen: &'a Samples,
     pub(super) open: &'a BTreeMap<TopicPartition, Open>,
     pub(super) key: Option<&'a HotKey>,
     pub(super) wall_ms: i64,
-    pub(super) cluster: &'a Days,
+    pub(super) cluster: &'a Histories,
 }
 
 /// `1 partition`, `2 partitions`.
@@ -44,7 +44,7 @@ pub(super) fn topic(facts: &Facts<'_>) -> Vec<Cause> {
     let mut causes = Vec::new();
     causes.extend(leaderless(facts.topic));
     causes.extend(waits(facts));
-    causes.extend(quotas(facts.seen, &Days::default()));
+    causes.extend(quotas(facts.seen, &Histories::default()));
     causes.extend(hot(facts));
     causes.extend(transactions(facts));
     causes.extend(out_of_sync(facts));
@@ -118,10 +118,10 @@ fn waits(facts: &Facts<'_>) -> Vec<Cause> {
 }
 
 /// Reports throttled clients and exhausted topic quotas.
-pub(super) fn quotas(seen: &Seen, days: &Days) -> Vec<Cause> {
+pub(super) fn quotas(seen: &Samples, days: &Histories) -> Vec<Cause> {
     let since_ms = days.since("quota_percent", |percent| percent >= 100);
     let mut paused: BTreeMap<(&str, &str, &str, i64), i64> = BTreeMap::new();
-    for ClientSeen { client, user, paused_ms, quota, limit, .. } in &seen.clients {
+    for ClientSample { client, user, paused_ms, quota, limit, .. } in &seen.clients {
         *paused.entry((client, user, quota, *limit)).or_default() += paused_ms;
     }
     let mut causes = Vec::new();
@@ -137,7 +137,7 @@ pub(super) fn quotas(seen: &Seen, days: &Days) -> Vec<Cause> {
         });
     }
     let of_topics = seen.quotas.iter().filter_map(|quota| Some((quota, quota.topic.as_ref()?)));
-    for (QuotaSeen { quota, limit, percent, .. }, topic) in of_topics {
+    for (QuotaSample { quota, limit, percent, .. }, topic) in of_topics {
         if *percent >= QUOTA_PERCENT_MIN {
             causes.push(Cause {
                 kind: "quota",
@@ -222,7 +222,7 @@ fn out_of_sync(facts: &Facts<'_>) -> Vec<Cause> {
 }
 
 /// Returns the cluster-wide causes of delay that the metrics show.
-pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
+pub(super) fn cluster(seen: &Samples, days: &Histories) -> Vec<Cause> {
     let mut causes = Vec::new();
     let out_of_sync = days.of("out_of_sync").and_then(|day| day.values.last().copied());
     if let Some(partitions) = out_of_sync.filter(|partitions| *partitions > 0) {
@@ -240,7 +240,7 @@ pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
         });
     }
     for quota in seen.quotas.iter().filter(|quota| quota.percent >= QUOTA_PERCENT_MIN) {
-        let QuotaSeen { quota: name, user, client, topic, limit, .. } = quota;
+        let QuotaSample { quota: name, user, client, topic, limit, .. } = quota;
         let whose = match topic {
             Some(topic) => format!("topic {topic}"),
             None => format!("client {client} {user}").trim().to_owned(),
@@ -259,12 +259,12 @@ pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
 }
 
 /// Summarizes the write traffic.
-pub(super) fn traffic(days: &Days) -> String {
+pub(super) fn traffic(days: &Histories) -> String {
     format!("{} records were written in the last minute", days.last("written"))
 }
 
 /// Summarizes produce throughput and latency, for when no cause is found.
-pub(super) fn writing(seen: &Seen) -> String {
+pub(super) fn writing(seen: &Samples) -> String {
     let writes = seen.clients.iter().filter(|client| client.api == "Produce");
     let (requests, took) = writes.fold((0, 0), |(requests, took), client| {
         (requests + client.requests, took + client.took_ms)

@@ -39,7 +39,7 @@ const BATCH_MAX: usize = 500;
 
 /// The result of executing a plan.
 #[derive(Debug, Default)]
-pub(super) struct Carried {
+pub(super) struct ExecutionReport {
     pub(super) moved: usize,
     pub(super) bytes: u64,
     pub(super) took: Duration,
@@ -49,7 +49,7 @@ pub(super) struct Carried {
 
 /// Executes reassignment plans.
 #[derive(Debug)]
-pub(super) struct Carrier<'a> {
+pub(super) struct PlanExecutor<'a> {
     pub(super) env: &'a Env,
     pub(super) admin: &'a Admin,
     /// Live brokers, on which throttles can be set.
@@ -58,13 +58,13 @@ pub(super) struct Carrier<'a> {
     pub(super) throttle: Option<u64>,
 }
 
-impl Carrier<'_> {
+impl PlanExecutor<'_> {
     /// Executes the moves. On Ctrl-C it returns an error and the started reassignments continue.
     pub(super) async fn carry(
         &self,
         console: &mut Console,
         moves: &[Move],
-    ) -> Result<Carried, Failure> {
+    ) -> Result<ExecutionReport, Failure> {
         let began = self.env.clock.monotonic();
         let mut shown = Shown::new(moves, began);
         let mut stop = Stop::on_signals(self.env)?;
@@ -92,8 +92,8 @@ impl Carrier<'_> {
         console: &mut Console,
         moves: &[Move],
         shown: &mut Shown,
-    ) -> Result<Carried, Failure> {
-        let mut carried = Carried::default();
+    ) -> Result<ExecutionReport, Failure> {
+        let mut carried = ExecutionReport::default();
         let mut waiting: VecDeque<&Move> = moves.iter().collect();
         let mut under_way: Vec<&Move> = Vec::new();
         loop {
@@ -167,7 +167,7 @@ impl Carrier<'_> {
     }
 
     /// Verifies the resulting assignments and elects the preferred leaders.
-    async fn settle(&self, moves: &[Move], carried: &mut Carried) -> Result<(), Failure> {
+    async fn settle(&self, moves: &[Move], carried: &mut ExecutionReport) -> Result<(), Failure> {
         let found = self.found(moves, carried).await?;
         let mut elections = Vec::new();
         for change in moves {
@@ -207,7 +207,7 @@ impl Carrier<'_> {
     async fn found(
         &self,
         moves: &[Move],
-        carried: &Carried,
+        carried: &ExecutionReport,
     ) -> Result<BTreeMap<TopicPartition, PartitionDescription>, Failure> {
         let topics: BTreeSet<TopicName> =
             moves.iter().map(|change| change.partition.topic.clone()).collect();

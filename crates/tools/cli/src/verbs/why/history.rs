@@ -5,7 +5,7 @@ use keld_client::Admin;
 use keld_diagnostics::{Day, MINUTE_MS, Merge, Question, Subject};
 use serde_json::{Value, json};
 
-use crate::figures;
+use crate::diagnostics;
 use crate::moment;
 
 /// Sparkline characters, lowest first.
@@ -27,12 +27,12 @@ const FIGURES: [(&str, Merge, &str); 7] = [
 
 /// The merged 24-hour series of each metric.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Days(pub(super) Vec<Day>);
+pub(super) struct Histories(pub(super) Vec<Day>);
 
-impl Days {
+impl Histories {
     pub(super) async fn take(admin: &Admin, about: &Subject) -> Self {
         let mut days: Vec<Day> = Vec::new();
-        for (_, lines) in figures::ask(admin, &Question::Day(about.clone())).await {
+        for (_, lines) in diagnostics::ask(admin, &Question::Day(about.clone())).await {
             // The history of an unreachable node is omitted.
             for day in lines.unwrap_or_default().iter().filter_map(read) {
                 let how = FIGURES.iter().find(|(name, ..)| *name == day.figure);
