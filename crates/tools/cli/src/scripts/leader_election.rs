@@ -1,4 +1,4 @@
-//! `kafka-leader-election`: elects preferred leaders, or unclean ones.
+//! `kafka-leader-election`: triggers preferred or unclean leader elections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,8 +27,8 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("all-topic-partitions", "Elect in every partition that can be elected in."),
 ];
 
-/// Defaults of this tool that differ from a client's.
-const PATIENCE: [(&str, &str); 2] =
+/// This tool's default timeouts, which differ from the client's.
+const DEFAULT_TIMEOUTS: [(&str, &str); 2] =
     [("default.api.timeout.ms", "30000"), ("request.timeout.ms", "15000")];
 
 pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
@@ -52,7 +52,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     };
     let file = options.get("command-config").or(options.get("admin.config"));
     let mut settings = properties(file)?;
-    for (name, value) in PATIENCE {
+    for (name, value) in DEFAULT_TIMEOUTS {
         if !settings.contains(name) {
             settings.set(name, value);
         }

@@ -1,4 +1,4 @@
-//! Whole batches looked through at once: records are decoded only of those that may have what is sought.
+//! Filters whole batches. Records are decoded only in batches that may contain a match.
 
 use std::ops::Range;
 
@@ -8,25 +8,25 @@ use keld_types::TopicPartition;
 
 use super::Search;
 
-/// What became of some batches.
+/// The result of scanning batches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Looked {
+pub(crate) struct ScanResult {
     pub(crate) found: Vec<ConsumerRecord>,
-    /// Records that were looked at.
+    /// The number of records scanned.
     pub(crate) records: u64,
-    /// Bytes that were, not compressed.
+    /// The number of bytes scanned.
     pub(crate) bytes: u64,
 }
 
 impl Search {
-    /// Looks through batches of a partition for records of these offsets.
+    /// Scans a partition's batches for matching records within `offsets`.
     pub(crate) fn look(
         &self,
         partition: &TopicPartition,
         batches: &[RecordBatch],
         offsets: &Range<i64>,
-    ) -> Result<Looked, String> {
-        let mut looked = Looked::default();
+    ) -> Result<ScanResult, String> {
+        let mut looked = ScanResult::default();
         let mut scratch = Vec::new();
         for batch in batches {
             self.look_through(partition, batch, offsets, (&mut looked, &mut scratch))?;
@@ -39,7 +39,7 @@ impl Search {
         partition: &TopicPartition,
         batch: &RecordBatch,
         offsets: &Range<i64>,
-        (looked, scratch): (&mut Looked, &mut Vec<u8>),
+        (looked, scratch): (&mut ScanResult, &mut Vec<u8>),
     ) -> Result<(), String> {
         let header = batch.header();
         let payload = batch.payload();

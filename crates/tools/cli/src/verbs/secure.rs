@@ -1,9 +1,9 @@
-//! `keld secure`: what is open to whom, in words, and how to close it.
+//! `keld secure`: audits what is exposed to whom and suggests fixes.
 //!
-//! A running cluster is asked for the options of its brokers and for its ACLs; a `server.properties` is
-//! read. [`judge`] does the rest and asks nobody.
+//! The input is either a running cluster's broker configs and ACLs, or a `server.properties` file.
+//! [`audit`] evaluates it without any I/O.
 
-mod judge;
+mod audit;
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -21,7 +21,7 @@ use crate::console::Console;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, beside};
 use crate::shared::properties;
-use judge::{Finding, Findings, Level};
+use audit::{Finding, Findings, Level};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -33,7 +33,7 @@ The exit status is 0 where nothing is open that should not be, else 1.";
 
 #[derive(Debug, Args)]
 pub(super) struct Secure {
-    /// A node's server.properties; without it the cluster is asked.
+    /// Audit this server.properties instead of the running cluster.
     file: Option<String>,
     #[command(flatten)]
     connect: Connect,
@@ -58,7 +58,7 @@ fn of_file(file: &str) -> Result<Findings, Failure> {
     let given = properties(Some(file))?;
     let config = NodeConfig::from_properties(&given)
         .map_err(|error| Failure::failed(format!("{file}: {error}")))?;
-    let mut findings = judge::node(&config, None);
+    let mut findings = audit::node(&config, None);
     let is_password = |name: &str| {
         let is_known = definition(Scope::Broker, name).is_some() || name.ends_with("jaas.config");
         is_known && is_secret(Scope::Broker, name)
@@ -80,9 +80,9 @@ async fn of_cluster(admin: &Admin) -> Result<(String, Findings), Failure> {
     let cluster = admin.describe_cluster(false).await?;
     let acls = match admin.describe_acls(&AclFilter::ALL).await {
         Ok(acls) => Some(acls),
-        // There is no authorizer, which the options say, too.
+        // There is no authorizer, which the broker configs also show.
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Some(Vec::new()),
-        // What they say is told as far as it can be seen.
+        // Without permission to list ACLs, audit the configs alone.
         Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => None,
         Err(error) => return Err(error.into()),
     };
@@ -106,11 +106,11 @@ async fn of_cluster(admin: &Admin) -> Result<(String, Findings), Failure> {
         }
         let config = NodeConfig::from_properties(&given)
             .map_err(|error| Failure::failed(format!("{place}: {error}")))?;
-        for finding in judge::node(&config, acls.as_deref()) {
+        for finding in audit::node(&config, acls.as_deref()) {
             findings.entry(finding).or_default().push(place.clone());
         }
     }
-    let of_acls = acls.iter().flat_map(|acls| judge::acls(acls));
+    let of_acls = acls.iter().flat_map(|acls| audit::acls(acls));
     findings.extend(of_acls.map(|finding| (finding, Vec::new())));
     Ok((format!("cluster {}", cluster.cluster_id), findings))
 }

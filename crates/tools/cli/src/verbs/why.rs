@@ -1,12 +1,13 @@
-//! `keld why`: what a topic, a group or a client waits for now, in words, since when, and what to do.
+//! `keld why`: diagnoses what a topic, group or client is waiting for, since when, and how to fix
+//! it.
 //!
-//! [`seen`] asks nodes for what they saw, [`judge`] concludes and does nothing else, [`day`] tells since
-//! when. Groups are judged by `keld group explain`.
+//! [`samples`] collects live samples from the nodes, [`diagnose`] draws conclusions without any I/O, and
+//! [`history`] provides the 24-hour history. Groups are diagnosed by `keld group explain`.
 
-mod day;
-mod judge;
+mod diagnose;
+mod history;
 mod keys;
-mod seen;
+mod samples;
 
 #[cfg(test)]
 mod tests;
@@ -22,8 +23,8 @@ use keld_env::Env;
 use keld_types::{ErrorCode, GroupId, TopicName};
 use serde_json::{Value, json};
 
-use self::day::Days;
-use self::seen::Seen;
+use self::history::Histories;
+use self::samples::Samples;
 use super::group::{self, Measure};
 use super::{Connect, Shown};
 use crate::console::Console;
@@ -39,23 +40,23 @@ Examples:
   keld why loader --is client        # a client, by its client.id or its user
   keld why                           # the cluster's last 24 hours";
 
-/// Groups that are asked about at the same time.
+/// Maximum number of groups described concurrently.
 const ASKED_MAX: usize = 16;
 
-/// Slow requests that are told of.
+/// Maximum number of slow requests reported.
 const SLOW_MAX: usize = 5;
 
-/// How much longer than the look a broker may take to answer.
-const PATIENCE_S: u32 = 3;
+/// Seconds added to the sampling time to get the request timeout.
+const TIMEOUT_MARGIN_S: u32 = 3;
 
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// A topic, a group, or a client by its client.id or user; the whole cluster when left out.
+    /// Topic, group, client.id or user (default: the whole cluster).
     name: Option<String>,
-    /// What it is, where several things have the name.
+    /// Resource type, if the name is ambiguous.
     #[arg(long, value_enum, value_name = "KIND")]
     is: Option<Kind>,
-    /// How long it is looked at; 0 for its last 24 hours only.
+    /// Sampling time in seconds. 0 shows only the 24-hour history.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u32).range(..=10))]
     watch: u32,
     #[command(flatten)]
@@ -71,32 +72,32 @@ enum Kind {
     Client,
 }
 
-/// One thing that is waited for, and what to do.
+/// A cause of delay and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Cause {
-    /// For programs.
+    /// A machine-readable category.
     kind: &'static str,
     what: String,
     next: String,
-    /// Since when, in milliseconds since 1970, as far as anybody knows.
+    /// The start of the condition in epoch milliseconds, if known.
     since_ms: Option<i64>,
 }
 
-/// What there is to say.
+/// The diagnosis.
 #[derive(Debug)]
 struct Answer {
     about: Subject,
     causes: Vec<Cause>,
-    /// How it does where nothing holds it up.
+    /// The status shown when no cause is found.
     summary: String,
-    days: Days,
+    days: Histories,
     /// The slowest requests of the last hour.
     slow: Vec<Value>,
 }
 
 pub(super) async fn run(console: &mut Console, env: &Env, why: Why) -> Outcome {
-    // A node that stands still is no reason to wait for it.
-    let patience = ((why.watch + PATIENCE_S) * 1_000).to_string();
+    // Use short timeouts, so that a stalled node does not stall the diagnosis.
+    let patience = ((why.watch + TIMEOUT_MARGIN_S) * 1_000).to_string();
     let patience = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*patience));
     let admin = why.connect.admin_with(env, &patience)?;
     admin.client().refresh_topics([], false).await?;
@@ -109,7 +110,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, why: Why) -> Outcome {
     Ok(())
 }
 
-/// What a name stands for.
+/// Resolves the name to a topic, a group or a client.
 async fn subject(admin: &Admin, why: &Why) -> Result<Subject, Failure> {
     let Some(name) = why.name.clone() else { return Ok(Subject::Cluster) };
     if let Some(kind) = why.is {
@@ -126,7 +127,7 @@ async fn subject(admin: &Admin, why: &Why) -> Result<Subject, Failure> {
     };
     let (is_topic, groups) = join(is_topic, admin.list_groups(&[], &[])).await;
     let (is_topic, groups) = match (is_topic?, groups) {
-        // A broker that does not answer may be the very reason.
+        // An unresponsive broker may be the very cause being diagnosed.
         (true, Err(_)) => (true, Vec::new()),
         (is_topic, groups) => (is_topic, groups?),
     };
@@ -143,26 +144,26 @@ async fn subject(admin: &Admin, why: &Why) -> Result<Subject, Failure> {
 async fn answer(admin: &Admin, about: Subject, watch: u32) -> Result<Answer, Failure> {
     let seen = async {
         match &about {
-            // Whoever may see a group need not see brokers.
-            Subject::Group(_) => Ok(Seen::default()),
-            about => Seen::take(admin, about, watch).await,
+            // Diagnosing a group must not require permission to describe brokers.
+            Subject::Group(_) => Ok(Samples::default()),
+            about => Samples::take(admin, about, watch).await,
         }
     };
     let cluster = async {
         match &about {
-            Subject::Topic(_) => Days::take(admin, &Subject::Cluster).await,
-            _ => Days::default(),
+            Subject::Topic(_) => Histories::take(admin, &Subject::Cluster).await,
+            _ => Histories::default(),
         }
     };
-    // Whoever may not see them is told of the rest.
+    // Without permission to see slow requests, report the rest.
     let slow = async { slow::slowest(admin).await.unwrap_or_default() };
     let (days, cluster, seen, mut slow) =
-        join4(Days::take(admin, &about), cluster, seen, slow).await;
+        join4(Histories::take(admin, &about), cluster, seen, slow).await;
     let seen = seen?;
     slow.retain(|request| slow::is_about(request, &about));
     slow.truncate(SLOW_MAX);
     let (causes, summary) = match &about {
-        Subject::Cluster => (judge::cluster(&seen, &days), judge::traffic(&days)),
+        Subject::Cluster => (diagnose::cluster(&seen, &days), diagnose::traffic(&days)),
         Subject::Topic(name) => of_topic(admin, name, (&seen, watch > 0), &cluster).await?,
         Subject::Group(name) => of_group(admin, name, watch, &days).await?,
         Subject::Client(name) => of_client(admin, name, watch, &seen, &days).await?,
@@ -173,8 +174,8 @@ async fn answer(admin: &Admin, about: Subject, watch: u32) -> Result<Answer, Fai
 async fn of_topic(
     admin: &Admin,
     name: &str,
-    (seen, is_watched): (&Seen, bool),
-    cluster: &Days,
+    (seen, is_watched): (&Samples, bool),
+    cluster: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
     let topic = TopicName::new(name);
     let described = admin.describe_topics(std::slice::from_ref(&topic)).await?.remove(&topic);
@@ -197,7 +198,7 @@ async fn of_topic(
         Some(hot) => keys::most(admin, &hot.of(&topic)).await?,
         None => None,
     };
-    let facts = judge::Facts {
+    let facts = diagnose::Facts {
         topic: &described,
         seen,
         open: &open,
@@ -205,14 +206,14 @@ async fn of_topic(
         wall_ms: admin.client().env().clock.wall_ms(),
         cluster,
     };
-    Ok((judge::topic(&facts), judge::writing(seen)))
+    Ok((diagnose::topic(&facts), diagnose::writing(seen)))
 }
 
 async fn of_group(
     admin: &Admin,
     name: &str,
     watch: u32,
-    days: &Days,
+    days: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
     let measure = Measure::over(watch);
     let (lag, findings) = group::reasons(admin, GroupId::new(name), &measure).await?;
@@ -230,13 +231,13 @@ async fn of_group(
     Ok((causes.collect(), summary))
 }
 
-/// A client is held up by its quotas, by the topics that it writes to, and by the groups it is in.
+/// Diagnoses a client through its quotas, the slowest topic that it writes to, and its groups.
 async fn of_client(
     admin: &Admin,
     name: &str,
     watch: u32,
-    seen: &Seen,
-    days: &Days,
+    seen: &Samples,
+    days: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
     let groups = groups_of(admin, name).await?;
     if seen.clients.is_empty() && groups.is_empty() && days.is_empty() {
@@ -245,19 +246,19 @@ async fn of_client(
         ))
         .with_hint("`keld topic list` and `keld group list` show names; --watch 10 looks longer"));
     }
-    let mut causes = judge::quotas(seen, days);
+    let mut causes = diagnose::quotas(seen, days);
     if let Some(topic) = seen.slowest_topic() {
         let slowest = Subject::Topic(topic.clone());
-        let looked = Seen::take(admin, &slowest, watch.min(2)).await?;
-        let cluster = Days::take(admin, &Subject::Cluster).await;
+        let looked = Samples::take(admin, &slowest, watch.min(2)).await?;
+        let cluster = Histories::take(admin, &Subject::Cluster).await;
         let (found, _) = of_topic(admin, &topic, (&looked, true), &cluster).await?;
         causes.extend(found.into_iter().filter(|cause| cause.kind != "quota"));
     }
     for group in groups {
-        let (found, _) = of_group(admin, &group, watch, &Days::default()).await?;
+        let (found, _) = of_group(admin, &group, watch, &Histories::default()).await?;
         causes.extend(found);
     }
-    Ok((causes, judge::writing(seen)))
+    Ok((causes, diagnose::writing(seen)))
 }
 
 /// Groups that a client is a member of.

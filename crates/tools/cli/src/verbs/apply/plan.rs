@@ -1,4 +1,4 @@
-//! What must change, so that a cluster is as a folder says. Pure.
+//! Computes the changes that bring a cluster to the desired state. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,36 +17,36 @@ use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
 use crate::failure::Failure;
 
-/// Programs keep their topics and subjects under names with this in front, such as `_schemas`.
+/// The prefix of internal topics and subjects, such as `_schemas`. They are never pruned.
 const OF_PROGRAMS: char = '_';
 
-/// What a cluster has.
+/// The cluster's current state.
 #[derive(Default, Debug)]
-pub(super) struct There {
-    /// Topics that the folder names.
+pub(super) struct ClusterState {
+    /// Existing topics that the directory declares.
     pub(super) topics: BTreeMap<TopicName, Present>,
-    /// Topics that it does not name.
+    /// Existing topics that the directory does not declare.
     pub(super) others: Vec<TopicName>,
-    /// Settings of all brokers; a secret has no value.
+    /// Cluster-wide broker configs. A secret's value is `None`.
     pub(super) brokers: BTreeMap<String, Option<String>>,
-    /// Subjects that the folder names.
+    /// The state of the declared subjects.
     pub(super) subjects: BTreeMap<String, schemas::Present>,
     /// All subjects.
     pub(super) all_subjects: Vec<String>,
-    /// Users with their kinds of passwords, and how often those are hashed.
+    /// Each user's SCRAM mechanisms and iteration counts.
     pub(super) passwords: BTreeMap<String, Vec<(i8, i32)>>,
     pub(super) acls: BTreeSet<Acl>,
-    /// Quotas by user; `*` is for those without their own.
+    /// Quotas by user. `*` is the default entity.
     pub(super) user_quotas: BTreeMap<String, Quotas>,
-    /// The same by client id.
+    /// Quotas by client ID.
     pub(super) client_quotas: BTreeMap<String, Quotas>,
     /// How pipes and classes differ from the files.
     pub(super) pipes: Differences,
-    /// Whom nodes cannot do without, such as `User:admin`.
+    /// The brokers' `super.users`, such as `User:admin`. They are never pruned.
     pub(super) super_users: BTreeSet<String>,
 }
 
-/// A topic as it is.
+/// A topic's current state.
 #[derive(Default, Debug)]
 pub(super) struct Present {
     pub(super) partitions: usize,
@@ -54,26 +54,30 @@ pub(super) struct Present {
     pub(super) settings: BTreeMap<String, Option<String>>,
 }
 
-/// How far a plan may go.
+/// Planning options.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Aim {
-    /// What no file names goes.
+pub(super) struct PlanOptions {
+    /// Whether to delete undeclared resources.
     pub(super) prune: bool,
-    /// Secrets that are there are set, too: whether they are the same cannot be seen.
+    /// Whether to overwrite existing secrets, which cannot be read back for comparison.
     pub(super) secrets: bool,
 }
 
-/// All changes, and what no file names and stays nevertheless.
+/// The changes to apply, and the undeclared resources that are left in place.
 #[derive(Default, Debug)]
 pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     pub(super) left: Vec<String>,
-    /// What applying cannot change, and somebody should know.
+    /// Warnings about differences that `apply` cannot fix.
     pub(super) notes: Vec<String>,
 }
 
-/// Compares; with `prune`, what no file names goes.
-pub(super) fn plan(wanted: &Folder, there: &There, aim: Aim) -> Result<Plan, Failure> {
+/// Compares the desired state with the current state.
+pub(super) fn plan(
+    wanted: &Folder,
+    there: &ClusterState,
+    aim: PlanOptions,
+) -> Result<Plan, Failure> {
     let mut plan = Plan::default();
     if let Some(settings) = &wanted.brokers {
         let all = ConfigResource::new(ConfigResourceType::Broker, "");
@@ -99,7 +103,7 @@ pub(super) fn plan(wanted: &Folder, there: &There, aim: Aim) -> Result<Plan, Fai
 }
 
 impl Plan {
-    /// A name for just these changes: another plan has another one.
+    /// A short hash that identifies this list of changes.
     pub(super) fn id(&self) -> String {
         let lines: Vec<String> = self.changes.iter().map(ToString::to_string).collect();
         let sum = digest(&SHA256, lines.join("\n").as_bytes());
@@ -109,8 +113,8 @@ impl Plan {
     fn topics(
         &mut self,
         topics: &BTreeMap<TopicName, Topic>,
-        there: &There,
-        aim: Aim,
+        there: &ClusterState,
+        aim: PlanOptions,
     ) -> Result<(), Failure> {
         for (name, topic) in topics {
             match there.topics.get(name) {
@@ -131,7 +135,7 @@ impl Plan {
         name: &TopicName,
         wanted: &Topic,
         there: &Present,
-        aim: Aim,
+        aim: PlanOptions,
     ) -> Result<(), Failure> {
         match wanted.partitions {
             Some(to) if to < there.partitions => {
@@ -164,7 +168,7 @@ impl Plan {
         of: ConfigResource,
         wanted: &BTreeMap<String, String>,
         there: &BTreeMap<String, Option<String>>,
-        aim: Aim,
+        aim: PlanOptions,
     ) {
         let mut settings = Vec::new();
         for (name, value) in wanted {
@@ -193,7 +197,7 @@ impl Plan {
     fn subjects(
         &mut self,
         subjects: &BTreeMap<String, Subject>,
-        there: &There,
+        there: &ClusterState,
     ) -> Result<(), Failure> {
         let unknown = schemas::Present::default();
         for name in schemas::ordered(subjects)? {
@@ -230,7 +234,7 @@ impl Plan {
         Ok(())
     }
 
-    fn users(&mut self, users: &BTreeMap<String, User>, there: &There, aim: Aim) {
+    fn users(&mut self, users: &BTreeMap<String, User>, there: &ClusterState, aim: PlanOptions) {
         let mut forgotten = Vec::new();
         for (name, user) in users {
             self.password(name, user.password.as_ref(), there, aim);
@@ -247,11 +251,17 @@ impl Plan {
             }
             self.quotas("user", name, &user.quotas, &there.user_quotas, aim);
         }
-        // Rights are given before others are taken, so that nobody is without both.
+        // Grant before revoking, so that a user never has neither the old nor the new ACL.
         self.changes.append(&mut forgotten);
     }
 
-    fn password(&mut self, user: &str, wanted: Option<&Password>, there: &There, aim: Aim) {
+    fn password(
+        &mut self,
+        user: &str,
+        wanted: Option<&Password>,
+        there: &ClusterState,
+        aim: PlanOptions,
+    ) {
         let present = there.passwords.get(user).map(Vec::as_slice).unwrap_or_default();
         for hash in ScramHash::ALL {
             let known = present.iter().find(|(id, _)| *id == hash.id());
@@ -288,7 +298,7 @@ impl Plan {
         name: &str,
         wanted: &Quotas,
         there: &BTreeMap<String, Quotas>,
-        aim: Aim,
+        aim: PlanOptions,
     ) {
         let none = Quotas::new();
         let present = there.get(name).unwrap_or(&none);
@@ -317,8 +327,13 @@ impl Plan {
         }
     }
 
-    /// What no file is about at all.
-    fn others(&mut self, wanted: &Folder, there: &There, aim: Aim) -> Result<(), Failure> {
+    /// Prunes or lists the resources that no file declares.
+    fn others(
+        &mut self,
+        wanted: &Folder,
+        there: &ClusterState,
+        aim: PlanOptions,
+    ) -> Result<(), Failure> {
         let goes = |kind, name: &str| match aim.prune && wanted.owned.has(kind, name) {
             true => check_not_misnamed(wanted, kind, name).map(|()| true),
             false => Ok(false),
@@ -362,7 +377,7 @@ impl Plan {
             let known: BTreeSet<&str> = known.map(String::as_str).chain(of_acls).collect();
             for user in known.into_iter().filter(|name| !users.contains_key(*name)) {
                 if there.super_users.contains(&principal(user)) {
-                    // Without him the nodes might not reach each other.
+                    // Keep super users: the nodes may need them to reach each other.
                 } else if goes(Kind::User, user)? {
                     self.users(&BTreeMap::from([(user.to_owned(), User::default())]), there, aim);
                 } else {
@@ -405,7 +420,7 @@ mod tests {
     use super::super::users::Secret;
     use super::*;
 
-    const PRUNING: Aim = Aim { prune: true, secrets: false };
+    const PRUNING: PlanOptions = PlanOptions { prune: true, secrets: false };
 
     fn topic(name: &str) -> TopicName {
         name.parse().expect("valid")
@@ -422,14 +437,14 @@ mod tests {
         Folder { topics: Some(topics.collect()), ..Folder::default() }
     }
 
-    fn there() -> There {
+    fn there() -> ClusterState {
         let settings = [("retention.ms", "4"), ("segment.bytes", "9")];
         let settings = settings.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
         let present = Present { partitions: 2, replicas: 1, settings: settings.into() };
-        There {
+        ClusterState {
             topics: [(topic("orders"), present)].into(),
             others: vec![topic("_schemas"), topic("old")],
-            ..There::default()
+            ..ClusterState::default()
         }
     }
 
@@ -440,7 +455,7 @@ mod tests {
     #[test]
     fn only_what_differs_changes_and_the_rest_is_named() {
         let folder = wanted(&[("clicks", 1), ("orders", 3)]);
-        let plan = plan(&folder, &there(), Aim::default()).expect("valid");
+        let plan = plan(&folder, &there(), PlanOptions::default()).expect("valid");
         assert_eq!(
             lines(&plan),
             [
@@ -464,7 +479,7 @@ mod tests {
         );
         assert!(pruned.left.is_empty() && pruned.changes.iter().all(Change::is_destructive));
         assert!(plan(&wanted(&[]), &there(), PRUNING).is_err());
-        assert!(plan(&wanted(&[("orders", 1)]), &there(), Aim::default()).is_err());
+        assert!(plan(&wanted(&[("orders", 1)]), &there(), PlanOptions::default()).is_err());
     }
 
     #[test]
@@ -484,13 +499,13 @@ mod tests {
         Folder { users: Some([("anna".to_owned(), user)].into()), ..Folder::default() }
     }
 
-    fn people(folder: &Folder) -> There {
+    fn people(folder: &Folder) -> ClusterState {
         let anna = &folder.users.as_ref().expect("users")["anna"];
         let bob = anna.rights.iter().cloned().map(|mut acl| {
             acl.principal = "User:bob".to_owned();
             acl
         });
-        There {
+        ClusterState {
             passwords: BTreeMap::from([
                 ("anna".to_owned(), vec![(ScramHash::Sha512.id(), 8192)]),
                 ("bob".to_owned(), vec![(ScramHash::Sha256.id(), 4096)]),
@@ -499,14 +514,14 @@ mod tests {
             acls: anna.rights.iter().cloned().chain(bob).collect(),
             user_quotas: BTreeMap::from([("anna".to_owned(), anna.quotas.clone())]),
             super_users: ["User:node".to_owned()].into(),
-            ..There::default()
+            ..ClusterState::default()
         }
     }
 
     #[test]
     fn users_differ_by_what_can_be_seen_of_them() {
         let folder = anna("read=topic:orders");
-        let new = plan(&folder, &There::default(), Aim::default()).expect("valid");
+        let new = plan(&folder, &ClusterState::default(), PlanOptions::default()).expect("valid");
         assert_eq!(
             lines(&new),
             [
@@ -516,9 +531,9 @@ mod tests {
             ]
         );
         let there = people(&folder);
-        let same = plan(&folder, &there, Aim::default()).expect("valid");
+        let same = plan(&folder, &there, PlanOptions::default()).expect("valid");
         assert_eq!((same.changes.len(), &same.left[..]), (0, &["user bob".to_owned()][..]));
-        let secrets = Aim { secrets: true, ..Aim::default() };
+        let secrets = PlanOptions { secrets: true, ..PlanOptions::default() };
         let again = plan(&folder, &there, secrets).expect("valid");
         assert_eq!(lines(&again), ["change password of user anna: scram=SCRAM-SHA-512"]);
         assert_ne!(new.id(), again.id());
@@ -559,7 +574,7 @@ mod tests {
             hashes: vec![ScramHash::Sha512],
             iterations: NonZeroU32::new(16384),
         });
-        let changed = plan(&folder, &there, Aim::default()).expect("valid");
+        let changed = plan(&folder, &there, PlanOptions::default()).expect("valid");
         assert_eq!(lines(&changed), ["change password of user anna: scram=SCRAM-SHA-512"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Which key most of the last records of a partition have.
+//! Finds a hot key among a partition's latest records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,17 +8,17 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use crate::failure::Failure;
 
-/// Records that are looked at, and for how long.
+/// The number of records sampled.
 const RECORDS: i64 = 1_000;
-const PATIENCE: Duration = Duration::from_secs(2);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// From this part on a key is one that matters.
+/// The minimum share of a hot key, in percent.
 const PERCENT_MIN: usize = 30;
 
-/// Letters of a key that are shown.
+/// Maximum number of key characters shown.
 const SHOWN_MAX: usize = 60;
 
-/// A key, and how many of a hundred records have it.
+/// A key and the percentage of records that have it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct HotKey {
     pub(super) key: String,
@@ -39,7 +39,7 @@ pub(super) async fn most(
     reader.assign([partition.clone()])?;
     reader.seek(partition, from)?;
     let clock = &admin.client().env().clock;
-    let until = clock.monotonic() + PATIENCE;
+    let until = clock.monotonic() + SAMPLE_TIMEOUT;
     let mut keys: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
     let mut count = 0;
     while clock.monotonic() < until {

@@ -1,4 +1,4 @@
-//! What follows from what was seen.
+//! Derives the causes of delay from the nodes' samples.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,31 +6,32 @@ use keld_client::TopicDescription;
 use keld_types::TopicPartition;
 
 use super::Cause;
-use super::day::Days;
+use super::history::Histories;
 use super::keys::HotKey;
-use super::seen::{ClientSeen, QuotaSeen, Seen};
+use super::samples::{ClientSample, QuotaSample, Samples};
 use crate::verbs::group::Open;
 
-/// Somebody waits in so many of a hundred looks: it matters.
+/// The minimum percentage of samples with a waiting producer for waits to be reported.
 const AWAITED_PERCENT_MIN: i64 = 5;
 
-/// What is behind at least so many of a hundred waits is their reason.
+/// The minimum percentage of waits that a disk or follower must account for to be named as the
+/// cause.
 const REASON_PERCENT_MIN: i64 = 50;
 
-/// An open transaction that was silent for so long holds readers up.
+/// The minimum idle time of an open transaction that is reported as blocking consumers.
 const SILENT_MS_MIN: i64 = 3_000;
 
-/// A quota is used up from here on.
+/// The usage percentage at which a quota counts as exhausted.
 const QUOTA_PERCENT_MIN: i64 = 100;
 
-/// What a topic is judged by.
+/// The input of a topic's diagnosis.
 pub(super) struct Facts<'a> {
     pub(super) topic: &'a TopicDescription,
-    pub(super) seen: &'a Seen,
+    pub(super) seen: &'a Samples,
     pub(super) open: &'a BTreeMap<TopicPartition, Open>,
     pub(super) key: Option<&'a HotKey>,
     pub(super) wall_ms: i64,
-    pub(super) cluster: &'a Days,
+    pub(super) cluster: &'a Histories,
 }
 
 /// `1 partition`, `2 partitions`.
@@ -38,12 +39,12 @@ fn count(number: usize, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Everything that holds a topic up, the worst first.
+/// Returns all causes of delay for a topic, most severe first.
 pub(super) fn topic(facts: &Facts<'_>) -> Vec<Cause> {
     let mut causes = Vec::new();
     causes.extend(leaderless(facts.topic));
     causes.extend(waits(facts));
-    causes.extend(quotas(facts.seen, &Days::default()));
+    causes.extend(quotas(facts.seen, &Histories::default()));
     causes.extend(hot(facts));
     causes.extend(transactions(facts));
     causes.extend(out_of_sync(facts));
@@ -64,7 +65,7 @@ fn leaderless(topic: &TopicDescription) -> Option<Cause> {
     })
 }
 
-/// Whom producers wait for: disks, and followers.
+/// Reports the disks and followers that producers wait for.
 fn waits(facts: &Facts<'_>) -> Vec<Cause> {
     let partitions = &facts.seen.partitions;
     let looks: i64 = partitions.iter().map(|partition| partition.looks).max().unwrap_or_default();
@@ -116,11 +117,11 @@ fn waits(facts: &Facts<'_>) -> Vec<Cause> {
     causes.into_iter().map(|(_, cause)| cause).collect()
 }
 
-/// Clients that were told to wait, and limits of topics that are used up.
-pub(super) fn quotas(seen: &Seen, days: &Days) -> Vec<Cause> {
+/// Reports throttled clients and exhausted topic quotas.
+pub(super) fn quotas(seen: &Samples, days: &Histories) -> Vec<Cause> {
     let since_ms = days.since("quota_percent", |percent| percent >= 100);
     let mut paused: BTreeMap<(&str, &str, &str, i64), i64> = BTreeMap::new();
-    for ClientSeen { client, user, paused_ms, quota, limit, .. } in &seen.clients {
+    for ClientSample { client, user, paused_ms, quota, limit, .. } in &seen.clients {
         *paused.entry((client, user, quota, *limit)).or_default() += paused_ms;
     }
     let mut causes = Vec::new();
@@ -136,7 +137,7 @@ pub(super) fn quotas(seen: &Seen, days: &Days) -> Vec<Cause> {
         });
     }
     let of_topics = seen.quotas.iter().filter_map(|quota| Some((quota, quota.topic.as_ref()?)));
-    for (QuotaSeen { quota, limit, percent, .. }, topic) in of_topics {
+    for (QuotaSample { quota, limit, percent, .. }, topic) in of_topics {
         if *percent >= QUOTA_PERCENT_MIN {
             causes.push(Cause {
                 kind: "quota",
@@ -220,8 +221,8 @@ fn out_of_sync(facts: &Facts<'_>) -> Vec<Cause> {
         .collect()
 }
 
-/// What holds the whole cluster up, as far as its figures show it.
-pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
+/// Returns the cluster-wide causes of delay that the metrics show.
+pub(super) fn cluster(seen: &Samples, days: &Histories) -> Vec<Cause> {
     let mut causes = Vec::new();
     let out_of_sync = days.of("out_of_sync").and_then(|day| day.values.last().copied());
     if let Some(partitions) = out_of_sync.filter(|partitions| *partitions > 0) {
@@ -239,7 +240,7 @@ pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
         });
     }
     for quota in seen.quotas.iter().filter(|quota| quota.percent >= QUOTA_PERCENT_MIN) {
-        let QuotaSeen { quota: name, user, client, topic, limit, .. } = quota;
+        let QuotaSample { quota: name, user, client, topic, limit, .. } = quota;
         let whose = match topic {
             Some(topic) => format!("topic {topic}"),
             None => format!("client {client} {user}").trim().to_owned(),
@@ -257,13 +258,13 @@ pub(super) fn cluster(seen: &Seen, days: &Days) -> Vec<Cause> {
     causes
 }
 
-/// How much is written, for people.
-pub(super) fn traffic(days: &Days) -> String {
+/// Summarizes the write traffic.
+pub(super) fn traffic(days: &Histories) -> String {
     format!("{} records were written in the last minute", days.last("written"))
 }
 
-/// How writing goes where nothing holds it up.
-pub(super) fn writing(seen: &Seen) -> String {
+/// Summarizes produce throughput and latency, for when no cause is found.
+pub(super) fn writing(seen: &Samples) -> String {
     let writes = seen.clients.iter().filter(|client| client.api == "Produce");
     let (requests, took) = writes.fold((0, 0), |(requests, took), client| {
         (requests + client.requests, took + client.took_ms)
