@@ -2,8 +2,10 @@
 //!
 //! Each source begins with `//!`; sans-IO crates name nothing worldly and no map of random order;
 //! nothing unfinished is marked; documents have one first heading and name only paths and tests that
-//! exist; each clause of `docs/semantics.md` names a test;
+//! exist; relative links and anchors resolve; each clause of `docs/semantics.md` names a test;
 //! no file is large unless generated; every dependency is explained in `docs/dependencies.md`.
+
+mod links;
 
 use std::fs;
 use std::path::Path;
@@ -75,6 +77,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
             problems.extend(check_document(file, &text, &|path| Path::new(path).exists()));
             let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
             problems.extend(check_tests(file, &text, &read));
+            problems.extend(links::check(file, &text, &|path| Path::new(path).exists(), &read));
         }
     }
     problems.extend(check_dependencies(
