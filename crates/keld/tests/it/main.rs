@@ -5,6 +5,7 @@ mod commands;
 mod demo;
 mod everyday;
 mod finding;
+mod guides;
 mod keeping;
 mod nodes;
 mod operations;

@@ -32,7 +32,7 @@ fn free_base() -> u16 {
 }
 
 /// Runs a script in a folder of its own, and gives what it prints.
-fn typed(script: &str) -> String {
+pub(crate) fn typed(script: &str) -> String {
     let dir = tempfile::tempdir().expect("temporary directory");
     let bin = Path::new(KELD).parent().expect("a folder");
     let path = std::env::join_paths(
@@ -54,7 +54,7 @@ fn typed(script: &str) -> String {
 
 #[test]
 fn three_nodes_by_hand_are_a_cluster() {
-    let block = block("running.md", "## Three nodes by hand\n");
+    let block = block("running.md", "## Start three nodes manually\n");
     assert_eq!(block.lines().count(), 10, "the document promises ten lines");
     let clients = free_base();
     let mut others = (0..PORT_TRIES).map(|_| free_base());

@@ -10,16 +10,16 @@ pub(crate) const FREE_MIN: &str = "KELD_FREE_MIN";
 
 /// A part of what a task must print, by its name; the others must just succeed.
 const PRINTED: [(&str, &str); 10] = [
-    ("see what there is", "\n100\n"),
-    ("see the last ten", "91\n"),
-    ("look for a word", "hello\n"),
-    ("look for a field of JSON", "{\"id\":42,\"total\":19.5}\n"),
-    ("see keys and places", " 42: {\"id\":42"),
-    ("see who reads a topic", "billing"),
-    ("see which topics are large, and grow", "orders"),
-    ("bring it back under another name", "loaded 102 records"),
-    ("give a topic another name", "payments is invoices now"),
-    ("delete topics", "deleted topic copy\n"),
+    ("Consume a whole topic", "\n100\n"),
+    ("Consume the last ten records", "91\n"),
+    ("Search for text", "hello\n"),
+    ("Filter by a JSON field", "{\"id\":42,\"total\":19.5}\n"),
+    ("Print partitions, offsets and keys", " 42: {\"id\":42"),
+    ("List a topic's consumers", "billing"),
+    ("Show topic sizes and growth", "orders"),
+    ("Restore it under another name", "loaded 102 records"),
+    ("Rename a topic", "payments is invoices now"),
+    ("Delete topics", "deleted topic copy\n"),
 ];
 
 /// The folder of the binary, before all others.

@@ -59,7 +59,7 @@ const GIVEN: &str = "
     kafka_server_raftmetrics_append_records_rate kafka_server_raftmetrics_fetch_records_rate
     kafka_server_replicafetchermanager_maxlag";
 
-/// What they show and a node does not tell. `docs/operations/monitoring.md` names the panels.
+/// What they show and a node does not tell. `docs/operations/metrics.md` names the panels.
 const LACKING: [&str; 2] = [
     // A request is handled by the thread that has read it: there is no such queue.
     "kafka_network_requestmetrics_requestqueuetimems",

@@ -298,10 +298,10 @@ fn the_first_lines_of_the_page_about_schemas_work() {
     assert!(output.status.success(), "{said}\n{errors}");
     for line in [
         "orders-value version 1 has id 1",
-        "refused",
-        "refused by the broker",
+        "rejected by the producer",
+        "rejected by the broker",
         r#"{"id":7}"#,
-        "may not follow",
+        "incompatible",
         "orders-value        1   1  AVRO",
     ] {
         assert!(said.lines().any(|found| found == line), "no {line:?} in:\n{said}\n{errors}");

@@ -1,4 +1,4 @@
-//! The recipes of `docs/events.md`, as they stand there, but for their ports and the journal.
+//! Runs the examples of `docs/events.md` and `docs/pipes`, changing only the ports and the journal.
 
 use super::{Killed, node, read, values};
 use keld_testkit::{TestNode, eventually, free_port, setup};
@@ -9,7 +9,15 @@ use std::time::Duration;
 use tracing_subscriber::prelude::*;
 
 const SOURCE: &str = include_str!("recipes.rs");
-const PAGE: &str = include_str!("../../../../../../docs/events.md");
+/// Later pages use the pipe that the first one creates.
+const PAGE: &str = concat!(
+    include_str!("../../../../../../docs/events.md"),
+    include_str!("../../../../../../docs/pipes/classes.md"),
+    include_str!("../../../../../../docs/pipes/logging.md"),
+    include_str!("../../../../../../docs/pipes/files.md"),
+    include_str!("../../../../../../docs/pipes/iceberg.md"),
+    include_str!("../../../../../../docs/pipes/transforms.md"),
+);
 
 /// What the page listens at: somebody may do so on this machine.
 const PORTS: [&str; 4] = ["8088", "4317", "4318", "5514"];
@@ -86,7 +94,7 @@ fn the_recipes_for_events_work_as_they_stand() {
         match kind {
             "sh" | "python" => said += &run(&node, folder.path(), kind, text),
             "conf" => daemon = Some(rsyslog(folder.path(), text.trim())),
-            "properties" | "json" => {}
+            "properties" | "json" | "text" => {}
             "xml" => {
                 let is_logback = text.contains("<configuration>");
                 let name = if is_logback { "logback.xml" } else { "log4j2.xml" };

@@ -1,4 +1,4 @@
-//! `docs/security.md`, carried out as it stands.
+//! Runs the settings and commands of the pages in `docs/security` as written.
 
 use super::place::{self, PASSWORD, Place, keld};
 use keld_testkit::{eventually, setup};
@@ -16,12 +16,13 @@ const SHOWN: [(&str, &[&str]); 5] = [
     ("anna.properties --describe", &["User:anna", "User:bob"]),
 ];
 
-/// Who somebody is, and what he may do.
+/// The pages on authentication, and those on authorization.
 fn parts() -> (String, String) {
-    let manual = setup::tests_directory().join("../docs/security.md");
-    let manual = fs::read_to_string(manual).expect("the manual");
-    let (protection, rights) = manual.split_once("\n## Authorization").expect("both parts");
-    (protection.to_owned(), rights.to_owned())
+    let read = |page: &str| {
+        let path = setup::tests_directory().join(format!("../docs/security/{page}.md"));
+        fs::read_to_string(path).expect("the page")
+    };
+    (["tls", "sasl"].map(read).concat(), ["acls", "audit", "quotas", "users"].map(read).concat())
 }
 
 /// The blocks of a language.
@@ -51,7 +52,7 @@ fn the_settings_of_the_manual_work() {
     });
 }
 
-/// One node with all settings from "Authorization" on, and every command in its order.
+/// One node with all settings of the authorization pages, and every command in its order.
 #[test]
 fn the_commands_of_the_manual_work() {
     let (_, rights) = parts();
@@ -76,7 +77,7 @@ fn the_commands_of_the_manual_work() {
     };
     let before = client("before.properties", "512", PASSWORD);
     // By the password that the manual gives her.
-    let after = client("anna.properties", "256", "secret");
+    let after = client("anna.properties", "512", "secret");
     let as_anna = |file: &str, words: &[&str]| {
         keld(&[words, &["-b", &login, "--command-config", file]].concat())
     };
@@ -85,10 +86,8 @@ fn the_commands_of_the_manual_work() {
     let (is_good, output) = keld(&["topic", "create", "orders", "-b", &open]);
     assert!(is_good, "{output}");
 
-    for name in ["keld", "kafka-configs", "kafka-delegation-tokens"] {
-        let binary = setup::keld_binary().expect("the binary");
-        symlink(binary, folder.path().join(name)).expect("a link");
-    }
+    // As after `cargo install`: Kafka's scripts are not on the path.
+    symlink(setup::keld_binary().expect("the binary"), folder.path().join("keld")).expect("a link");
     let run = |command: &str| {
         // Not everybody has `jq`.
         let command = command.split(" | jq ").next().unwrap_or_default();
